@@ -52,6 +52,7 @@ pub(super) enum AdoptError {
 
 /// Reads the kept ring, if there is one.
 pub(super) fn load(shared: &Arc<Shared>) -> Result<(), LoadError> {
+    leftovers::load(shared).map_err(LoadError::Store)?;
     let Some(bytes) = shared.storage.document(EPOCH_DOCUMENT).map_err(LoadError::Store)? else { return Ok(()) };
     let ring = RingEpoch::from_bytes(&bytes).map_err(LoadError::Damaged)?;
     put_to_use(shared, ring);
@@ -69,7 +70,7 @@ pub(super) async fn adopt(shared: &Arc<Shared>, ring: RingEpoch) -> Result<(), A
             return Ok(());
         }
     }
-    leftovers::make_room(shared, &ring).await.ok_or(AdoptError::Store)?;
+    leftovers::mark_stale(shared, &ring).await.ok_or(AdoptError::Store)?;
     let (done, stored) = tokio::sync::oneshot::channel();
     shared.storage.put_document(EPOCH_DOCUMENT, ring.to_bytes(), move |result| drop(done.send(result)));
     match stored.await {

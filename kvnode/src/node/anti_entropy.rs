@@ -82,9 +82,7 @@ fn shared_with(ring: &RingEpoch, me: NodeId) -> BTreeMap<NodeId, Vec<PartitionId
 
 async fn take_newer(shared: &Arc<Shared>, ring: &RingEpoch, source: NodeId, partition: PartitionId) -> bool {
     let pull = Pull { shared, ring, partitions: &[partition], source, known: Known::Whole, least_rest: LEAST_REST };
-    let Some(taken) = pull.records().await else { return false };
-    shared.metrics.repaired_records.inc_by(taken as u64);
-    true
+    pull.records().await.is_some()
 }
 
 /// The segments that differ each time they are compared; none if the other node cannot tell.

@@ -98,7 +98,9 @@ async fn hand_over(
     let request = forward::request_to(shared, route, node, operation, options.deadline);
     let reply = match shared.peers.request(node, &request, Class::Client, options.deadline).await {
         Ok(PeerReply::Forward(reply)) => reply,
-        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) | Ok(PeerReply::Refused(_)) => {
+        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => return Told::Next(None),
+        Ok(PeerReply::Refused(refusal)) => {
+            shared.was_refused(refusal);
             return Told::Next(None);
         }
         Err(CallError::TimedOut) => return Told::Final(Err(forward::too_late(route, true))),

@@ -19,7 +19,8 @@ impl Shared {
     pub(super) fn holds(&self, epoch: EpochNumber, partition: PartitionId) -> Result<(), Refusal> {
         let ring = self.ring.load();
         let rebuilt = self.rebuilt.load();
-        admits(ring.as_deref(), rebuilt.as_deref(), self.identity.id, epoch, partition)
+        admits(ring.as_deref(), rebuilt.as_deref(), self.identity.id, epoch, partition)?;
+        if self.stale.load().contains(&partition) { Err(Refusal::Rebuilding) } else { Ok(()) }
     }
 
     /// Whether this node answers for all partitions of a page.

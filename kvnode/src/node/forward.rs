@@ -127,7 +127,7 @@ pub(super) fn request_to(
     deadline: Instant,
 ) -> PeerRequest {
     let epoch = route.epoch_number();
-    if shared.local.wire_version(node).is_none_or(|version| version < FORWARD_UNTIL) {
+    if !shared.speaks(node, FORWARD_UNTIL) {
         return PeerRequest::Forward { epoch, operation };
     }
     let left = deadline.saturating_duration_since(clock::monotonic_now());
@@ -152,7 +152,9 @@ async fn ask(
             Answer::Next(Some(failure))
         }
         Ok(PeerReply::Forward(reply)) => Answer::Final(Ok(reply)),
-        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) | Ok(PeerReply::Refused(_)) => {
+        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => Answer::Next(None),
+        Ok(PeerReply::Refused(refusal)) => {
+            shared.was_refused(refusal);
             Answer::Next(None)
         }
         Err(CallError::Broken) if idempotent => Answer::Next(None),

@@ -2,7 +2,11 @@
 //!
 //! Only under a ring at rest: then the others have everything. No epoch is adopted while a page is removed, so nothing is
 //! taken from a partition that is just coming back. It never takes more than half of its time.
+//!
+//! A partition may come back before it is gone. What is left of it is then *stale*: this node adopts the epoch at once, and
+//! answers for that partition only after it was emptied. Its other replicas serve meanwhile.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +16,10 @@ use protocol::ring::rebuild::begin_to_arrive;
 
 use super::shared::Shared;
 use crate::runtime::clock;
+use crate::storage::ReadError;
 
+/// Document that lists the stale partitions, two bytes each.
+const STALE_DOCUMENT: &str = "stale-partitions";
 /// How often to look whether the ring has changed.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Records removed in one batch.
@@ -25,33 +32,54 @@ pub(super) async fn run(shared: Arc<Shared>) {
         clock::sleep(PERIOD).await;
         let holds_some = |ring: &Arc<RingEpoch>| ring.change().is_none() && ring.node(shared.identity.id).is_some();
         let Some(ring) = shared.ring.load_full().filter(holds_some) else { continue };
-        if ring.number() != clean_as_of && clean(&shared, &ring).await {
+        if ring.number() != clean_as_of && clean(&shared, &ring).await.is_some() {
             clean_as_of = ring.number();
             shared.forgetting.is_clean(clean_as_of);
         }
     }
 }
 
-/// Removes all that the ring gives to others; whether it came to the end.
-async fn clean(shared: &Arc<Shared>, ring: &RingEpoch) -> bool {
+/// Removes all that the ring gives to others; none if it did not come to the end.
+async fn clean(shared: &Arc<Shared>, ring: &RingEpoch) -> Option<()> {
     let partitions = (0..ring.partitioner().count()).map(PartitionId);
     for partition in partitions.filter(|partition| !ring.is_replica(*partition, shared.identity.id)) {
-        loop {
-            match forget(shared, ring, partition).await {
-                Some(true) => {}
-                Some(false) => break,
-                None => return false,
-            }
-        }
+        empty(shared, ring, partition).await?;
     }
-    true
+    Some(())
 }
 
-/// Removes what is left of partitions that come back with an epoch about to be adopted; none if the store failed.
-pub(super) async fn make_room(shared: &Arc<Shared>, next: &RingEpoch) -> Option<()> {
-    for partition in begin_to_arrive(shared.ring.load().as_deref(), next, shared.identity.id) {
-        while forget_page(shared, partition).await? {}
+/// Reads which partitions an earlier process left stale.
+pub(super) fn load(shared: &Shared) -> Result<(), ReadError> {
+    let bytes = shared.storage.document(STALE_DOCUMENT)?.unwrap_or_default();
+    let stale = bytes.as_chunks().0.iter().map(|number| PartitionId(u16::from_be_bytes(*number)));
+    shared.stale.store(Arc::new(stale.collect()));
+    Ok(())
+}
+
+/// Marks what is left of partitions that come back with an epoch about to be adopted; none if the store failed.
+pub(super) async fn mark_stale(shared: &Arc<Shared>, next: &RingEpoch) -> Option<()> {
+    let arriving = begin_to_arrive(shared.ring.load().as_deref(), next, shared.identity.id);
+    let storage = shared.storage.clone();
+    let left = move || arriving.into_iter().filter(|partition| !storage.is_empty(*partition)).collect();
+    let left: BTreeSet<PartitionId> = shared.tasks.run_blocking("leftovers", left).await?;
+    if left.is_empty() { Some(()) } else { keep_stale(shared, &left | &shared.stale.load_full()).await }
+}
+
+/// Empties the stale partitions, as must be done before they are copied; none if the ring or the store is in the way.
+pub(super) async fn remove_stale(shared: &Arc<Shared>, ring: &RingEpoch) -> Option<()> {
+    for partition in shared.stale.load_full().iter() {
+        empty(shared, ring, *partition).await?;
+        let _no_other_ring = shared.adopting.lock().await;
+        keep_stale(shared, &*shared.stale.load_full() - &[*partition].into()).await?;
     }
+    Some(())
+}
+
+/// Durable first: after a restart nothing stale may be served, and nothing emptied that was acknowledged since.
+async fn keep_stale(shared: &Shared, stale: BTreeSet<PartitionId>) -> Option<()> {
+    let bytes = stale.iter().flat_map(|partition| partition.0.to_be_bytes()).collect();
+    shared.keep_document(STALE_DOCUMENT, bytes).await.ok()?;
+    shared.stale.store(Arc::new(stale));
     Some(())
 }
 
@@ -63,18 +91,57 @@ async fn forget_page(shared: &Arc<Shared>, partition: PartitionId) -> Option<boo
     removed.await.ok()?.ok()
 }
 
-/// Removes one page; whether there may be more, or none if the ring or the store is in the way.
-async fn forget(shared: &Arc<Shared>, ring: &RingEpoch, partition: PartitionId) -> Option<bool> {
-    let began = clock::monotonic_now();
-    let more = {
-        let _no_other_ring = shared.adopting.lock().await;
-        if shared.epoch_number() != ring.number() {
-            return None;
+/// Removes a partition page by page; none if the ring or the store is in the way.
+async fn empty(shared: &Arc<Shared>, ring: &RingEpoch, partition: PartitionId) -> Option<()> {
+    loop {
+        let began = clock::monotonic_now();
+        let no_other_ring = shared.adopting.lock().await;
+        (shared.epoch_number() == ring.number()).then_some(())?;
+        if !forget_page(shared, partition).await? {
+            return Some(());
         }
-        forget_page(shared, partition).await?
-    };
-    if more {
+        drop(no_other_ring);
         clock::sleep(began.elapsed()).await;
     }
-    Some(more)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::key::Key;
+    use protocol::record::{Content, Record};
+    use protocol::register::Refusal;
+    use protocol::stamp::Stamp;
+
+    use super::*;
+    use crate::node::adoption::adopt;
+    use crate::node::tests::{rings, start_alone_as};
+
+    #[tokio::test]
+    async fn a_partition_that_comes_back_holds_no_epoch_up_and_is_served_only_once_it_was_emptied() {
+        let (shared, [_, next]) = (start_alone_as(3, "c").await, rings());
+        let arriving: Vec<PartitionId> = next.moving_to(shared.identity.id).collect();
+        let (left, new) = (arriving[0], arriving[1]);
+        let record = Record { stamp: shared.issue_stamp(Stamp::ZERO), content: Content::Tombstone };
+        let key = |number: usize| Key::parse(number.to_string().into_bytes()).expect("a key");
+        let records = (0..=AT_ONCE).map(|number| (left, key(number), record.clone())).collect();
+        let (done, written) = tokio::sync::oneshot::channel();
+        shared.storage.write_many(records, move |outcome| drop(done.send(outcome)));
+        written.await.expect("answered").expect("written");
+        let after_a_restart = |partition| {
+            shared.stale.store(Arc::default());
+            load(&shared).expect("readable");
+            (shared.storage.is_empty(partition), shared.holds(next.number(), partition))
+        };
+
+        adopt(&shared, next.clone()).await.expect("adopted");
+        assert_eq!(after_a_restart(left), (false, Err(Refusal::Rebuilding)));
+        assert_eq!(after_a_restart(new), (true, Ok(())));
+        let served = async {
+            while shared.holds(next.number(), left).is_err() {
+                clock::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        clock::until(clock::monotonic_now() + Duration::from_secs(30), served).await.expect("it is emptied");
+        assert_eq!(after_a_restart(left), (true, Ok(())));
+    }
 }

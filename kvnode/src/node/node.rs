@@ -88,6 +88,8 @@ impl Node {
             ring: arc_swap::ArcSwapOption::empty(),
             adopting: tokio::sync::Mutex::new(()),
             rebuilt: arc_swap::ArcSwapOption::empty(),
+            stale: arc_swap::ArcSwap::default(),
+            epochs_differed: parking_lot::Mutex::default(),
             former: arc_swap::ArcSwapOption::empty(),
             shunned: arc_swap::ArcSwap::default(),
             reluctant: arc_swap::ArcSwap::default(),
@@ -148,10 +150,10 @@ impl Node {
     }
 
     async fn read(&self, key: Key, options: Options) -> Result<(EpochNumber, Option<Record>), Failed> {
-        let until = patience(options);
+        let began = clock::monotonic_now();
         loop {
             let result = self.read_once(key.clone(), options).await;
-            if !worth_repeating(&result, until) {
+            if !worth_repeating(&self.shared, &result, began, options) {
                 return result;
             }
             clock::sleep(PAUSE).await;
@@ -159,10 +161,10 @@ impl Node {
     }
 
     async fn write(&self, key: Key, intent: write::Intent, options: Options) -> Result<Wrote, Failed> {
-        let until = patience(options);
+        let began = clock::monotonic_now();
         loop {
             let result = self.write_once(key.clone(), intent.clone(), options).await;
-            if !worth_repeating(&result, until) {
+            if !worth_repeating(&self.shared, &result, began, options) {
                 return result;
             }
             clock::sleep(PAUSE).await;
@@ -191,16 +193,14 @@ impl Node {
     }
 }
 
-fn patience(options: Options) -> Instant {
-    options.deadline.min(clock::monotonic_now() + PATIENCE)
-}
-
 /// Whether an operation found too few replicas, certainly did nothing, and there is time to try again: connections
-/// to a node that has just returned take a few milliseconds, and a client should not have to know.
-fn worth_repeating<T>(result: &Result<T, Failed>, until: Instant) -> bool {
+/// to a node that has just returned take a few milliseconds, and a client should not have to know. Adopting an epoch takes
+/// as long as the slowest disk, so patience lasts while nodes are seen to differ in theirs.
+fn worth_repeating<T>(shared: &Shared, result: &Result<T, Failed>, began: Instant, options: Options) -> bool {
     let Err(Failed { failure, .. }) = result else { return false };
     let harmless = failure.kind == FailureKind::QuorumUnavailable && !failure.may_be_applied;
-    harmless && clock::monotonic_now() + PAUSE < until
+    let since = shared.epochs_differed.lock().map_or(began, |differed| differed.max(began));
+    harmless && clock::monotonic_now() + PAUSE < options.deadline.min(since + PATIENCE)
 }
 
 impl NodeService for Node {
@@ -220,10 +220,10 @@ impl NodeService for Node {
 
     async fn write_if(&self, key: Key, write: ConditionalWrite, options: Options) -> Result<Changed, Failed> {
         let mut change = conditional::change_of(&self.shared, write)?;
-        let until = patience(options);
+        let began = clock::monotonic_now();
         loop {
             let result = conditional::change(&self.shared, &key, &mut change, options).await;
-            if !worth_repeating(&result, until) {
+            if !worth_repeating(&self.shared, &result, began, options) {
                 return result;
             }
             clock::sleep(PAUSE).await;
@@ -293,5 +293,33 @@ impl NodeService for Node {
 
     async fn lease(&self, ask: Ask) -> Result<Answer, LeaseError> {
         lease::ask(&self.shared, ask).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::quorum::Consistency;
+    use protocol::register::Refusal;
+
+    use super::*;
+    use crate::node::tests::{rings, start_alone};
+
+    #[tokio::test]
+    async fn an_operation_is_repeated_while_nodes_differ_in_their_epoch() {
+        let (shared, [first, _]) = (start_alone().await, rings());
+        adoption::adopt(&shared, first).await.expect("adopted");
+        let route = shared.route(&Key::parse(b"key".to_vec()).expect("a key")).expect("a ring");
+        let (wrong_epoch, long) = (Refusal::WrongEpoch { current: EpochNumber(2) }, Duration::from_secs(60));
+        for (refusal, may_be_applied, left, is_repeated) in [
+            (Refusal::NotReplica, false, long, false),
+            (wrong_epoch, false, long, true),
+            (wrong_epoch, true, long, false),
+            (wrong_epoch, false, Duration::ZERO, false),
+        ] {
+            let (now, failed) = (clock::monotonic_now(), forward::unreachable_replicas(&route, may_be_applied));
+            let options = Options { consistency: Consistency::Quorum, deadline: now + left };
+            shared.was_refused(refusal);
+            assert_eq!(worth_repeating::<()>(&shared, &Err(failed), now - PATIENCE, options), is_repeated);
+        }
     }
 }

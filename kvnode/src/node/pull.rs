@@ -52,8 +52,8 @@ struct Page {
     more: bool,
     /// Where the next page begins.
     next: Bytes,
-    /// When it was asked for.
-    began: Instant,
+    /// When it was asked for; none for a small last page, whose time is that of its journey and costs clients nothing.
+    began: Option<Instant>,
 }
 
 /// One node's copies of some partitions, on their way to this node.
@@ -88,7 +88,7 @@ impl Pull<'_> {
         loop {
             let Page { items, more, next, began } = self.page(Part::Votes, &start, None, true).await?;
             let Some((first, _)) = items.first() else { return Some(()) };
-            self.rest(began, more).await;
+            self.rest(began).await;
             // A vote lets its value go once the record is written, which may have happened since the records were read.
             self.compare(&mut first.to_bytes(), Some(&next)).await?;
             self.store(items, Part::Votes).await.then_some(())?;
@@ -105,7 +105,7 @@ impl Pull<'_> {
             let (mut start, mut more) = (Bytes::new(), true);
             while more {
                 let page = self.page(part, &start, None, true).await?;
-                self.rest(page.began, page.more).await;
+                self.rest(page.began).await;
                 (start, more) = (page.next, page.more);
             }
         }
@@ -115,10 +115,9 @@ impl Pull<'_> {
     async fn copy(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<()> {
         loop {
             let Page { items, more, next, began } = self.page(Part::Records, start, end, true).await?;
-            let is_work = more || items.len() > FEW;
             self.store(items, Part::Records).await.then_some(())?;
             *start = next;
-            self.rest(began, is_work).await;
+            self.rest(began).await;
             if !more {
                 return Some(());
             }
@@ -130,11 +129,14 @@ impl Pull<'_> {
         loop {
             let Page { items, more, next, began } = self.page(Part::Records, start, end, false).await?;
             let newer = self.newer(&items).await?;
-            self.rest(began, items.len() > FEW).await;
+            self.rest(began).await;
             for together in newer.chunks(if newer.len() > FEW { newer.len() } else { 1 }) {
                 let mut first = together.first()?.to_bytes();
                 let end = Bytes::from(successor(together.last()?.as_bytes()));
                 self.copy(&mut first, Some(&end)).await?;
+            }
+            if self.known == Known::Whole {
+                self.shared.metrics.repaired_records.inc_by(newer.len() as u64);
             }
             (*start, taken) = (next, taken + newer.len());
             if !more {
@@ -149,9 +151,8 @@ impl Pull<'_> {
         self.known != Known::Whole || !self.ring.floor().forgets(record.version(), false)
     }
 
-    /// The time of a small page is that of its journey, which costs clients nothing.
-    async fn rest(&self, began: Instant, was_work: bool) {
-        if was_work {
+    async fn rest(&self, began: Option<Instant>) {
+        if let Some(began) = began {
             pace::rest(self.shared, self.source, began.elapsed(), self.least_rest).await;
         }
     }
@@ -173,6 +174,7 @@ impl Pull<'_> {
             let reply = self.shared.peers.request(self.source, &request, Class::Sync, began + PAGE_DEADLINE).await;
             if let Ok(PeerReply::Scanned { items, more }) = reply {
                 let next = items.last().map(|(key, _)| Bytes::from(successor(key.as_bytes())));
+                let began = (more || items.len() > FEW).then_some(began);
                 return Some(Page { next: next.or_else(|| (!more).then(|| start.clone()))?, items, more, began });
             }
             if late > TRIES || self.shared.epoch_number() != self.ring.number() {
@@ -228,10 +230,11 @@ impl Pull<'_> {
             }
             match part {
                 Part::Records => {
-                    items.iter().for_each(|(_, _, record)| self.shared.observe(record.stamp));
+                    let now = clock::wall_micros();
+                    items.iter().for_each(|(_, _, record)| self.shared.hybrid.lock().observe(now, record.stamp));
                     // What is new on a copy that was whole may be news to watchers; a copy that is being filled has none.
-                    let news = items.iter().map(|(_, key, record)| (key.clone(), record.stamp));
-                    let news: Vec<_> = news.filter(|_| self.known == Known::Whole).collect();
+                    let news = items.iter().filter(|_| self.known == Known::Whole);
+                    let news: Vec<_> = news.map(|(_, key, record)| (key.clone(), record.stamp)).collect();
                     let shared = Arc::clone(self.shared);
                     self.shared.storage.write_many(items, move |result| {
                         if result.is_ok() {

@@ -19,9 +19,9 @@ use protocol::ring::rebuild::{Merge, Progress};
 use protocol::ring::{DecodeError, rebalance, replacement};
 use protocol::throttle::LEAST_REST;
 
-use super::change;
 use super::pull::{Known, Pull};
 use super::shared::Shared;
+use super::{change, leftovers};
 use crate::runtime::clock;
 
 /// Document that says which partitions are merged.
@@ -105,6 +105,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
         clock::sleep(PERIOD).await;
         let Some(ring) = shared.ring.load_full() else { continue };
         let Some(task) = Task::of(&ring, me) else { continue };
+        if leftovers::remove_stale(&shared, &ring).await.is_none() {
+            continue;
+        }
         cursors.lock().retain(|(since, ..), _| *since == task.since);
         if !merge_all(&shared, &ring, &task, &cursors).await {
             if said.elapsed() >= SAY_EVERY {

@@ -118,7 +118,6 @@ async fn compare(shared: &Arc<Shared>, ring: &RingEpoch, number: u64, hurry: boo
             return false;
         }
         let mut view = shared.repair.view.lock();
-        shared.metrics.repaired_records.inc_by(taken as u64);
         view.taken += taken;
         *(if whole { &mut view.compared } else { &mut view.unread }) += partitions.len();
     }

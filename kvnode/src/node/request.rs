@@ -27,8 +27,8 @@ use crate::peer::{CallError, Class, FailureKind, OperationFailure, PeerReply, Pe
 use crate::runtime::clock;
 use crate::storage::Origin;
 
-/// How long a write is repeated while nodes adopt a new epoch: a sync of a slow disk on each.
-const RING_CHANGES_WITHIN: Duration = Duration::from_secs(1);
+/// How long a write is repeated that a replica refused because it is being rebuilt.
+const REBUILT_WITHIN: Duration = Duration::from_secs(1);
 /// Between two tries.
 const AFTER_REFUSAL: Duration = Duration::from_millis(10);
 
@@ -103,6 +103,9 @@ impl Driver {
     pub(super) async fn next(&mut self) -> Event {
         loop {
             if let Some(event) = self.events.pop_front() {
+                if let Event::Reply { reply: Reply::Refused(refusal), .. } = &event {
+                    self.shared.was_refused(*refusal);
+                }
                 return event;
             }
             let wake_at = self.hedge_at.unwrap_or(self.options.deadline).min(self.options.deadline);
@@ -154,7 +157,10 @@ impl Driver {
     /// Waits until this node has the epoch by which it was refused, and the others had a moment to follow theirs; false
     /// if that takes too long.
     pub(super) async fn ring_has_moved_on(&self, failure: Failure) -> bool {
-        let until = self.options.deadline.min(self.started_at + RING_CHANGES_WITHIN);
+        let until = match failure.kind {
+            Kind::Refused(Refusal::WrongEpoch { .. }) => self.options.deadline,
+            _ => self.options.deadline.min(self.started_at + REBUILT_WITHIN),
+        };
         loop {
             clock::sleep(AFTER_REFUSAL).await;
             let known = match failure.kind {

@@ -2,7 +2,7 @@
 //!
 //! Held behind one `Arc`. It has small answers (who is usable, what time is it, where does a key live) and no loops.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use protocol::id::{EpochNumber, NodeId, NodeName, PartitionId, ZoneName};
 use protocol::key::Key;
 use protocol::membership::member::Facts;
+use protocol::register::Refusal;
 use protocol::ring::epoch::RingEpoch;
 use protocol::ring::rebuild::Progress;
 use protocol::stamp::{HybridClock, Stamp};
@@ -77,6 +78,10 @@ pub(super) struct Shared {
     pub(super) adopting: tokio::sync::Mutex<()>,
     /// What this node has merged if it is being rebuilt.
     pub(super) rebuilt: ArcSwapOption<Progress>,
+    /// Partitions that come back while something is left of them: not served until they are emptied.
+    pub(super) stale: ArcSwap<BTreeSet<PartitionId>>,
+    /// When an operation was last refused for its epoch: nodes are adopting the next one.
+    pub(super) epochs_differed: Mutex<Option<Instant>>,
     /// A ring that names this node under an id that it had before: not to be adopted, only to tell what is missing.
     pub(super) former: ArcSwapOption<RingEpoch>,
     /// Nodes that gossip calls dead or left: nothing is sent to them.
@@ -122,6 +127,13 @@ impl Shared {
     /// Moves the clock past a stamp seen, unless that is from afar.
     pub(super) fn observe(&self, stamp: Stamp) {
         self.hybrid.lock().observe(clock::wall_micros(), stamp);
+    }
+
+    /// Notes why a replica refused.
+    pub(super) fn was_refused(&self, refusal: Refusal) {
+        if matches!(refusal, Refusal::WrongEpoch { .. }) {
+            *self.epochs_differed.lock() = Some(clock::monotonic_now());
+        }
     }
 
     /// Whether it makes sense to send to a node.

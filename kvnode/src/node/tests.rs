@@ -37,7 +37,12 @@ pub(super) fn rings() -> [RingEpoch; 2] {
 
 /// Starts the first node of [`rings`].
 pub(super) async fn start_alone() -> Arc<Shared> {
-    let RingNode { id, name, zone, .. } = node(1, "a");
+    start_alone_as(1, "a").await
+}
+
+/// Starts any node of [`rings`].
+pub(super) async fn start_alone_as(number: u32, zone: &str) -> Arc<Shared> {
+    let RingNode { id, name, zone, .. } = node(number, zone);
     let tasks = Tasks::new();
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let own = socket.local_addr().expect("bound");

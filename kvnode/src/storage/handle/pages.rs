@@ -78,6 +78,19 @@ impl Storage {
         }
     }
 
+    /// Whether a partition certainly has neither records nor votes. Reads the disk.
+    #[must_use]
+    pub fn is_empty(&self, partition: PartitionId) -> bool {
+        self.heads(partition).next().is_none()
+    }
+
+    /// The rows of a partition's votes, then those of its records.
+    fn heads(&self, partition: PartitionId) -> impl Iterator<Item = Result<Bytes, crate::storage::engine::Error>> {
+        let records = keyspace::record_range(partition, &[], &[]);
+        let ranges = [keyspace::proposal_range(records.clone()), records].into_iter();
+        ranges.flat_map(|(start, end)| self.shared().store.scan(&start, &end)).map(|row| row.map(|(row, _)| row))
+    }
+
     /// Removes up to `limit` records and votes of a partition that this node no longer holds; answered with whether there
     /// may be more, once that is durable. Reads the disk first, so not for threads that must not wait.
     pub fn forget(
@@ -86,11 +99,7 @@ impl Storage {
         limit: usize,
         done: impl FnOnce(Result<bool, WriteError>) + Send + 'static,
     ) {
-        let records = keyspace::record_range(partition, &[], &[]);
-        let ranges = [keyspace::proposal_range(records.clone()), records];
-        let store = &self.shared().store;
-        let found = ranges.iter().flat_map(|(start, end)| store.scan(start, end)).take(limit);
-        let rows: Result<Vec<Bytes>, _> = found.map(|row| row.map(|(row, _)| row)).collect();
+        let rows: Result<Vec<Bytes>, _> = self.heads(partition).take(limit).collect();
         match rows {
             Ok(rows) if rows.is_empty() => done(Ok(false)),
             Ok(rows) => {
