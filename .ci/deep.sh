@@ -2,7 +2,7 @@
 # `make test-deep`: what takes too long for `make test`, by part. Without a word all parts run, one after another; words
 # name parts: `sh .ci/deep.sh machines upgrade`. Minutes are those of two cores, with everything compiled.
 #
-#   storage     power cuts, and bits flipped in a store, many rounds      3   kvnode/src/storage
+#   storage     power cuts, kills and flipped bits, many rounds           6   kvnode/src/storage
 #   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
@@ -53,7 +53,10 @@ optimised() { cargo test --release --locked -p kvnode --test it -- --nocapture "
 
 run() {
     case $1 in
-    storage) KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test -p kvnode --lib --locked storage:: ;;
+    storage)
+        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test -p kvnode --lib --locked storage::
+        KVSTORE_DEEP=1 cargo test --workspace --locked --test it durability::
+        ;;
     simulation) KVSTORE_SIMULATION_SEEDS=3000 cargo test -p infra --lib --locked apply::simulation ;;
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
     kvsim) cargo run --locked -p kvsim -- run --seeds 10000 ;;

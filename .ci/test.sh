@@ -52,7 +52,7 @@ sh .ci/deep.sh --without it cargo test --workspace --locked --test it -- --test-
 # of time too.
 machines() {
     sh .ci/deep.sh --without machine cargo test --workspace --locked --test machine -- &&
-        cargo test --workspace --locked --test hosts
+        sh .ci/deep.sh --without hosts cargo test --workspace --locked --test hosts --
 }
 beside machines machines
 # The real provider is driven by kvctl's own tests of its Terraform engine; by hand in `make test-deep`.

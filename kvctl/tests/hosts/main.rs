@@ -46,15 +46,23 @@ fn the_playbooks_from_bare_machines_and_back() {
     steps::an_upgrade_goes_node_by_node(&cluster);
     steps::bundles_hold_no_secret(&cluster);
     steps::decommissioning_leaves_nothing(&cluster, &before);
+}
+
+#[test]
+fn kvctl_makes_a_cluster_of_six_hosts_and_takes_it_back() {
+    if !can_run() {
+        return;
+    }
+    let mut cluster = Cluster::boot();
+    steps::bootstrap(&cluster);
     cluster.grow();
     operator::strangers_are_left_alone(&cluster);
     operator::a_cluster_comes_and_goes(&cluster);
 }
 
-/// Machines of its own, and minutes: in `make test-deep` only.
 #[test]
 fn a_running_cluster_gets_other_hosts() {
-    if std::env::var_os("KVSTORE_DEEP").is_none() || !can_run() {
+    if !can_run() {
         return;
     }
     let mut cluster = Cluster::boot();

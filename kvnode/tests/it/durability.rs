@@ -1,4 +1,4 @@
-//! No acknowledged write is lost when every node is killed at once, twenty times over.
+//! No acknowledged write is lost when every node is killed at once, five times over; twenty with `KVSTORE_DEEP`.
 //!
 //! `kill -9` leaves the page cache, so this shows that nothing is acknowledged from a process's memory; what a power
 //! cut takes is tested at the store, where unsynced bytes can be dropped.
@@ -15,7 +15,6 @@ use tokio::sync::mpsc;
 use super::cluster::{Cluster, PATIENCE, eventually};
 use super::workload::{Stop, Writer, Written, options, verify};
 
-const ROUNDS: usize = 20;
 const CLIENTS: usize = 12;
 /// Acknowledgements that each round waits for before it kills.
 const ACKS_PER_ROUND: usize = 1_000;
@@ -50,10 +49,11 @@ async fn round(cluster: &mut Cluster, round: usize) -> Written {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_writes_survive_twenty_kills_of_all_nodes() {
+async fn acknowledged_writes_survive_kills_of_all_nodes() {
     let mut cluster = Cluster::start().await;
     let (mut expected, mut acks) = (Vec::new(), 0);
-    for number in 0..ROUNDS {
+    let rounds = if std::env::var_os("KVSTORE_DEEP").is_some() { 20 } else { 5 };
+    for number in 0..rounds {
         let written = round(&mut cluster, number).await;
         acks += written.acks;
         cluster.start_all();
@@ -62,8 +62,8 @@ async fn acknowledged_writes_survive_twenty_kills_of_all_nodes() {
         assert!(wrong.is_empty(), "round {number} lost {} of {}: {:?}", wrong.len(), written.acks, wrong.first());
         expected.extend(written.acknowledged);
     }
-    println!("{acks} acknowledged writes over {ROUNDS} kills of all nodes");
-    assert!(acks >= 20_000, "only {acks} acknowledged writes");
+    println!("{acks} acknowledged writes over {rounds} kills of all nodes");
+    assert!(acks >= rounds * ACKS_PER_ROUND, "only {acks} acknowledged writes");
     let wrong = verify(&cluster.client(0), &expected, Options::default()).await;
     assert!(wrong.is_empty(), "lost later: {} of {acks}: {:?}", wrong.len(), wrong.first());
 }

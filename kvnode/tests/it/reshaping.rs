@@ -30,7 +30,7 @@ const PARTITIONS: usize = 256;
 /// One operation in so many is a put.
 const PUT_EVERY: u32 = 5;
 /// How long latency is measured before each change.
-const BEFORE: Duration = Duration::from_secs(6);
+const BEFORE: Duration = Duration::from_secs(10);
 const LONGEST_CHANGE: Duration = Duration::from_secs(1800);
 const TRANSFERRED: &str = "kvnode_transferred_bytes_total";
 
@@ -197,6 +197,7 @@ async fn reshape(keys: usize, with_kills: bool) -> Vec<String> {
         micros.reset();
         found
     };
+    let mut most = 0.0;
     for step in STEPS {
         if with_kills {
             take(&mut cluster, step, true).await;
@@ -212,8 +213,7 @@ async fn reshape(keys: usize, with_kills: bool) -> Vec<String> {
             "{step:?}: {moves} copies in {took:.0?}, {ratio:.3} of the least bytes; p99 {before:.0?} before, {during:.0?} \
              during; {requests} requests; {failed} failed so far"
         );
-        // With fewer keys partitions differ too much in size.
-        assert!(keys < 100_000 || ratio <= 1.02, "{step:?}");
+        most = ratio.max(most);
     }
     stop.now();
     assert_eq!(tasks.shutdown(clock::monotonic_now() + PATIENCE).await, 0, "clients stop");
@@ -227,6 +227,8 @@ async fn reshape(keys: usize, with_kills: bool) -> Vec<String> {
     }
     assert_eq!(wrong.first(), None, "{} reads were wrong", wrong.len());
     println!("{} keys read back, {} operations judged, {} failed", known.len(), recorder.succeeded(), failed.len());
+    // With fewer keys partitions differ too much in size.
+    assert!(keys < 100_000 || most <= 1.02, "{most:.3} of the least bytes");
     failed
 }
 
