@@ -1,7 +1,7 @@
 # The machines: a data volume, an instance, the one in the other, and the instance in the target group.
 #
-# What a running machine was started with (image, user data) is left alone: another one starts with the new, and
-# those that run are replaced one after the other, by `-replace`. Terraform would do all at once.
+# What a running machine was started with (type, image, user data) is left alone: another one starts with the new, and
+# those that run are replaced one after the other, by `kvctl cluster up` or `-replace`. Terraform would do all at once.
 
 locals {
   nodes = { for node in var.nodes : node.name => node }
@@ -91,7 +91,7 @@ resource "aws_instance" "node" {
 
   lifecycle {
     # See above. The tag says what a machine was started with, so that it stays as long as that does.
-    ignore_changes = [ami, root_block_device[0].volume_size, root_block_device[0].kms_key_id, user_data, tags["kvstore:user-data"], tags_all["kvstore:user-data"]]
+    ignore_changes = [ami, instance_type, root_block_device[0].volume_size, root_block_device[0].kms_key_id, user_data, tags["kvstore:user-data"], tags_all["kvstore:user-data"]]
   }
 
   # It runs its script as soon as it exists: everything the script reaches for is there first.

@@ -117,6 +117,13 @@ impl Changes {
         self.changes.is_empty()
     }
 
+    /// The nodes that lose their instances or volumes.
+    #[must_use]
+    pub fn stopped_nodes(&self) -> Vec<&str> {
+        let going = self.changes.iter().filter(|change| change.disruptive || change.destructive);
+        going.filter_map(|change| change.address.strip_prefix("module.nodes.")?.split('"').nth(1)).collect()
+    }
+
     /// How often Terraform tells that something is done: what is made anew is told twice.
     #[must_use]
     pub fn steps(&self) -> usize {

@@ -6,15 +6,19 @@
 use super::addresses::places;
 use crate::plan::Comparison;
 use crate::resource::Kind;
+use crate::topology::NodeName;
 
 /// The field of a machine that tells it.
 const PORTS: &str = "ports";
 
-/// Addresses of what is to be made anew; only what the state holds can be.
+/// Addresses of what is to be made anew, with the instances of `outdated`; only what the state holds can be.
 #[must_use]
-pub fn replacements(compared: &Comparison<'_>, state: &[String]) -> Vec<String> {
+pub fn replacements(compared: &Comparison<'_>, state: &[String], outdated: &[NodeName]) -> Vec<String> {
     let machines = compared.kept.values().filter(|kept| kept.resource.key.kind == Kind::Instance);
-    let outdated = machines.filter(|kept| kept.differences.iter().any(|difference| difference.field == PORTS));
+    let outdated = machines.filter(|kept| {
+        outdated.iter().any(|node| node.as_str() == kept.resource.key.role)
+            || kept.differences.iter().any(|difference| difference.field == PORTS)
+    });
     let addresses = outdated.filter_map(|kept| places(kept.resource).into_iter().next()).map(|place| place.address);
     addresses.filter(|address| state.contains(address)).collect()
 }
@@ -33,7 +37,7 @@ mod tests {
         let told = |change: fn(&mut Draft)| {
             let mut draft = Draft::default();
             change(&mut draft);
-            replacements(&Comparison::of(&wanted(draft), &world.observed), &state)
+            replacements(&Comparison::of(&wanted(draft), &world.observed), &state, &[])
         };
         assert_eq!(told(|draft| draft.ports.peer = 7956), state);
         assert_eq!(told(|draft| draft.image = "ami-0123456789abcdef0".to_owned()), [""; 0]);

@@ -72,7 +72,7 @@ const INFRA: MayImport = &[
         &["desired", "network", "observed", "plan::translate", "resource", "verify::snapshot", "verify::terraform"],
     ),
     ("verify", &["network", "observed", "packets", "plan", "resource"]),
-    ("terraform", &["network", "observed", "plan", "resource"]),
+    ("terraform", &["network", "observed", "plan", "resource", "topology::NodeName"]),
     ("lib", &[]),
 ];
 

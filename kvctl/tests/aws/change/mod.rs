@@ -1,6 +1,6 @@
 //! `cluster up` gives a cluster that serves more nodes, fewer, and other instances; it is killed on the way.
 //!
-//! Nodes are real processes, which come and go with their instances.
+//! Nodes are real processes, which come and go with their instances. `terraform::change` has the other engine.
 
 pub(crate) mod cluster;
 

@@ -30,8 +30,12 @@ pub(super) struct Lab {
 impl Lab {
     /// None where something is missing.
     pub(super) fn make() -> Option<Self> {
+        Self::on(Bed::make()?)
+    }
+
+    /// The same on a bed that there is.
+    pub(super) fn on(bed: Bed) -> Option<Self> {
         let (program, mirror) = (program()?, mirror()?);
-        let bed = Bed::make()?;
         let configuration = bed.file("cli.tfrc");
         let mirror = mirror.display();
         let text = format!(

@@ -4,6 +4,7 @@
 //! Where one of the two is missing the tests are LEFT OUT, which is a failure in CI.
 
 mod adoption;
+mod change;
 mod compare;
 mod interruption;
 mod kit;

@@ -1,4 +1,4 @@
-//! One stage of a change, carried out by kvctl's own engine.
+//! One stage of a change, carried out by whoever manages the cluster.
 //!
 //! Each stage observes and plans anew, and nobody is asked again. So its plan is refused if it would stop any node but
 //! those that the stage is about.
@@ -11,8 +11,8 @@ use infra::topology::NodeName;
 
 use crate::commands::cluster::aws::carry_out::carry_out;
 use crate::commands::cluster::aws::failure::{self, Stage};
-use crate::commands::cluster::aws::look;
 use crate::commands::cluster::aws::target::Target;
+use crate::commands::cluster::aws::{look, terraform};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -24,6 +24,7 @@ pub(super) const AFTER: Stage = Stage::Changed(COMMAND);
 /// Who carries stages out.
 pub(in crate::commands::cluster::aws) enum Engine<'a> {
     Sdk { program: Option<&'a Path>, timeout: Duration },
+    Terraform(&'a terraform::Wish<'a>),
 }
 
 /// The nodes that a stage may stop.
@@ -56,12 +57,16 @@ impl Engine<'_> {
     pub(super) const fn timeout(&self) -> Duration {
         match self {
             Self::Sdk { timeout, .. } => *timeout,
+            Self::Terraform(wish) => wish.timeout,
         }
     }
 
     /// Makes the network of `target`; instances outside the scope keep their type and image.
     pub(super) async fn apply(&self, session: &Session, target: &Target, scope: Scope<'_>) -> Result<(), CommandError> {
-        let Self::Sdk { program, .. } = *self;
+        let program = match self {
+            Self::Terraform(wish) => return Box::pin(terraform::stage(session, target, wish, scope)).await,
+            Self::Sdk { program, .. } => *program,
+        };
         let connected = target.connect(session, program).await?;
         let look = look::look(target, &connected, AFTER).await?;
         look.refuse_blocked(None, AFTER)?;

@@ -1,7 +1,7 @@
 //! A cluster in AWS that is to have more nodes, fewer, or other instances, and goes on serving meanwhile.
 //!
 //! Here is found out what changes and whether it can be done in stages. `ring` asks the nodes, `outlook` tells what it
-//! comes to, `stages` has the order, and `engine` carries one stage out.
+//! comes to, `stages` has the order, and `engine` carries one stage out. Both engines go the same way.
 
 mod engine;
 mod outlook;

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::driver::Driver;
 use crate::cli::Output;
+use crate::commands::cluster::aws::change::Outlook;
 use crate::error::CommandError;
 use crate::ui::Tone;
 
@@ -23,6 +24,7 @@ struct PlanDocument<'a> {
     /// Settings that the state bucket lacks; `bucket` if there is none.
     state_bucket_lacks: Vec<&'static str>,
     changes: &'a [Change],
+    nodes: Option<&'a Outlook>,
 }
 
 /// What was done, for programs.
@@ -50,8 +52,13 @@ pub(super) fn lacks(standing: &StateBucketStanding) -> Vec<&'static str> {
 }
 
 /// A plan as text.
-pub(super) fn text(driver: &Driver<'_>, changes: &Changes, standing: &StateBucketStanding) -> String {
-    let (word, tone) = match (changes.is_empty(), lacks(standing).is_empty()) {
+pub(super) fn text(
+    driver: &Driver<'_>,
+    changes: &Changes,
+    standing: &StateBucketStanding,
+    nodes: Option<&Outlook>,
+) -> String {
+    let (word, tone) = match (changes.is_empty() && nodes.is_none(), lacks(standing).is_empty()) {
         (true, true) => ("NO CHANGES", Tone::Good),
         _ => ("CHANGES", Tone::Warning),
     };
@@ -67,25 +74,32 @@ pub(super) fn text(driver: &Driver<'_>, changes: &Changes, standing: &StateBucke
         }
     }
     text.push_str(&changes.listing());
+    text.extend(nodes.map(Outlook::to_string));
     text.trim_end().to_owned()
 }
 
 /// Writes a plan to standard output.
-pub(super) fn show(driver: &Driver<'_>, changes: &Changes, standing: &StateBucketStanding) -> Result<(), CommandError> {
+pub(super) fn show(
+    driver: &Driver<'_>,
+    changes: &Changes,
+    standing: &StateBucketStanding,
+    nodes: Option<&Outlook>,
+) -> Result<(), CommandError> {
     let lacks = lacks(standing);
     let document = PlanDocument {
         cluster: driver.target.name.as_str(),
         account: driver.account(),
         region: driver.target.network.region(),
         engine: "terraform",
-        verdict: if changes.is_empty() && lacks.is_empty() { "no_changes" } else { "changes" },
+        verdict: if changes.is_empty() && lacks.is_empty() && nodes.is_none() { "no_changes" } else { "changes" },
         counts: changes.counts(),
         state_bucket_lacks: lacks,
         changes: &changes.changes,
+        nodes,
     };
     let ui = &driver.session.ui;
     match driver.session.settings.output {
-        Output::Table => ui.line(text(driver, changes, standing)),
+        Output::Table => ui.line(text(driver, changes, standing, nodes)),
         Output::Json => ui.json(&document),
         Output::Jsonl => ui.json_line(&document),
     }

@@ -11,11 +11,13 @@ use infra::provider::Cloud;
 use infra::provider::aws::{StateBucket, StateBucketStanding};
 use infra::resource::Resource;
 use infra::terraform::{Backend, LockInfo, MAX_LOCK_BYTES, TERRAFORM};
+use infra::topology::NodeName;
 use kvnode::runtime::clock;
 
 use super::screen::Screen;
 use super::variables::{self, Missing};
 use super::{Wish, failure};
+use crate::commands::cluster::aws::change::Change;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::{Connected, Target};
 use crate::error::CommandError;
@@ -39,13 +41,16 @@ pub(in crate::commands) struct Driver<'a> {
     pub(super) bucket: StateBucket,
     pub(super) began: Instant,
     deadline: Instant,
-    _lock: Lock,
+    /// None for a stage of a command that holds it.
+    _lock: Option<Lock>,
 }
 
 /// What was seen of a cluster, and what is odd about it in the eyes of Terraform's model.
 pub(super) struct Seen {
     pub(super) observed: Observed,
     pub(super) plan: Plan,
+    /// Nodes whose instances the next plan replaces.
+    pub(super) outdated: Vec<NodeName>,
 }
 
 impl<'a> Driver<'a> {
@@ -58,6 +63,25 @@ impl<'a> Driver<'a> {
         target: &'a Target,
         wish: &Wish<'_>,
         whole: bool,
+    ) -> Result<Self, CommandError> {
+        Self::open(session, target, wish, whole, true).await
+    }
+
+    /// As [`Driver::begin`], for one stage of a command that has begun: with a network and a deadline of its own.
+    pub(super) async fn for_stage(
+        session: &'a Session,
+        target: &'a Target,
+        wish: &Wish<'_>,
+    ) -> Result<Self, CommandError> {
+        Self::open(session, target, wish, true, false).await
+    }
+
+    async fn open(
+        session: &'a Session,
+        target: &'a Target,
+        wish: &Wish<'_>,
+        whole: bool,
+        locks: bool,
     ) -> Result<Self, CommandError> {
         let began = clock::monotonic_now();
         refuse_leaving(session)?;
@@ -72,7 +96,7 @@ impl<'a> Driver<'a> {
             target.connect_without_program(session).await?
         };
         Folder::ensure_dir(target.folder.root())?;
-        let lock = target.folder.lock()?;
+        let lock = locks.then(|| target.folder.lock()).transpose()?;
         let backend = Backend::of(&target.network, &connected.caller.account);
         let endpoint = settings.aws.endpoint.as_deref();
         let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
@@ -110,7 +134,7 @@ impl<'a> Driver<'a> {
         let observed = self.connected.cloud.observe(self.target.name.as_str(), &self.wanted).await;
         let observed = observed.map_err(|failure| aws_failure::of_call(&failure, &self.target.network, stage))?;
         let plan = Plan::between_as(TERRAFORM, &self.wanted, &observed);
-        Ok(Seen { observed, plan })
+        Ok(Seen { observed, plan, outdated: Vec::new() })
     }
 
     /// What exists, if Terraform may write it.
@@ -120,10 +144,19 @@ impl<'a> Driver<'a> {
     pub(super) async fn look_as_writer(&self) -> Result<Seen, CommandError> {
         let seen = self.look(Stage::Untouched).await?;
         refuse_blocked(self.target.name.as_str(), &seen.plan)?;
+        Ok(seen)
+    }
+
+    /// As [`Driver::look_as_writer`], with what becomes of the nodes.
+    pub(super) async fn look_with_nodes(&self) -> Result<(Seen, Change<'a>), CommandError> {
+        let mut seen = self.look_as_writer().await?;
         if let Some(risk) = self.target.network.gateway_risk() {
             self.session.ui.warn(risk);
         }
-        Ok(seen)
+        let change = Change::foresee(self.session, self.target, &self.connected, &seen.observed).await?;
+        seen.outdated = change.outdated().to_vec();
+        seen.plan.steps = Plan::replacing(&self.wanted, &seen.observed, &seen.outdated).steps;
+        Ok((seen, change))
     }
 
     /// Says whom a plan lets in again that somebody shut out.
@@ -207,7 +240,7 @@ impl<'a> Driver<'a> {
         let compared = Comparison::of(&self.wanted, &seen.observed);
         let orphans = infra::terraform::orphans(&compared, &state);
         self.workspace.write_imports(&orphans).map_err(|error| failure::of(&error, "plan"))?;
-        let anew = infra::terraform::replacements(&compared, &state);
+        let anew = infra::terraform::replacements(&compared, &state, &seen.outdated);
         self.watched("plan", 0, async |watch| self.workspace.plan_replacing(Mode::Everything, &anew, watch).await).await
     }
 

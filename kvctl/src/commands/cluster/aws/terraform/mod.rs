@@ -25,6 +25,7 @@ pub(in crate::commands) use failure::of as failed;
 pub(in crate::commands) use plan::run as plan;
 pub(in crate::commands) use unlock::run as unlock;
 pub(in crate::commands) use up::run as up;
+pub(super) use up::stage;
 pub(in crate::commands) use variables::run as variables;
 
 /// Longest time unless said otherwise: load balancers, gateways and their interfaces take minutes.

@@ -19,14 +19,14 @@ pub(in crate::commands) async fn run(
     wish: &Wish<'_>,
 ) -> Result<Exit, CommandError> {
     let driver = Driver::begin(session, target, wish, true).await?;
-    let seen = driver.look_as_writer().await?;
+    let (seen, change) = driver.look_with_nodes().await?;
     let standing = driver.standing().await?;
     let remote = standing != StateBucketStanding::Absent;
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
     driver.init(remote).await?;
     let planned = driver.plan_wanted(&seen, remote).await?;
-    document::show(&driver, &planned.changes, &standing)?;
-    if let Some(outage) = seen.plan.outage(target.network.replicas()) {
+    document::show(&driver, &planned.changes, &standing, change.outlook())?;
+    if let Some(outage) = change.outage(&seen.plan) {
         session.ui.note(format!("outage   {outage}; only done with --accept-outage"));
     }
     driver.tell_openings(&seen);
@@ -38,6 +38,6 @@ pub(in crate::commands) async fn run(
         keep_plan(&planned, path)?;
         session.ui.note(format!("the plan is in {}; carry it out: kvctl terraform apply --plan {0}", path.display()));
     }
-    let nothing = planned.changes.is_empty() && standing == StateBucketStanding::Complete;
+    let nothing = planned.changes.is_empty() && !change.is_pending() && standing == StateBucketStanding::Complete;
     Ok(if nothing { Exit::Ok } else { Exit::Findings })
 }

@@ -13,6 +13,7 @@ use super::document::{self, DoneDocument};
 use super::driver::{Driver, Seen};
 use super::{Wish, failure};
 use crate::cli::Output;
+use crate::commands::cluster::aws::change::{self, Outlook, Scope};
 use crate::commands::cluster::aws::delivery;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::Target;
@@ -39,29 +40,57 @@ pub(in crate::commands) async fn run(
     wish: &Wish<'_>,
 ) -> Result<Exit, CommandError> {
     let driver = Driver::begin(session, target, wish, true).await?;
-    let seen = driver.look_as_writer().await?;
-    if let Some(outage) = seen.plan.outage(target.network.replicas()).filter(|_| !wish.accept_outage) {
-        return Err(aws_failure::of_outage(&outage));
-    }
+    let (seen, mut change) = driver.look_with_nodes().await?;
+    change.admit(&seen.plan, wish.plan.is_some(), wish.accept_outage).await?;
     driver.tell_openings(&seen);
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
-    let (planned, consented) = prepare(&driver, &seen, wish).await?;
-    if planned.changes.is_empty() {
-        return report(&driver, seen.plan, &Changes::default()).await;
+    let (planned, consented) = prepare(&driver, &seen, wish, change.outlook()).await?;
+    if planned.changes.is_empty() && !change.is_pending() {
+        change.end()?;
+        return report(&driver, seen.plan, None).await;
     }
     if !consented {
-        session.ui.note(document::text(&driver, &planned.changes, &StateBucketStanding::Complete));
+        session.ui.note(document::text(&driver, &planned.changes, &StateBucketStanding::Complete, change.outlook()));
         confirm(&driver)?;
     }
+    change.begin()?;
     target.remember(session, &driver.connected.caller, Engine::Terraform, None)?;
+    match change.is_staged() {
+        true => Box::pin(change.carry_out(&change::Engine::Terraform(wish))).await?,
+        false => apply(&driver, &planned).await?,
+    }
+    change.end()?;
+    report(&driver, settled(&driver).await?, Some(&planned.changes)).await
+}
+
+/// One stage of a change of the nodes, in the workspace that [`run`] has made ready.
+pub(in crate::commands::cluster::aws) async fn stage(
+    session: &Session,
+    target: &Target,
+    wish: &Wish<'_>,
+    scope: Scope<'_>,
+) -> Result<(), CommandError> {
+    let driver = Driver::for_stage(session, target, wish).await?;
+    let seen = Seen { outdated: scope.replaced.to_vec(), ..driver.look(AFTER).await? };
+    driver.write_variables(true)?;
+    let planned = driver.plan_wanted(&seen, true).await?;
+    scope.permits(&planned.changes.stopped_nodes())?;
+    if planned.changes.is_empty() { Ok(()) } else { apply(&driver, &planned).await }
+}
+
+async fn apply(driver: &Driver<'_>, planned: &Planned) -> Result<(), CommandError> {
     let continued = driver.connected.cloud.continue_tokens(&driver.wanted).await;
-    continued.map_err(|failure| aws_failure::of_call(&failure, &target.network, AFTER))?;
-    driver.apply(&planned).await?;
-    report(&driver, settled(&driver).await?, &planned.changes).await
+    continued.map_err(|failure| aws_failure::of_call(&failure, &driver.target.network, AFTER))?;
+    driver.apply(planned).await
 }
 
 /// A plan against the state in the bucket, which is made if it is missing; and whether somebody consented to the plan.
-async fn prepare(driver: &Driver<'_>, seen: &Seen, wish: &Wish<'_>) -> Result<(Planned, bool), CommandError> {
+async fn prepare(
+    driver: &Driver<'_>,
+    seen: &Seen,
+    wish: &Wish<'_>,
+    nodes: Option<&Outlook>,
+) -> Result<(Planned, bool), CommandError> {
     let standing = driver.standing().await?;
     if let Some(path) = wish.plan {
         driver.init(true).await?;
@@ -78,7 +107,7 @@ async fn prepare(driver: &Driver<'_>, seen: &Seen, wish: &Wish<'_>) -> Result<(P
     let remote = standing != StateBucketStanding::Absent;
     driver.init(remote).await?;
     let preview = driver.plan_wanted(seen, remote).await?;
-    driver.session.ui.note(document::text(driver, &preview.changes, &standing));
+    driver.session.ui.note(document::text(driver, &preview.changes, &standing, nodes));
     confirm(driver)?;
     driver.ensure_bucket().await?;
     driver.init(true).await?;
@@ -122,7 +151,7 @@ async fn settled(driver: &Driver<'_>) -> Result<Plan, CommandError> {
     Ok(driver.look(AFTER).await?.plan)
 }
 
-async fn report(driver: &Driver<'_>, odd: Plan, changes: &Changes) -> Result<Exit, CommandError> {
+async fn report(driver: &Driver<'_>, odd: Plan, changes: Option<&Changes>) -> Result<Exit, CommandError> {
     let (session, target) = (driver.session, driver.target);
     delivery::finish(session, target, &driver.connected).await?;
     let outputs = driver.workspace().output().await.map_err(|error| failure::of(&error, "output"))?;
@@ -136,8 +165,8 @@ async fn report(driver: &Driver<'_>, odd: Plan, changes: &Changes) -> Result<Exi
         account: driver.account(),
         region: target.network.region(),
         engine: "terraform",
-        changed: !changes.is_empty(),
-        counts: changes.counts(),
+        changed: changes.is_some(),
+        counts: changes.map(Changes::counts).unwrap_or_default(),
         seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
         endpoint,
         odd,

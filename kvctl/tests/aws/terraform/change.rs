@@ -1,0 +1,34 @@
+//! Nodes come and go, and get other instances, in a cluster that Terraform manages.
+//!
+//! The order is that of `crate::change`; here each stage is a plan and an apply of Terraform's.
+
+use super::kit::Lab;
+use crate::change::cluster::{Cluster, UP};
+use crate::change::{LARGER, OTHER_ZONE};
+use crate::machines::with_addresses;
+use crate::proxy::Effect::KillBefore;
+
+#[test]
+fn a_zone_takes_the_place_of_another() {
+    let Some((_turn, bed)) = with_addresses() else { return };
+    let Some(lab) = Lab::on(bed) else { return };
+    let cluster = Cluster::start_by("terraform", &lab.bed, |line| lab.command(line));
+    cluster.desire(OTHER_ZONE);
+    // Between the stage that makes the new zone and the change of the ring.
+    cluster.up_until(KillBefore, "SendCommand");
+    assert_eq!((cluster.ring().as_str(), lab.census().of("instance").len()), ("a1 b1 c1", 4));
+    cluster.kvctl(UP, 0);
+    cluster.rests_with("a1 b1 d1");
+}
+
+#[test]
+fn instances_are_replaced_in_turn() {
+    let Some((_turn, bed)) = with_addresses() else { return };
+    let Some(lab) = Lab::on(bed) else { return };
+    let cluster = Cluster::start_by("terraform", &lab.bed, |line| lab.command(line));
+    cluster.desire(LARGER);
+    cluster.kvctl(UP, 0);
+    cluster.replaced_in_turn(3);
+    assert!(lab.census().of("instance").iter().all(|line| line.contains("m6i.xlarge")));
+    cluster.rests_with("a1 b1 c1");
+}
