@@ -6,6 +6,7 @@
 
 #[cfg(feature = "aws")]
 pub mod aws;
+#[cfg(test)]
 pub mod fake;
 
 use std::collections::BTreeMap;

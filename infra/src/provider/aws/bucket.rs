@@ -15,10 +15,10 @@ use super::changes::{any_differs, tags_to_mend};
 use super::clients::Clients;
 use super::failure::Effect;
 use super::scope::Scope;
-use super::verbs::is_it;
+use super::verbs::{Context, is_it};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
+use crate::provider::{Class, Failure};
 use crate::resource::{Bucket, CLUSTER_TAG, Kind, ROLE_TAG, Resource, Spec, Tags};
 
 /// The region whose name may not be given when a bucket is made there.
@@ -134,56 +134,43 @@ fn s3_tags(action: &str, tags: &Tags) -> Result<Vec<Tag>, Failure> {
     tags.iter().map(one).collect::<Result<_, _>>().map_err(|error| request(action, &error))
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Bucket,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, _spec: &Bucket, _token: &str) -> Result<String, Failure> {
     let action = "s3:CreateBucket";
-    let place = (clients.region() != FIRST_REGION).then(|| BucketLocationConstraint::from(clients.region()));
-    let tags = s3_tags(action, &resource.tags)?;
+    let place = (cx.clients.region() != FIRST_REGION).then(|| BucketLocationConstraint::from(cx.clients.region()));
+    let tags = s3_tags(action, &cx.resource.tags)?;
     let place = CreateBucketConfiguration::builder().set_location_constraint(place).set_tags(Some(tags)).build();
-    let call = clients.s3.create_bucket().bucket(&resource.name).create_bucket_configuration(place).send();
-    clients.call(action, Effect::Create, call).await?;
-    Ok(resource.name.clone())
+    let call = cx.clients.s3.create_bucket().bucket(&cx.resource.name).create_bucket_configuration(place).send();
+    cx.clients.call(action, Effect::Create, call).await?;
+    Ok(cx.resource.name.clone())
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Bucket,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let Owner::Tagged(tags) = owner(clients, &resource.name).await? else {
+pub(super) async fn find(cx: Context<'_>, _spec: &Bucket) -> Result<Vec<String>, Failure> {
+    let Owner::Tagged(tags) = owner(cx.clients, &cx.resource.name).await? else {
         return Ok(Vec::new());
     };
-    let tags = adopt(clients, resource, tags).await?;
-    Ok(is_it(&tags, resource).then(|| resource.name.clone()).into_iter().collect())
+    let tags = adopt(cx.clients, cx.resource, tags).await?;
+    Ok(is_it(&tags, cx.resource).then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Bucket,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     let fresh = changes.is_none();
     // First of all whose it is: everything else can be made up for later.
-    if fresh || !tags_to_mend(resource, changes).is_empty() {
-        put_tags(clients, id, &resource.tags).await?;
+    if fresh || !tags_to_mend(cx.resource, changes).is_empty() {
+        put_tags(cx.clients, id, &cx.resource.tags).await?;
     }
     if (fresh && spec.private) || any_differs(changes, &["private"]) {
-        put_block(clients, id, spec.private).await?;
+        put_block(cx.clients, id, spec.private).await?;
     }
     if (fresh && spec.encrypted) || any_differs(changes, &["encrypted"]) {
-        put_encryption(clients, id, spec.encrypted).await?;
+        put_encryption(cx.clients, id, spec.encrypted).await?;
     }
     if (fresh && spec.versioned) || any_differs(changes, &["versioned"]) {
-        put_versioning(clients, id, spec.versioned).await?;
+        put_versioning(cx.clients, id, spec.versioned).await?;
     }
     Ok(())
 }

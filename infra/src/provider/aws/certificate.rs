@@ -16,9 +16,10 @@ use super::identity::incomplete;
 use super::material::Material;
 use super::pace::wall_seconds;
 use super::scope::Scope;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
+use crate::provider::{Class, Failure};
 use crate::resource::{CLUSTER_TAG, Certificate, Kind, ROLE_TAG, Resource, Spec, Tags};
 
 const DESCRIBE: &str = "acm:DescribeCertificate";
@@ -167,57 +168,48 @@ async fn import(
 }
 
 pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
+    cx: Context<'_>,
     spec: &Certificate,
-    _ids: &Ids,
     _token: &str,
     material: &dyn Material,
 ) -> Result<String, Failure> {
-    let tags = acm_tags(IMPORT, &resource.tags)?;
-    let arn = import(clients, &spec.domain, None, Some(tags), material).await?;
+    let tags = acm_tags(IMPORT, &cx.resource.tags)?;
+    let arn = import(cx.clients, &spec.domain, None, Some(tags), material).await?;
     arn.ok_or_else(|| incomplete(IMPORT, "ARN", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Certificate,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let Some(cluster) = resource.tags.get(CLUSTER_TAG) else {
+pub(super) async fn find(cx: Context<'_>, _spec: &Certificate) -> Result<Vec<String>, Failure> {
+    let Some(cluster) = cx.resource.tags.get(CLUSTER_TAG) else {
         return Ok(Vec::new());
     };
-    let ours = tagged(clients, cluster).await?;
-    let same = |tags: &Tags| tags.get(ROLE_TAG) == Some(&resource.key.role);
+    let ours = tagged(cx.clients, cluster).await?;
+    let same = |tags: &Tags| tags.get(ROLE_TAG) == Some(&cx.resource.key.role);
     Ok(ours.into_iter().filter(|(_, tags)| same(tags)).map(|(arn, _)| arn).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Certificate,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
     material: &dyn Material,
 ) -> Result<(), Failure> {
     let again = any_differs(changes, &["ends soon"]);
     if again {
-        import(clients, &spec.domain, Some(id), None, material).await?;
+        import(cx.clients, &spec.domain, Some(id), None, material).await?;
     }
-    let mut tags = tags_to_mend(resource, changes);
+    let mut tags = tags_to_mend(cx.resource, changes);
     if again {
         // Not every endpoint keeps the tags of a certificate that is imported again.
-        tags.clone_from(&resource.tags);
+        tags.clone_from(&cx.resource.tags);
     }
     if tags.is_empty() {
         return Ok(());
     }
     let action = "acm:AddTagsToCertificate";
     let tags = acm_tags(action, &tags)?;
-    let call = clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags)).send();
-    clients.call(action, Effect::Idempotent, call).await.map(drop)
+    let call = cx.clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags)).send();
+    cx.clients.call(action, Effect::Idempotent, call).await.map(drop)
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -15,6 +15,7 @@ use super::clients::Clients;
 use super::material::Material;
 use super::pace::pause;
 use super::scope::Scope;
+use super::verbs::Context;
 use super::{
     balancer, bucket, certificate, consistency, elastic_ip, flow_log, gateway_endpoint, holders, instance,
     instance_profile, internet_gateway, listener, listener_rule, load_balancer, log_group, nat_gateway, network_acl,
@@ -204,18 +205,17 @@ macro_rules! dispatch {
             }
 
             async fn create(&self, resource: &Resource, ids: &Ids, token: &str) -> Result<String, Failure> {
-                let (clients, $material) = (&self.clients, self.material.as_ref());
+                let (cx, $material) = (Context { clients: &self.clients, resource, ids }, self.material.as_ref());
                 let call: Call<'_, String> = match &resource.spec {
-                    $(Spec::$kind(spec) => {
-                        Box::pin($file::create(clients, resource, spec, ids, token $(, $create)?))
-                    })*
+                    $(Spec::$kind(spec) => Box::pin($file::create(cx, spec, token $(, $create)?)),)*
                 };
                 call.await
             }
 
             async fn find(&self, resource: &Resource, ids: &Ids) -> Result<Vec<String>, Failure> {
+                let cx = Context { clients: &self.clients, resource, ids };
                 let call: Call<'_, Vec<String>> = match &resource.spec {
-                    $(Spec::$kind(spec) => Box::pin($file::find(&self.clients, resource, spec, ids)),)*
+                    $(Spec::$kind(spec) => Box::pin($file::find(cx, spec)),)*
                 };
                 call.await
             }
@@ -227,11 +227,9 @@ macro_rules! dispatch {
                 changes: Option<&[Difference]>,
                 ids: &Ids,
             ) -> Result<(), Failure> {
-                let (clients, $material) = (&self.clients, self.material.as_ref());
+                let (cx, $material) = (Context { clients: &self.clients, resource, ids }, self.material.as_ref());
                 let call: Call<'_, ()> = match &resource.spec {
-                    $(Spec::$kind(spec) => {
-                        Box::pin($file::configure(clients, id, resource, spec, changes, ids $(, $configure)?))
-                    })*
+                    $(Spec::$kind(spec) => Box::pin($file::configure(cx, id, spec, changes $(, $configure)?)),)*
                 };
                 call.await
             }

@@ -3,6 +3,7 @@
 //! Who uses an address is not part of it. While a NAT gateway that used it is going, releasing it is refused as a
 //! matter of permission; `failure` knows that it is none.
 
+use aws_sdk_ec2::operation::allocate_address::builders::AllocateAddressFluentBuilder;
 use aws_sdk_ec2::types::{self, DomainType, Filter, ResourceType};
 
 use super::clients::Clients;
@@ -11,10 +12,11 @@ use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{ElasticIp, Resource, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{ElasticIp, Spec};
 
 const DESCRIBE: &str = "ec2:DescribeAddresses";
 
@@ -37,39 +39,30 @@ fn seen(address: &types::Address) -> Option<Found> {
     Some(found(address.allocation_id()?, address.tags(), Spec::ElasticIp(ElasticIp {}), Condition::Ready))
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &ElasticIp,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) fn request(cx: Context<'_>) -> AllocateAddressFluentBuilder {
+    let tags = tag_specification(ResourceType::ElasticIp, cx.resource);
+    cx.clients.ec2.allocate_address().domain(DomainType::Vpc).tag_specifications(tags)
+}
+
+pub(super) async fn create(cx: Context<'_>, _spec: &ElasticIp, _token: &str) -> Result<String, Failure> {
     let action = "ec2:AllocateAddress";
-    let tags = tag_specification(ResourceType::ElasticIp, resource);
-    let call = clients.ec2.allocate_address().domain(DomainType::Vpc).tag_specifications(tags).send();
-    let answer = clients.call(action, Effect::Create, call).await?;
+    let call = request(cx).send();
+    let answer = cx.clients.call(action, Effect::Create, call).await?;
     answer.allocation_id.ok_or_else(|| incomplete(action, "allocation id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &ElasticIp,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let addresses = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, _spec: &ElasticIp) -> Result<Vec<String>, Failure> {
+    let addresses = list(cx.clients, &of_resource(cx.resource)).await?;
     Ok(addresses.into_iter().filter_map(|address| address.allocation_id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &ElasticIp,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

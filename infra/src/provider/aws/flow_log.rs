@@ -3,22 +3,23 @@
 //! EC2 takes the role by ARN while the model knows it by name: the ARN is looked up. A flow log can be active and yet
 //! deliver nothing, because its role cannot be taken on: that is a failure, told with the cloud's reason.
 
+use aws_sdk_ec2::operation::create_flow_logs::builders::CreateFlowLogsFluentBuilder;
 use aws_sdk_ec2::types::{
     Filter, FlowLog as Answer, FlowLogsResourceType, LogDestinationType, ResourceType, TrafficType, UnsuccessfulItem,
 };
 
 use super::clients::Clients;
 use super::failure::{Effect, classify};
-use super::identity::{filter, incomplete, of_cluster, resolve, tag_specification};
+use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
 use super::role;
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
-use super::verbs::if_there;
+use super::verbs::{Context, if_there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{FlowLog, Reference, Resource, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{FlowLog, Reference, Spec};
 
 const CREATE: &str = "ec2:CreateFlowLogs";
 const DELETE: &str = "ec2:DeleteFlowLogs";
@@ -62,32 +63,30 @@ fn standing(log: &Answer) -> Condition {
     }
 }
 
-/// Makes it. The client token protects a repeated call on AWS, but not on everything that speaks its protocol.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &FlowLog,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let role = resolve(CREATE, &spec.role, ids)?;
-    let role = if role.starts_with("arn:") { role.to_owned() } else { role::arn(clients, role).await? };
-    let group = resolve(CREATE, &spec.log_group, ids)?;
-    let destination = destination(&role, clients.region(), group)
+pub(super) fn request(cx: Context<'_>, spec: &FlowLog, role: String) -> Result<CreateFlowLogsFluentBuilder, Failure> {
+    let group = cx.resolve(CREATE, &spec.log_group)?;
+    let destination = destination(&role, cx.clients.region(), group)
         .ok_or_else(|| incomplete(CREATE, "account in the role's ARN", Class::Invalid))?;
-    let call = clients
+    Ok(cx
+        .clients
         .ec2
         .create_flow_logs()
         .resource_type(FlowLogsResourceType::Vpc)
-        .resource_ids(resolve(CREATE, &spec.vpc, ids)?)
+        .resource_ids(cx.resolve(CREATE, &spec.vpc)?)
         .traffic_type(TrafficType::from(spec.traffic.as_str()))
         .log_destination_type(LogDestinationType::CloudWatchLogs)
         .log_destination(destination)
         .deliver_logs_permission_arn(role)
         .max_aggregation_interval(i32::try_from(spec.aggregation_seconds).unwrap_or(i32::MAX))
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::VpcFlowLog, resource));
-    let answer = clients.call(CREATE, Effect::Create, call.send()).await?;
+        .tag_specifications(tag_specification(ResourceType::VpcFlowLog, cx.resource)))
+}
+
+/// Makes it. The client token protects a repeated call on AWS, but not on everything that speaks its protocol.
+pub(super) async fn create(cx: Context<'_>, spec: &FlowLog, token: &str) -> Result<String, Failure> {
+    let role = cx.resolve(CREATE, &spec.role)?;
+    let role = if role.starts_with("arn:") { role.to_owned() } else { role::arn(cx.clients, role).await? };
+    let call = request(cx, spec, role)?.client_token(token);
+    let answer = cx.clients.call(CREATE, Effect::Create, call.send()).await?;
     refused(CREATE, Effect::Create, answer.unsuccessful())?;
     let id = answer.flow_log_ids.unwrap_or_default().into_iter().next();
     id.ok_or_else(|| incomplete(CREATE, "flow log id", Class::Unknown))
@@ -118,27 +117,20 @@ fn refused(action: &str, effect: Effect, items: &[UnsuccessfulItem]) -> Result<(
 }
 
 /// By tags on its network. The cloud allows one per network, destination and traffic.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &FlowLog,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let mut filters = of_resource(resource);
-    filters.push(filter("resource-id", resolve(DESCRIBE, &spec.vpc, ids)?));
-    Ok(describe(clients, &filters).await?.into_iter().filter_map(|log| log.flow_log_id).collect())
+pub(super) async fn find(cx: Context<'_>, spec: &FlowLog) -> Result<Vec<String>, Failure> {
+    let mut filters = of_resource(cx.resource);
+    filters.push(filter("resource-id", cx.resolve(DESCRIBE, &spec.vpc)?));
+    Ok(describe(cx.clients, &filters).await?.into_iter().filter_map(|log| log.flow_log_id).collect())
 }
 
 /// Sets tags; nothing else can be changed.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &FlowLog,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// Failed if it delivers nothing.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use aws_sdk_ec2::operation::create_vpc_endpoint::builders::CreateVpcEndpointFluentBuilder;
 use aws_sdk_ec2::types::{self, Filter, ResourceType, VpcEndpointType};
 
 use super::clients::Clients;
@@ -13,10 +14,11 @@ use super::identity::{incomplete, of_cluster, resolve, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
 use super::tagged::{differs, found, mend_tags, of_resource};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{GatewayEndpoint, Reference, Resource, Spec};
+use crate::resource::{GatewayEndpoint, Reference, Spec};
 
 const DESCRIBE: &str = "ec2:DescribeVpcEndpoints";
 const CREATE: &str = "ec2:CreateVpcEndpoint";
@@ -73,36 +75,28 @@ fn tables(action: &str, spec: &GatewayEndpoint, ids: &Ids) -> Result<BTreeSet<St
     spec.tables.iter().map(|table| resolve(action, table, ids).map(str::to_owned)).collect()
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &GatewayEndpoint,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &GatewayEndpoint) -> Result<CreateVpcEndpointFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_vpc_endpoint()
         .vpc_endpoint_type(VpcEndpointType::Gateway)
-        .vpc_id(resolve(CREATE, &spec.vpc, ids)?)
+        .vpc_id(cx.resolve(CREATE, &spec.vpc)?)
         .service_name(&spec.service)
-        .set_route_table_ids(Some(tables(CREATE, spec, ids)?.into_iter().collect()))
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::VpcEndpoint, resource))
-        .send();
-    let answer = clients.call(CREATE, Effect::Create, call).await?;
+        .set_route_table_ids(Some(tables(CREATE, spec, cx.ids)?.into_iter().collect()))
+        .tag_specifications(tag_specification(ResourceType::VpcEndpoint, cx.resource)))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &GatewayEndpoint, token: &str) -> Result<String, Failure> {
+    let call = request(cx, spec)?.client_token(token).send();
+    let answer = cx.clients.call(CREATE, Effect::Create, call).await?;
     let id = answer.vpc_endpoint.and_then(|endpoint| endpoint.vpc_endpoint_id);
     id.ok_or_else(|| incomplete(CREATE, "endpoint id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &GatewayEndpoint,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let vpc = resolve(DESCRIBE, &spec.vpc, ids)?;
-    let endpoints = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &GatewayEndpoint) -> Result<Vec<String>, Failure> {
+    let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
+    let endpoints = list(cx.clients, &of_resource(cx.resource)).await?;
     // One that is going, or of another network, is not what was just made.
     let same = |endpoint: &types::VpcEndpoint| {
         is_gateway(endpoint)
@@ -113,17 +107,15 @@ pub(super) async fn find(
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &GatewayEndpoint,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if differs(changes, "tables") {
-        mend_tables(clients, id, &tables(MODIFY, spec, ids)?).await?;
+        mend_tables(cx.clients, id, &tables(MODIFY, spec, cx.ids)?).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 async fn mend_tables(clients: &Clients, id: &str, wanted: &BTreeSet<String>) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use super::instance_launch::{USER_DATA_TAG, http_tokens, launch};
 use super::pages::none_if_gone;
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
-use super::verbs::if_there;
+use super::verbs::{Context, if_there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
@@ -142,52 +142,39 @@ fn standing(instance: &types::Instance) -> Condition {
     }
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Instance,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    launch(clients, resource, spec, ids, token).await
+pub(super) async fn create(cx: Context<'_>, spec: &Instance, token: &str) -> Result<String, Failure> {
+    launch(cx, spec, token).await
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Instance,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let instances = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, _spec: &Instance) -> Result<Vec<String>, Failure> {
+    let instances = list(cx.clients, &of_resource(cx.resource)).await?;
     let lives = |instance: &types::Instance| !matches!(word(instance), "shutting-down" | "terminated");
     Ok(instances.into_iter().filter(lives).filter_map(|instance| instance.instance_id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Instance,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if any_differs(changes, &["groups"]) {
-        put_groups(clients, id, spec, ids).await?;
+        put_groups(cx.clients, id, spec, cx.ids).await?;
     }
     if any_differs(changes, &["metadata tokens required"]) {
         let tokens = http_tokens(spec.metadata_tokens_required);
-        let call = clients.ec2.modify_instance_metadata_options().instance_id(id).http_tokens(tokens).send();
-        clients.call("ec2:ModifyInstanceMetadataOptions", Effect::Idempotent, call).await?;
+        let call = cx.clients.ec2.modify_instance_metadata_options().instance_id(id).http_tokens(tokens).send();
+        cx.clients.call("ec2:ModifyInstanceMetadataOptions", Effect::Idempotent, call).await?;
     }
     if any_differs(changes, &["profile"]) {
-        put_profile(clients, id, spec, ids).await?;
+        put_profile(cx.clients, id, spec, cx.ids).await?;
     }
     if spec.running && any_differs(changes, &["running"]) {
-        let call = clients.ec2.start_instances().instance_ids(id).send();
-        clients.call("ec2:StartInstances", Effect::Idempotent, call).await?;
+        let call = cx.clients.ec2.start_instances().instance_ids(id).send();
+        cx.clients.call("ec2:StartInstances", Effect::Idempotent, call).await?;
     }
-    mend_tags(clients, id, resource, changes).await?;
-    mend_disk_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await?;
+    mend_disk_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// The disk that the machine starts from is tagged as the machine, but for what is the machine's alone.

@@ -3,6 +3,7 @@
 //! The root disk is encrypted whatever the image says, since secrets are written to it. It and the network interface
 //! carry all tags but the role: they belong to the machine and come and go with it.
 
+use aws_sdk_ec2::operation::run_instances::builders::RunInstancesFluentBuilder;
 use aws_sdk_ec2::types::{
     BlockDeviceMapping, EbsBlockDevice, HttpTokensState, IamInstanceProfileSpecification, Image,
     InstanceMetadataEndpointState, InstanceMetadataOptionsRequest, InstanceNetworkInterfaceSpecification, InstanceType,
@@ -12,6 +13,7 @@ use aws_sdk_ec2::types::{
 use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::{ec2_tags, incomplete, resolve};
+use super::verbs::Context;
 use crate::provider::{Class, Failure, Ids};
 use crate::resource::{Instance, ROLE_TAG, Resource};
 
@@ -79,45 +81,44 @@ fn interface(spec: &Instance, ids: &Ids) -> Result<InstanceNetworkInterfaceSpeci
         .build())
 }
 
-/// Makes the machine.
-///
-/// # Errors
-/// What went wrong; with the same token a second call makes no second machine.
-pub(super) async fn launch(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Instance,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let interface = interface(spec, ids)?;
-    let profile = spec.profile.as_ref().map(|profile| resolve(RUN, profile, ids)).transpose()?;
-    let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
-    let image = image_id(clients, &spec.image).await?;
-    let mut root = root_disk(clients, &image).await?;
-    if let Some(disk) = root.as_mut().and_then(|root| root.ebs.as_mut()) {
-        disk.kms_key_id.clone_from(&spec.kms_key);
-    }
+pub(super) fn request(cx: Context<'_>, spec: &Instance, image: String) -> Result<RunInstancesFluentBuilder, Failure> {
+    let interface = interface(spec, cx.ids)?;
     let metadata = InstanceMetadataOptionsRequest::builder()
         .http_endpoint(InstanceMetadataEndpointState::Enabled)
         .http_tokens(http_tokens(spec.metadata_tokens_required))
         .http_put_response_hop_limit(METADATA_HOPS)
         .build();
-    let call = clients
+    Ok(cx
+        .clients
         .ec2
         .run_instances()
         .min_count(1)
         .max_count(1)
-        .client_token(token)
         .image_id(image)
         .instance_type(InstanceType::from(spec.instance_type.as_str()))
         .network_interfaces(interface)
-        .set_iam_instance_profile(profile)
         .metadata_options(metadata)
+        .set_tag_specifications(Some(tags(cx.resource, spec))))
+}
+
+/// Makes the machine.
+///
+/// # Errors
+/// What went wrong; with the same token a second call makes no second machine.
+pub(super) async fn launch(cx: Context<'_>, spec: &Instance, token: &str) -> Result<String, Failure> {
+    let profile = spec.profile.as_ref().map(|profile| cx.resolve(RUN, profile)).transpose()?;
+    let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
+    let image = image_id(cx.clients, &spec.image).await?;
+    let mut root = root_disk(cx.clients, &image).await?;
+    if let Some(disk) = root.as_mut().and_then(|root| root.ebs.as_mut()) {
+        disk.kms_key_id.clone_from(&spec.kms_key);
+    }
+    let call = request(cx, spec, image)?
+        .client_token(token)
+        .set_iam_instance_profile(profile)
         .set_block_device_mappings(root.map(|root| vec![root]))
-        .set_tag_specifications(Some(tags(resource, spec)))
         .set_user_data((!spec.user_data.is_empty()).then(|| aws_smithy_types::base64::encode(&spec.user_data)));
-    let answer = clients.call(RUN, Effect::Create, call.send()).await.map_err(profile_not_known_yet)?;
+    let answer = cx.clients.call(RUN, Effect::Create, call.send()).await.map_err(profile_not_known_yet)?;
     let id = answer.instances().first().and_then(|instance| instance.instance_id());
     id.map(str::to_owned).ok_or_else(|| incomplete(RUN, "instance id", Class::Unknown))
 }

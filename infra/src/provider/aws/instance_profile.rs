@@ -7,14 +7,13 @@ use aws_sdk_iam::types::{InstanceProfile as Answer, Role as IamRole};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::resolve;
 use super::role::{iam_tags, tags_of};
 use super::scope::Scope;
-use super::verbs::{gone, if_there, is_it, tags_differ, there, to_set};
+use super::verbs::{Context, gone, if_there, is_it, tags_differ, there, to_set};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Failure, Ids};
-use crate::resource::{InstanceProfile, Kind, Reference, Resource, Spec};
+use crate::provider::Failure;
+use crate::resource::{InstanceProfile, Kind, Reference, Spec};
 
 const ADD_ROLE: &str = "iam:AddRoleToInstanceProfile";
 const CREATE: &str = "iam:CreateInstanceProfile";
@@ -48,58 +47,46 @@ fn found(name: &str, profile: &Answer) -> Found {
 }
 
 /// Makes it, without its role. The cloud refuses a second one of the same name.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &InstanceProfile,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) async fn create(cx: Context<'_>, _spec: &InstanceProfile, _token: &str) -> Result<String, Failure> {
+    let call = cx
+        .clients
         .iam
         .create_instance_profile()
-        .instance_profile_name(&resource.name)
-        .set_tags(Some(iam_tags(&resource.tags)));
-    clients.call(CREATE, Effect::Idempotent, call.send()).await?;
-    Ok(resource.name.clone())
+        .instance_profile_name(&cx.resource.name)
+        .set_tags(Some(iam_tags(&cx.resource.tags)));
+    cx.clients.call(CREATE, Effect::Idempotent, call.send()).await?;
+    Ok(cx.resource.name.clone())
 }
 
 /// By name, if it is ours.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &InstanceProfile,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let profile = by_name(clients, &resource.name).await?;
-    let ours = profile.is_some_and(|profile| is_it(&tags_of(profile.tags()), resource));
-    Ok(ours.then(|| resource.name.clone()).into_iter().collect())
+pub(super) async fn find(cx: Context<'_>, _spec: &InstanceProfile) -> Result<Vec<String>, Failure> {
+    let profile = by_name(cx.clients, &cx.resource.name).await?;
+    let ours = profile.is_some_and(|profile| is_it(&tags_of(profile.tags()), cx.resource));
+    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
 /// Gives it its role, in place of another, and sets tags.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &InstanceProfile,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if to_set(changes, "role") {
-        let wanted = spec.role.as_ref().map(|role| resolve(ADD_ROLE, role, ids)).transpose()?;
-        let profile = by_name(clients, id).await?.ok_or_else(|| gone(ADD_ROLE, id))?;
+        let wanted = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
+        let profile = by_name(cx.clients, id).await?.ok_or_else(|| gone(ADD_ROLE, id))?;
         let there: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
-        remove_roles(clients, id, there.iter().copied().filter(|role| Some(*role) != wanted)).await?;
+        remove_roles(cx.clients, id, there.iter().copied().filter(|role| Some(*role) != wanted)).await?;
         // Asked for a second time, the cloud speaks of a limit: it is asked only if it is not there.
         if let Some(role) = wanted.filter(|role| !there.contains(role)) {
-            let call = clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
-            clients.call(ADD_ROLE, Effect::Idempotent, call.send()).await?;
+            let call = cx.clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
+            cx.clients.call(ADD_ROLE, Effect::Idempotent, call.send()).await?;
         }
     }
     if tags_differ(changes) {
-        let call = clients.iam.tag_instance_profile().instance_profile_name(id);
-        let call = call.set_tags(Some(iam_tags(&resource.tags)));
-        clients.call("iam:TagInstanceProfile", Effect::Idempotent, call.send()).await?;
+        let call = cx.clients.iam.tag_instance_profile().instance_profile_name(id);
+        let call = call.set_tags(Some(iam_tags(&cx.resource.tags)));
+        cx.clients.call("iam:TagInstanceProfile", Effect::Idempotent, call.send()).await?;
     }
     Ok(())
 }

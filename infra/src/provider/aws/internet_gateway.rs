@@ -3,18 +3,20 @@
 //! A gateway is attached by a call of its own and can be deleted only while it is not, so that deleting one may be
 //! refused twice: while addresses of the network are still mapped to it, and while it is attached.
 
+use aws_sdk_ec2::operation::create_internet_gateway::builders::CreateInternetGatewayFluentBuilder;
 use aws_sdk_ec2::types::{self, AttachmentStatus, Filter, InternetGatewayAttachment, ResourceType};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, of_cluster, resolve, tag_specification};
+use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
 use super::tagged::{differs, found, mend_tags, of_resource};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{InternetGateway, Reference, Resource, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{InternetGateway, Reference, Spec};
 
 const DESCRIBE: &str = "ec2:DescribeInternetGateways";
 const ATTACH: &str = "ec2:AttachInternetGateway";
@@ -60,53 +62,44 @@ fn standing(gateway: &types::InternetGateway) -> Condition {
     moving.map_or(Condition::Ready, |state| Condition::Pending { state })
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &InternetGateway,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) fn request(cx: Context<'_>) -> CreateInternetGatewayFluentBuilder {
+    let tags = tag_specification(ResourceType::InternetGateway, cx.resource);
+    cx.clients.ec2.create_internet_gateway().tag_specifications(tags)
+}
+
+pub(super) async fn create(cx: Context<'_>, _spec: &InternetGateway, _token: &str) -> Result<String, Failure> {
     let action = "ec2:CreateInternetGateway";
-    let tags = tag_specification(ResourceType::InternetGateway, resource);
-    let call = clients.ec2.create_internet_gateway().tag_specifications(tags).send();
-    let answer = clients.call(action, Effect::Create, call).await?;
+    let call = request(cx).send();
+    let answer = cx.clients.call(action, Effect::Create, call).await?;
     let id = answer.internet_gateway.and_then(|gateway| gateway.internet_gateway_id);
     id.ok_or_else(|| incomplete(action, "internet gateway id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &InternetGateway,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let gateways = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, _spec: &InternetGateway) -> Result<Vec<String>, Failure> {
+    let gateways = list(cx.clients, &of_resource(cx.resource)).await?;
     Ok(gateways.into_iter().filter_map(|gateway| gateway.internet_gateway_id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &InternetGateway,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
-    let wanted = spec.vpc.as_ref().map(|vpc| resolve(ATTACH, vpc, ids)).transpose()?;
+    let wanted = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
     if differs(changes, "attached to") {
-        let now = by_id(clients, id).await?;
+        let now = by_id(cx.clients, id).await?;
         let now = now.as_ref().and_then(attached_to);
         if let Some(other) = now.filter(|now| wanted != Some(*now)) {
-            detach(clients, id, other).await?;
+            detach(cx.clients, id, other).await?;
         }
         if let Some(vpc) = wanted.filter(|wanted| now != Some(*wanted)) {
-            attach(clients, id, vpc).await?;
+            attach(cx.clients, id, vpc).await?;
         }
     } else if let (None, Some(vpc)) = (changes, wanted) {
-        attach(clients, id, vpc).await?;
+        attach(cx.clients, id, vpc).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 async fn attach(clients: &Clients, id: &str, vpc: &str) -> Result<(), Failure> {

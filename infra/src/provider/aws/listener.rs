@@ -11,12 +11,13 @@ use super::balancer::{elb_tags, mend_tags, set_tags};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, resolve};
+use super::identity::incomplete;
 use super::pages::{none_if_gone, translate as translate_all};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Listener, Reference, Resource, Spec, Tags};
+use crate::provider::{Class, Failure};
+use crate::resource::{Listener, Reference, Spec, Tags};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeListeners";
 /// What is answered if the specification says nothing else.
@@ -72,54 +73,43 @@ fn default_action(status: Option<u16>) -> Action {
     Action::builder().r#type(ActionTypeEnum::FixedResponse).fixed_response_config(answer).build()
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Listener,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, spec: &Listener, _token: &str) -> Result<String, Failure> {
     let action = "elasticloadbalancing:CreateListener";
-    let certificate = Certificate::builder().certificate_arn(resolve(action, &spec.certificate, ids)?).build();
-    let call = clients
+    let certificate = Certificate::builder().certificate_arn(cx.resolve(action, &spec.certificate)?).build();
+    let call = cx
+        .clients
         .elb
         .create_listener()
-        .load_balancer_arn(resolve(action, &spec.load_balancer, ids)?)
+        .load_balancer_arn(cx.resolve(action, &spec.load_balancer)?)
         .port(spec.port.into())
         .protocol(ProtocolEnum::from(spec.protocol.as_str()))
         .ssl_policy(&spec.tls_policy)
         .certificates(certificate)
         .default_actions(default_action(spec.default_status))
-        .set_tags(elb_tags(&resource.tags));
-    let answer = clients.call(action, Effect::Create, call.send()).await?;
+        .set_tags(elb_tags(&cx.resource.tags));
+    let answer = cx.clients.call(action, Effect::Create, call.send()).await?;
     let arn = answer.listeners().first().and_then(types::Listener::listener_arn);
     arn.map(str::to_owned).ok_or_else(|| incomplete(action, "ARN", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &Listener,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let listeners = of_balancer(clients, resolve(DESCRIBE, &spec.load_balancer, ids)?).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &Listener) -> Result<Vec<String>, Failure> {
+    let listeners = of_balancer(cx.clients, cx.resolve(DESCRIBE, &spec.load_balancer)?).await?;
     let same = |listener: &types::Listener| listener.port() == Some(spec.port.into());
     Ok(listeners.into_iter().filter(same).filter_map(|listener| listener.listener_arn).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Listener,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     // One that was found in place of a new one may say anything.
     if changes.is_none() || any_differs(changes, &["protocol", "tls policy", "certificate", "default status"]) {
         let action = "elasticloadbalancing:ModifyListener";
-        let certificate = Certificate::builder().certificate_arn(resolve(action, &spec.certificate, ids)?).build();
-        let call = clients
+        let certificate = Certificate::builder().certificate_arn(cx.resolve(action, &spec.certificate)?).build();
+        let call = cx
+            .clients
             .elb
             .modify_listener()
             .listener_arn(id)
@@ -128,12 +118,12 @@ pub(super) async fn configure(
             .ssl_policy(&spec.tls_policy)
             .certificates(certificate)
             .default_actions(default_action(spec.default_status));
-        clients.call(action, Effect::Idempotent, call.send()).await?;
+        cx.clients.call(action, Effect::Idempotent, call.send()).await?;
     }
     if changes.is_none() {
-        return set_tags(clients, id, &resource.tags).await;
+        return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -11,10 +11,11 @@ use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::{incomplete, resolve};
 use super::pages::none_if_gone;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{ListenerRule, Reference, Resource, Spec, Tags};
+use crate::resource::{ListenerRule, Reference, Spec, Tags};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeRules";
 const PATH_PATTERN: &str = "path-pattern";
@@ -88,58 +89,46 @@ fn forward_to(action: &str, spec: &ListenerRule, ids: &Ids) -> Result<Action, Fa
     Ok(Action::builder().r#type(ActionTypeEnum::Forward).target_group_arn(arn).build())
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &ListenerRule,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, spec: &ListenerRule, _token: &str) -> Result<String, Failure> {
     let action = "elasticloadbalancing:CreateRule";
-    let call = clients
+    let call = cx
+        .clients
         .elb
         .create_rule()
-        .listener_arn(resolve(action, &spec.listener, ids)?)
+        .listener_arn(cx.resolve(action, &spec.listener)?)
         .priority(number(spec.priority))
         .conditions(condition_on(spec))
-        .actions(forward_to(action, spec, ids)?)
-        .set_tags(elb_tags(&resource.tags));
-    let answer = clients.call(action, Effect::Create, call.send()).await?;
+        .actions(forward_to(action, spec, cx.ids)?)
+        .set_tags(elb_tags(&cx.resource.tags));
+    let answer = cx.clients.call(action, Effect::Create, call.send()).await?;
     let arn = answer.rules().first().and_then(types::Rule::rule_arn);
     arn.map(str::to_owned).ok_or_else(|| incomplete(action, "ARN", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &ListenerRule,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let rules = of_listener(clients, resolve(DESCRIBE, &spec.listener, ids)?).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &ListenerRule) -> Result<Vec<String>, Failure> {
+    let rules = of_listener(cx.clients, cx.resolve(DESCRIBE, &spec.listener)?).await?;
     let priority = spec.priority.to_string();
     let same = |rule: &types::Rule| rule.priority() == Some(priority.as_str());
     Ok(rules.into_iter().filter(same).filter_map(|rule| rule.rule_arn).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &ListenerRule,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     // One that was found in place of a new one may say anything.
     if changes.is_none() || any_differs(changes, &["paths", "target group"]) {
         let action = "elasticloadbalancing:ModifyRule";
-        let target = forward_to(action, spec, ids)?;
-        let call = clients.elb.modify_rule().rule_arn(id).conditions(condition_on(spec)).actions(target).send();
-        clients.call(action, Effect::Idempotent, call).await?;
+        let target = forward_to(action, spec, cx.ids)?;
+        let call = cx.clients.elb.modify_rule().rule_arn(id).conditions(condition_on(spec)).actions(target).send();
+        cx.clients.call(action, Effect::Idempotent, call).await?;
     }
     if changes.is_none() {
-        return set_tags(clients, id, &resource.tags).await;
+        return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -13,10 +13,11 @@ use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::{incomplete, resolve};
 use super::pages::none_if_gone;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{CLUSTER_TAG, LoadBalancer, Reference, Resource, Spec, Tags};
+use crate::resource::{CLUSTER_TAG, LoadBalancer, Reference, Spec, Tags};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeLoadBalancers";
 const MODIFY: &str = "elasticloadbalancing:ModifyLoadBalancerAttributes";
@@ -120,73 +121,62 @@ fn resolved<'a>(
     references.map(|reference| resolve(action, reference, ids).map(str::to_owned)).collect()
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &LoadBalancer,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, spec: &LoadBalancer, _token: &str) -> Result<String, Failure> {
     let action = "elasticloadbalancing:CreateLoadBalancer";
     let scheme = match spec.internet_facing {
         true => LoadBalancerSchemeEnum::InternetFacing,
         false => LoadBalancerSchemeEnum::Internal,
     };
-    let call = clients
+    let call = cx
+        .clients
         .elb
         .create_load_balancer()
-        .name(&resource.name)
+        .name(&cx.resource.name)
         .r#type(LoadBalancerTypeEnum::Application)
         .scheme(scheme)
-        .set_subnets(Some(resolved(action, spec.subnets.iter(), ids)?))
-        .set_security_groups(Some(resolved(action, spec.groups.iter(), ids)?))
-        .set_tags(elb_tags(&resource.tags));
-    let answer = clients.call(action, Effect::Create, call.send()).await?;
+        .set_subnets(Some(resolved(action, spec.subnets.iter(), cx.ids)?))
+        .set_security_groups(Some(resolved(action, spec.groups.iter(), cx.ids)?))
+        .set_tags(elb_tags(&cx.resource.tags));
+    let answer = cx.clients.call(action, Effect::Create, call.send()).await?;
     let arn = answer.load_balancers().first().and_then(types::LoadBalancer::load_balancer_arn);
     arn.map(str::to_owned).ok_or_else(|| incomplete(action, "ARN", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &LoadBalancer,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let balancers = named(clients, &resource.name).await?;
-    only_ours(clients, resource, balancers.into_iter().filter_map(|one| one.load_balancer_arn).collect()).await
+pub(super) async fn find(cx: Context<'_>, _spec: &LoadBalancer) -> Result<Vec<String>, Failure> {
+    let balancers = named(cx.clients, &cx.resource.name).await?;
+    only_ours(cx.clients, cx.resource, balancers.into_iter().filter_map(|one| one.load_balancer_arn).collect()).await
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &LoadBalancer,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if changes.is_none() || any_differs(changes, &["drop invalid headers", "idle timeout"]) {
         let attribute = |key: &str, value: String| LoadBalancerAttribute::builder().key(key).value(value).build();
-        let call = clients
+        let call = cx
+            .clients
             .elb
             .modify_load_balancer_attributes()
             .load_balancer_arn(id)
             .attributes(attribute(DROP_INVALID_HEADERS, spec.drop_invalid_headers.to_string()))
             .attributes(attribute(IDLE_TIMEOUT, spec.idle_timeout_seconds.to_string()));
-        clients.call(MODIFY, Effect::Idempotent, call.send()).await?;
+        cx.clients.call(MODIFY, Effect::Idempotent, call.send()).await?;
     }
     if any_differs(changes, &["subnets"]) {
         let action = "elasticloadbalancing:SetSubnets";
-        let subnets = resolved(action, spec.subnets.iter(), ids)?;
-        let call = clients.elb.set_subnets().load_balancer_arn(id).set_subnets(Some(subnets));
-        clients.call(action, Effect::Idempotent, call.send()).await?;
+        let subnets = resolved(action, spec.subnets.iter(), cx.ids)?;
+        let call = cx.clients.elb.set_subnets().load_balancer_arn(id).set_subnets(Some(subnets));
+        cx.clients.call(action, Effect::Idempotent, call.send()).await?;
     }
     if any_differs(changes, &["groups"]) {
         let action = "elasticloadbalancing:SetSecurityGroups";
-        let groups = resolved(action, spec.groups.iter(), ids)?;
-        let call = clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
-        clients.call(action, Effect::Idempotent, call.send()).await?;
+        let groups = resolved(action, spec.groups.iter(), cx.ids)?;
+        let call = cx.clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
+        cx.clients.call(action, Effect::Idempotent, call.send()).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

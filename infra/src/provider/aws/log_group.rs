@@ -11,11 +11,11 @@ use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::incomplete;
 use super::scope::Scope;
-use super::verbs::{gone, if_there, is_it, tags_differ, there, to_set};
+use super::verbs::{Context, gone, if_there, is_it, tags_differ, there, to_set};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Kind, LogGroup, Resource, Spec, Tags};
+use crate::provider::{Class, Failure};
+use crate::resource::{Kind, LogGroup, Spec, Tags};
 
 const CREATE: &str = "logs:CreateLogGroup";
 const DELETE: &str = "logs:DeleteLogGroup";
@@ -69,48 +69,36 @@ fn map(tags: &Tags) -> HashMap<String, String> {
 }
 
 /// Makes it. The cloud refuses a second one of the same name.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &LogGroup,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let call = clients.logs.create_log_group().log_group_name(&resource.name).set_tags(Some(map(&resource.tags)));
-    clients.call(CREATE, Effect::Idempotent, call.send()).await?;
-    Ok(resource.name.clone())
+pub(super) async fn create(cx: Context<'_>, _spec: &LogGroup, _token: &str) -> Result<String, Failure> {
+    let call =
+        cx.clients.logs.create_log_group().log_group_name(&cx.resource.name).set_tags(Some(map(&cx.resource.tags)));
+    cx.clients.call(CREATE, Effect::Idempotent, call.send()).await?;
+    Ok(cx.resource.name.clone())
 }
 
 /// By name, if it is ours.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &LogGroup,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let Some(group) = by_name(clients, &resource.name).await? else { return Ok(Vec::new()) };
-    let tags = if_there(tags(clients, &group).await)?;
-    let ours = tags.is_some_and(|tags| is_it(&tags, resource));
-    Ok(ours.then(|| resource.name.clone()).into_iter().collect())
+pub(super) async fn find(cx: Context<'_>, _spec: &LogGroup) -> Result<Vec<String>, Failure> {
+    let Some(group) = by_name(cx.clients, &cx.resource.name).await? else { return Ok(Vec::new()) };
+    let tags = if_there(tags(cx.clients, &group).await)?;
+    let ours = tags.is_some_and(|tags| is_it(&tags, cx.resource));
+    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
 /// Sets retention and tags.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &LogGroup,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     if to_set(changes, "retention days") {
-        retain(clients, id, spec.retention_days).await?;
+        retain(cx.clients, id, spec.retention_days).await?;
     }
     if tags_differ(changes) {
-        let group = by_name(clients, id).await?.ok_or_else(|| gone(TAG, id))?;
+        let group = by_name(cx.clients, id).await?.ok_or_else(|| gone(TAG, id))?;
         let arn = arn(&group).ok_or_else(|| incomplete(DESCRIBE, "ARN", Class::Invalid))?;
-        let call = clients.logs.tag_resource().resource_arn(arn).set_tags(Some(map(&resource.tags)));
-        clients.call(TAG, Effect::Idempotent, call.send()).await?;
+        let call = cx.clients.logs.tag_resource().resource_arn(arn).set_tags(Some(map(&cx.resource.tags)));
+        cx.clients.call(TAG, Effect::Idempotent, call.send()).await?;
     }
     Ok(())
 }

@@ -2,17 +2,19 @@
 //!
 //! A deleted one is never told. A failed one is, with the cloud's reason: it never mends by itself.
 
+use aws_sdk_ec2::operation::create_nat_gateway::builders::CreateNatGatewayFluentBuilder;
 use aws_sdk_ec2::types::{self, ConnectivityType, Filter, NatGatewayState, ResourceType};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, of_cluster, resolve, tag_specification};
+use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
+use crate::provider::{Class, Failure};
 use crate::resource::{NatGateway, Reference, Resource, Spec};
 
 const DESCRIBE: &str = "ec2:DescribeNatGateways";
@@ -59,24 +61,21 @@ fn why(gateway: &types::NatGateway) -> String {
     }
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &NatGateway,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    refuse_while_predecessor_goes(clients, resource, resolve(CREATE, &spec.address, ids)?).await?;
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &NatGateway) -> Result<CreateNatGatewayFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_nat_gateway()
         .connectivity_type(ConnectivityType::Public)
-        .subnet_id(resolve(CREATE, &spec.subnet, ids)?)
-        .allocation_id(resolve(CREATE, &spec.address, ids)?)
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::Natgateway, resource))
-        .send();
-    let answer = clients.call(CREATE, Effect::Create, call).await?;
+        .subnet_id(cx.resolve(CREATE, &spec.subnet)?)
+        .allocation_id(cx.resolve(CREATE, &spec.address)?)
+        .tag_specifications(tag_specification(ResourceType::Natgateway, cx.resource)))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &NatGateway, token: &str) -> Result<String, Failure> {
+    refuse_while_predecessor_goes(cx.clients, cx.resource, cx.resolve(CREATE, &spec.address)?).await?;
+    let call = request(cx, spec)?.client_token(token).send();
+    let answer = cx.clients.call(CREATE, Effect::Create, call).await?;
     let id = answer.nat_gateway.and_then(|gateway| gateway.nat_gateway_id);
     id.ok_or_else(|| incomplete(CREATE, "nat gateway id", Class::Unknown))
 }
@@ -102,14 +101,9 @@ fn keeps(gateway: &types::NatGateway, address: &str) -> bool {
         && gateway.nat_gateway_addresses().iter().any(|one| one.allocation_id() == Some(address))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &NatGateway,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let subnet = resolve(DESCRIBE, &spec.subnet, ids)?;
-    let gateways = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &NatGateway) -> Result<Vec<String>, Failure> {
+    let subnet = cx.resolve(DESCRIBE, &spec.subnet)?;
+    let gateways = list(cx.clients, &of_resource(cx.resource)).await?;
     // One that is going, or that stands elsewhere, is not what was just made.
     let same = |gateway: &types::NatGateway| {
         gateway.subnet_id() == Some(subnet) && gateway.state() != Some(&NatGatewayState::Deleting)
@@ -118,14 +112,12 @@ pub(super) async fn find(
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &NatGateway,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

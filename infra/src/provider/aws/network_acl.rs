@@ -3,20 +3,21 @@
 //! A list that still filters a subnet cannot be deleted: the association goes first, back to the network's default
 //! list. Default lists are never touched.
 
+use aws_sdk_ec2::operation::create_network_acl::builders::CreateNetworkAclFluentBuilder;
 use aws_sdk_ec2::types::{Filter, NetworkAcl as Answer, ResourceType};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{filter, incomplete, of_cluster, resolve, tag_specification};
+use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
-use super::verbs::{if_there, there};
+use super::verbs::{Context, if_there, there};
 use super::{network_acl_association, network_acl_entry};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{NetworkAcl, Reference, Resource, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{NetworkAcl, Reference, Spec};
 
 const CREATE: &str = "ec2:CreateNetworkAcl";
 const DELETE: &str = "ec2:DeleteNetworkAcl";
@@ -50,47 +51,38 @@ fn seen(acl: &Answer) -> Option<Found> {
     Some(found(acl.network_acl_id()?, acl.tags(), Spec::NetworkAcl(spec), Condition::Ready))
 }
 
-/// Makes it. The client token protects a repeated call on AWS, but not on everything that speaks its protocol.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &NetworkAcl,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &NetworkAcl) -> Result<CreateNetworkAclFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_network_acl()
-        .vpc_id(resolve(CREATE, &spec.vpc, ids)?)
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::NetworkAcl, resource));
-    let answer = clients.call(CREATE, Effect::Create, call.send()).await?;
+        .vpc_id(cx.resolve(CREATE, &spec.vpc)?)
+        .tag_specifications(tag_specification(ResourceType::NetworkAcl, cx.resource)))
+}
+
+/// Makes it. The client token protects a repeated call on AWS, but not on everything that speaks its protocol.
+pub(super) async fn create(cx: Context<'_>, spec: &NetworkAcl, token: &str) -> Result<String, Failure> {
+    let call = request(cx, spec)?.client_token(token);
+    let answer = cx.clients.call(CREATE, Effect::Create, call.send()).await?;
     let acl = answer.network_acl.and_then(|acl| acl.network_acl_id);
     acl.ok_or_else(|| incomplete(CREATE, "list id", Class::Unknown))
 }
 
 /// By tags inside its network.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &NetworkAcl,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let mut filters = of_resource(resource);
-    filters.push(filter("vpc-id", resolve(DESCRIBE, &spec.vpc, ids)?));
-    Ok(describe(clients, &filters).await?.into_iter().filter_map(|acl| acl.network_acl_id).collect())
+pub(super) async fn find(cx: Context<'_>, spec: &NetworkAcl) -> Result<Vec<String>, Failure> {
+    let mut filters = of_resource(cx.resource);
+    filters.push(filter("vpc-id", cx.resolve(DESCRIBE, &spec.vpc)?));
+    Ok(describe(cx.clients, &filters).await?.into_iter().filter_map(|acl| acl.network_acl_id).collect())
 }
 
 /// Sets tags; nothing else can differ.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &NetworkAcl,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// Ready as soon as it is there.

@@ -13,11 +13,11 @@ use super::failure::Effect;
 use super::identity::{filter, incomplete, resolve};
 use super::network_acl::{self, DESCRIBE};
 use super::tagged::untagged;
-use super::verbs::{MAX_FILTER_VALUES, gone, not_yet};
+use super::verbs::{Context, MAX_FILTER_VALUES, gone, not_yet};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{NetworkAclAssociation, Reference, Resource, Spec};
+use crate::resource::{NetworkAclAssociation, Reference, Spec};
 
 const REPLACE: &str = "ec2:ReplaceNetworkAclAssociation";
 const SUFFIX: &str = "/acl";
@@ -89,14 +89,8 @@ fn subnet_of(id: &str) -> &str {
 }
 
 /// Switches the subnet to the wanted list, unless it uses it already.
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &NetworkAclAssociation,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    switch(clients, spec, ids).await
+pub(super) async fn create(cx: Context<'_>, spec: &NetworkAclAssociation, _token: &str) -> Result<String, Failure> {
+    switch(cx.clients, spec, cx.ids).await
 }
 
 async fn switch(clients: &Clients, spec: &NetworkAclAssociation, ids: &Ids) -> Result<String, Failure> {
@@ -114,30 +108,23 @@ async fn replace(clients: &Clients, association: &str, acl: &str) -> Result<(), 
 }
 
 /// Found only when the subnet uses the wanted list.
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &NetworkAclAssociation,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let (subnet, acl) = (resolve(DESCRIBE, &spec.subnet, ids)?, resolve(DESCRIBE, &spec.acl, ids)?);
-    let current = of_subnet(clients, subnet).await?.filter(|current| current.acl == acl);
+pub(super) async fn find(cx: Context<'_>, spec: &NetworkAclAssociation) -> Result<Vec<String>, Failure> {
+    let (subnet, acl) = (cx.resolve(DESCRIBE, &spec.subnet)?, cx.resolve(DESCRIBE, &spec.acl)?);
+    let current = of_subnet(cx.clients, subnet).await?.filter(|current| current.acl == acl);
     Ok(current.map(|current| id_of(&current.subnet)).into_iter().collect())
 }
 
 /// Switches the subnet if it uses another list. After a create it does not.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     _id: &str,
-    _resource: &Resource,
     spec: &NetworkAclAssociation,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if changes.is_none_or(<[_]>::is_empty) {
         return Ok(());
     }
-    switch(clients, spec, ids).await.map(|_| ())
+    switch(cx.clients, spec, cx.ids).await.map(|_| ())
 }
 
 /// Ready while the subnet uses a list of its own; gone while it uses the default one.

@@ -3,18 +3,18 @@
 //! They are told by `network_acl`, all except the cloud's own last one. An entry is replaced whole: EC2 has
 //! no call that changes a part.
 
+use aws_sdk_ec2::operation::create_network_acl_entry::builders::CreateNetworkAclEntryFluentBuilder;
 use aws_sdk_ec2::types::{IcmpTypeCode, NetworkAcl as List, NetworkAclEntry as Answer, PortRange as Ports, RuleAction};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::resolve;
 use super::network_acl::{self, DESCRIBE};
 use super::tagged::untagged;
-use super::verbs::{gone, there};
+use super::verbs::{Context, gone, there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Failure, Ids};
-use crate::resource::{Direction, NetworkAclEntry, PortRange, Reference, Resource, Spec};
+use crate::provider::Failure;
+use crate::resource::{Direction, NetworkAclEntry, PortRange, Reference, Spec};
 use crate::verify::snapshot::ListEntry;
 
 const CREATE: &str = "ec2:CreateNetworkAclEntry";
@@ -124,29 +124,23 @@ fn icmp_type_code(ports: Option<PortRange>) -> IcmpTypeCode {
     IcmpTypeCode::builder().r#type(ports.from).code(ports.to).build()
 }
 
+pub(super) fn request(cx: Context<'_>, spec: &NetworkAclEntry) -> Result<CreateNetworkAclEntryFluentBuilder, Failure> {
+    let acl = cx.resolve(CREATE, &spec.acl)?;
+    Ok(say!(cx.clients.ec2.create_network_acl_entry(), acl, spec))
+}
+
 /// Makes it. The cloud refuses a second one with the same number.
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &NetworkAclEntry,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let acl = resolve(CREATE, &spec.acl, ids)?;
-    let call = say!(clients.ec2.create_network_acl_entry(), acl, spec);
-    clients.call(CREATE, Effect::Idempotent, call.send()).await?;
+pub(super) async fn create(cx: Context<'_>, spec: &NetworkAclEntry, _token: &str) -> Result<String, Failure> {
+    let acl = cx.resolve(CREATE, &spec.acl)?;
+    let call = request(cx, spec)?;
+    cx.clients.call(CREATE, Effect::Idempotent, call.send()).await?;
     Ok(id_of(acl, spec))
 }
 
 /// By its place: what stands there already is put right, whatever it says, since the list is ours.
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &NetworkAclEntry,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let acl = resolve(DESCRIBE, &spec.acl, ids)?;
-    let list = network_acl::by_id(clients, acl).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &NetworkAclEntry) -> Result<Vec<String>, Failure> {
+    let acl = cx.resolve(DESCRIBE, &spec.acl)?;
+    let list = network_acl::by_id(cx.clients, acl).await?;
     let same = |entry: &Answer| {
         spec_of(acl, entry).is_some_and(|seen| (seen.direction, seen.number) == (spec.direction, spec.number))
     };
@@ -156,18 +150,16 @@ pub(super) async fn find(
 
 /// Replaces it whole if anything differs or may differ.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     _id: &str,
-    _resource: &Resource,
     spec: &NetworkAclEntry,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if changes.is_some_and(<[_]>::is_empty) {
         return Ok(());
     }
-    let call = say!(clients.ec2.replace_network_acl_entry(), resolve(REPLACE, &spec.acl, ids)?, spec);
-    clients.call(REPLACE, Effect::Idempotent, call.send()).await.map(|_| ())
+    let call = say!(cx.clients.ec2.replace_network_acl_entry(), cx.resolve(REPLACE, &spec.acl)?, spec);
+    cx.clients.call(REPLACE, Effect::Idempotent, call.send()).await.map(|_| ())
 }
 
 /// Ready as soon as it is there.

@@ -14,14 +14,14 @@ use tokio::io::AsyncReadExt;
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::resolve;
 use super::material::{MAX_ARTIFACT_BYTES, Material, MaterialError};
 use super::scope::Scope;
 use super::tagged::untagged;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Kind, Object, Reference, Resource, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{Kind, Object, Reference, Spec};
 
 const HEAD: &str = "s3:HeadObject";
 const PUT: &str = "s3:PutObject";
@@ -129,44 +129,35 @@ async fn put(clients: &Clients, bucket: &str, spec: &Object, material: &dyn Mate
 }
 
 pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
+    cx: Context<'_>,
     spec: &Object,
-    ids: &Ids,
     _token: &str,
     material: &dyn Material,
 ) -> Result<String, Failure> {
-    let bucket = resolve(PUT, &spec.bucket, ids)?;
-    put(clients, bucket, spec, material).await?;
+    let bucket = cx.resolve(PUT, &spec.bucket)?;
+    put(cx.clients, bucket, spec, material).await?;
     Ok(id_of(bucket, &spec.path))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &Object,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let bucket = resolve(HEAD, &spec.bucket, ids)?;
-    let there = digest(clients, bucket, &spec.path).await?.is_some_and(|digest| digest == spec.sha256);
+pub(super) async fn find(cx: Context<'_>, spec: &Object) -> Result<Vec<String>, Failure> {
+    let bucket = cx.resolve(HEAD, &spec.bucket)?;
+    let there = digest(cx.clients, bucket, &spec.path).await?.is_some_and(|digest| digest == spec.sha256);
     Ok(there.then(|| id_of(bucket, &spec.path)).into_iter().collect())
 }
 
 /// Sends it again if its digest differs.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    _resource: &Resource,
     spec: &Object,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
     material: &dyn Material,
 ) -> Result<(), Failure> {
     if !any_differs(changes, &["sha256"]) {
         return Ok(());
     }
     let (bucket, _) = parts(PUT, id)?;
-    put(clients, bucket, spec, material).await
+    put(cx.clients, bucket, spec, material).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -188,6 +179,7 @@ mod tests {
 
     use super::*;
     use crate::resource::Key;
+    use crate::resource::Resource;
 
     #[test]
     fn ids_are_taken_apart_at_the_first_slash() {

@@ -15,10 +15,10 @@ use super::failure::Effect;
 use super::identity::incomplete;
 use super::material::Material;
 use super::scope::Scope;
-use super::verbs::{if_there, is_it};
+use super::verbs::{Context, if_there, is_it};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
+use crate::provider::{Class, Failure};
 use crate::resource::{CLUSTER_TAG, Kind, MANAGED_BY, Parameter, ROLE_TAG, Resource, Spec, Tags};
 use crate::user_data::tokens::{is_further_part, part_name, parts};
 
@@ -151,18 +151,16 @@ fn translate(name: &str, parameter: &ParameterMetadata, tags: Tags) -> Found {
 }
 
 pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
+    cx: Context<'_>,
     spec: &Parameter,
-    _ids: &Ids,
     _token: &str,
     material: &dyn Material,
 ) -> Result<String, Failure> {
-    let secret = material.parameter(&resource.key.role).map_err(|error| error.into_failure(PUT))?;
-    let values = values(&resource.name, secret.expose());
-    put_further(clients, &resource.name, &values, &resource.tags).await?;
-    put_new(clients, &resource.name, spec.secure, &values[0], &resource.tags).await?;
-    Ok(resource.name.clone())
+    let secret = material.parameter(&cx.resource.key.role).map_err(|error| error.into_failure(PUT))?;
+    let values = values(&cx.resource.name, secret.expose());
+    put_further(cx.clients, &cx.resource.name, &values, &cx.resource.tags).await?;
+    put_new(cx.clients, &cx.resource.name, spec.secure, &values[0], &cx.resource.tags).await?;
+    Ok(cx.resource.name.clone())
 }
 
 /// The value, and those that it goes on in.
@@ -221,17 +219,12 @@ async fn delete_further(clients: &Clients, first: &str, from: usize) -> Result<(
     Ok(())
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Parameter,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    if !called(clients, &resource.name).await? {
+pub(super) async fn find(cx: Context<'_>, _spec: &Parameter) -> Result<Vec<String>, Failure> {
+    if !called(cx.clients, &cx.resource.name).await? {
         return Ok(Vec::new());
     }
-    let tags = tags(clients, &resource.name).await?.unwrap_or_default();
-    Ok(is_it(&tags, resource).then(|| resource.name.clone()).into_iter().collect())
+    let tags = tags(cx.clients, &cx.resource.name).await?.unwrap_or_default();
+    Ok(is_it(&tags, cx.resource).then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
 /// Writes another value over the one that is there; its kind and tags stay. One that is not there is made with the
@@ -259,21 +252,19 @@ pub(super) async fn continue_list(
 
 /// Tags only: a value that is there stays.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &Parameter,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     let action = "ssm:AddTagsToResource";
-    let tags = tags_to_mend(resource, changes);
+    let tags = tags_to_mend(cx.resource, changes);
     if tags.is_empty() {
         return Ok(());
     }
-    let call = clients.ssm.add_tags_to_resource().resource_type(ResourceTypeForTagging::Parameter).resource_id(id);
+    let call = cx.clients.ssm.add_tags_to_resource().resource_type(ResourceTypeForTagging::Parameter).resource_id(id);
     let call = call.set_tags(Some(ssm_tags(action, &tags)?)).send();
-    clients.call(action, Effect::Idempotent, call).await.map(drop)
+    cx.clients.call(action, Effect::Idempotent, call).await.map(drop)
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -14,11 +14,11 @@ use super::failure::Effect;
 use super::identity::incomplete;
 use super::policy_document::canonical;
 use super::scope::Scope;
-use super::verbs::{if_there, is_it, tags_differ, there, to_set};
+use super::verbs::{Context, if_there, is_it, tags_differ, there, to_set};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{CLUSTER_TAG, Kind, Resource, Role, Spec, Tags};
+use crate::provider::{Class, Failure};
+use crate::resource::{CLUSTER_TAG, Kind, Role, Spec, Tags};
 
 const CREATE: &str = "iam:CreateRole";
 const DELETE: &str = "iam:DeleteRole";
@@ -109,74 +109,62 @@ async fn attached(clients: &Clients, name: &str) -> Result<Vec<String>, Failure>
 }
 
 /// Makes it, with its trust and tags. The cloud refuses a second one of the same name.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Role,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) async fn create(cx: Context<'_>, spec: &Role, _token: &str) -> Result<String, Failure> {
+    let call = cx
+        .clients
         .iam
         .create_role()
-        .role_name(&resource.name)
+        .role_name(&cx.resource.name)
         .assume_role_policy_document(&spec.trust)
         .set_permissions_boundary(spec.boundary.clone())
-        .set_tags(Some(iam_tags(&resource.tags)));
-    clients.call(CREATE, Effect::Idempotent, call.send()).await?;
-    Ok(resource.name.clone())
+        .set_tags(Some(iam_tags(&cx.resource.tags)));
+    cx.clients.call(CREATE, Effect::Idempotent, call.send()).await?;
+    Ok(cx.resource.name.clone())
 }
 
 /// By name, if it is ours.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Role,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let role = by_name(clients, &resource.name).await?;
-    let ours = role.is_some_and(|role| is_it(&tags_of(role.tags()), resource));
-    Ok(ours.then(|| resource.name.clone()).into_iter().collect())
+pub(super) async fn find(cx: Context<'_>, _spec: &Role) -> Result<Vec<String>, Failure> {
+    let role = by_name(cx.clients, &cx.resource.name).await?;
+    let ours = role.is_some_and(|role| is_it(&tags_of(role.tags()), cx.resource));
+    Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
 /// Sets trust, policies and tags; policies that are not wanted go.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Role,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     if let Some(boundary) =
         spec.boundary.as_ref().filter(|_| changes.is_some() && to_set(changes, "permissions boundary"))
     {
-        let call = clients.iam.put_role_permissions_boundary().role_name(id).permissions_boundary(boundary);
-        clients.call("iam:PutRolePermissionsBoundary", Effect::Idempotent, call.send()).await?;
+        let call = cx.clients.iam.put_role_permissions_boundary().role_name(id).permissions_boundary(boundary);
+        cx.clients.call("iam:PutRolePermissionsBoundary", Effect::Idempotent, call.send()).await?;
     }
     if changes.is_some() && to_set(changes, "trust") {
-        let call = clients.iam.update_assume_role_policy().role_name(id).policy_document(&spec.trust);
-        clients.call("iam:UpdateAssumeRolePolicy", Effect::Idempotent, call.send()).await?;
+        let call = cx.clients.iam.update_assume_role_policy().role_name(id).policy_document(&spec.trust);
+        cx.clients.call("iam:UpdateAssumeRolePolicy", Effect::Idempotent, call.send()).await?;
     }
     if to_set(changes, "policies") {
         for (name, document) in &spec.policies {
-            let call = clients.iam.put_role_policy().role_name(id).policy_name(name).policy_document(document);
-            clients.call("iam:PutRolePolicy", Effect::Idempotent, call.send()).await?;
+            let call = cx.clients.iam.put_role_policy().role_name(id).policy_name(name).policy_document(document);
+            cx.clients.call("iam:PutRolePolicy", Effect::Idempotent, call.send()).await?;
         }
-        let extra = inline(clients, id).await?.into_iter().filter(|name| !spec.policies.contains_key(name));
-        remove_inline(clients, id, extra).await?;
+        let extra = inline(cx.clients, id).await?.into_iter().filter(|name| !spec.policies.contains_key(name));
+        remove_inline(cx.clients, id, extra).await?;
     }
     if to_set(changes, "managed policies") {
-        let there = attached(clients, id).await?;
+        let there = attached(cx.clients, id).await?;
         for arn in spec.managed_policies.iter().filter(|arn| !there.contains(arn)) {
-            let call = clients.iam.attach_role_policy().role_name(id).policy_arn(arn);
-            clients.call("iam:AttachRolePolicy", Effect::Idempotent, call.send()).await?;
+            let call = cx.clients.iam.attach_role_policy().role_name(id).policy_arn(arn);
+            cx.clients.call("iam:AttachRolePolicy", Effect::Idempotent, call.send()).await?;
         }
-        detach(clients, id, there.into_iter().filter(|arn| !spec.managed_policies.contains(arn))).await?;
+        detach(cx.clients, id, there.into_iter().filter(|arn| !spec.managed_policies.contains(arn))).await?;
     }
     if tags_differ(changes) {
-        let call = clients.iam.tag_role().role_name(id).set_tags(Some(iam_tags(&resource.tags)));
-        clients.call("iam:TagRole", Effect::Idempotent, call.send()).await?;
+        let call = cx.clients.iam.tag_role().role_name(id).set_tags(Some(iam_tags(&cx.resource.tags)));
+        cx.clients.call("iam:TagRole", Effect::Idempotent, call.send()).await?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! Told are only routes that somebody set and can take away: not `local` ones, not those of gateway endpoints, not
 //! those that a VPN gateway propagates. A route whose target is gone leads to nothing.
 
+use aws_sdk_ec2::operation::create_route::builders::CreateRouteFluentBuilder;
 use aws_sdk_ec2::types::{self, RouteOrigin, RouteState};
 
 use super::clients::Clients;
@@ -10,11 +11,11 @@ use super::failure::Effect;
 use super::identity::resolve;
 use super::route_table::{self, DESCRIBE};
 use super::tagged::{differs, untagged};
-use super::verbs::not_yet;
+use super::verbs::{Context, not_yet};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, Route, RouteTarget, Spec};
+use crate::resource::{Reference, Route, RouteTarget, Spec};
 
 const CREATE: &str = "ec2:CreateRoute";
 const REPLACE: &str = "ec2:ReplaceRoute";
@@ -135,17 +136,12 @@ fn wanted_target(action: &str, target: &RouteTarget, ids: &Ids) -> Result<Target
     })
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &Route,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let table = resolve(CREATE, &spec.table, ids)?;
-    let target = wanted_target(CREATE, &spec.target, ids)?;
+pub(super) fn request(cx: Context<'_>, spec: &Route) -> Result<CreateRouteFluentBuilder, Failure> {
+    let table = cx.resolve(CREATE, &spec.table)?;
+    let target = wanted_target(CREATE, &spec.target, cx.ids)?;
     let [v4, v6, list] = families(&spec.destination);
-    let call = clients
+    Ok(cx
+        .clients
         .ec2
         .create_route()
         .route_table_id(table)
@@ -155,38 +151,36 @@ pub(super) async fn create(
         .set_gateway_id(target.gateway)
         .set_nat_gateway_id(target.nat_gateway)
         .set_vpc_peering_connection_id(target.peering)
-        .set_transit_gateway_id(target.transit_gateway)
-        .send();
-    clients.call(CREATE, Effect::Create, call).await?;
+        .set_transit_gateway_id(target.transit_gateway))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &Route, _token: &str) -> Result<String, Failure> {
+    let table = cx.resolve(CREATE, &spec.table)?;
+    let call = request(cx, spec)?.send();
+    cx.clients.call(CREATE, Effect::Create, call).await?;
     Ok(compose(table, &spec.destination))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &Route,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let id = compose(resolve(DESCRIBE, &spec.table, ids)?, &spec.destination);
-    Ok(if is_there(clients, &id).await? { vec![id] } else { Vec::new() })
+pub(super) async fn find(cx: Context<'_>, spec: &Route) -> Result<Vec<String>, Failure> {
+    let id = compose(cx.resolve(DESCRIBE, &spec.table)?, &spec.destination);
+    Ok(if is_there(cx.clients, &id).await? { vec![id] } else { Vec::new() })
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    _resource: &Resource,
     spec: &Route,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     let (table, destination) = parts(REPLACE, id)?;
     // One that was found in place of a new one may lead anywhere: the table is ours, so it is put right.
-    if !differs(changes, "target") && (changes.is_some() || leads_to(clients, id, spec, ids).await?) {
+    if !differs(changes, "target") && (changes.is_some() || leads_to(cx.clients, id, spec, cx.ids).await?) {
         return Ok(());
     }
-    let target = wanted_target(REPLACE, &spec.target, ids)?;
+    let target = wanted_target(REPLACE, &spec.target, cx.ids)?;
     let [v4, v6, list] = families(destination);
-    let call = clients
+    let call = cx
+        .clients
         .ec2
         .replace_route()
         .route_table_id(table)
@@ -198,7 +192,7 @@ pub(super) async fn configure(
         .set_vpc_peering_connection_id(target.peering)
         .set_transit_gateway_id(target.transit_gateway)
         .send();
-    clients.call(REPLACE, Effect::Idempotent, call).await.map(drop)
+    cx.clients.call(REPLACE, Effect::Idempotent, call).await.map(drop)
 }
 
 async fn is_there(clients: &Clients, id: &str) -> Result<bool, Failure> {

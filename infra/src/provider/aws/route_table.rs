@@ -3,19 +3,21 @@
 //! Three kinds stand in one answer: `observe` tells all of them, so that they are of one moment and cost one call.
 //! `route` and `route_table_association` next to this file change them.
 
+use aws_sdk_ec2::operation::create_route_table::builders::CreateRouteTableFluentBuilder;
 use aws_sdk_ec2::types::{self, Filter, ResourceType};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, of_cluster, resolve, tag_specification};
+use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
+use super::verbs::Context;
 use super::{route, route_table_association};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, RouteTable, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, RouteTable, Spec};
 
 pub(super) const DESCRIBE: &str = "ec2:DescribeRouteTables";
 const CREATE: &str = "ec2:CreateRouteTable";
@@ -50,47 +52,37 @@ fn seen(table: &types::RouteTable) -> Option<Found> {
     Some(found(table.route_table_id()?, table.tags(), Spec::RouteTable(spec), Condition::Ready))
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &RouteTable,
-    ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &RouteTable) -> Result<CreateRouteTableFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_route_table()
-        .vpc_id(resolve(CREATE, &spec.vpc, ids)?)
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::RouteTable, resource))
-        .send();
-    let answer = clients.call(CREATE, Effect::Create, call).await?;
+        .vpc_id(cx.resolve(CREATE, &spec.vpc)?)
+        .tag_specifications(tag_specification(ResourceType::RouteTable, cx.resource)))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &RouteTable, token: &str) -> Result<String, Failure> {
+    let call = request(cx, spec)?.client_token(token).send();
+    let answer = cx.clients.call(CREATE, Effect::Create, call).await?;
     let id = answer.route_table.and_then(|table| table.route_table_id);
     id.ok_or_else(|| incomplete(CREATE, "route table id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &RouteTable,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let vpc = resolve(DESCRIBE, &spec.vpc, ids)?;
-    let tables = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &RouteTable) -> Result<Vec<String>, Failure> {
+    let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
+    let tables = list(cx.clients, &of_resource(cx.resource)).await?;
     // One of another network, with the same tags, is a duplicate's.
     let same = |table: &types::RouteTable| table.vpc_id() == Some(vpc);
     Ok(tables.into_iter().filter(same).filter_map(|table| table.route_table_id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     _spec: &RouteTable,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

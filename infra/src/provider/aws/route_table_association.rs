@@ -4,18 +4,19 @@
 //! change; the subnet does, and has one association at most. A subnet without any uses its network's main table,
 //! which is never told.
 
+use aws_sdk_ec2::operation::associate_route_table::builders::AssociateRouteTableFluentBuilder;
 use aws_sdk_ec2::types::{self, RouteTableAssociationStateCode};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, resolve};
+use super::identity::incomplete;
 use super::route_table::{self, DESCRIBE};
 use super::tagged::{differs, untagged};
-use super::verbs::MAX_FILTER_VALUES;
+use super::verbs::{Context, MAX_FILTER_VALUES};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, RouteTableAssociation, Spec};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, RouteTableAssociation, Spec};
 
 const CREATE: &str = "ec2:AssociateRouteTable";
 const REPLACE: &str = "ec2:ReplaceRouteTableAssociation";
@@ -82,18 +83,19 @@ async fn of_subnet(clients: &Clients, subnet: &str) -> Result<Vec<Found>, Failur
     of(clients, &[], &[subnet.to_owned()]).await
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
+pub(super) fn request(
+    cx: Context<'_>,
     spec: &RouteTableAssociation,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let (table, subnet) = (resolve(CREATE, &spec.table, ids)?, resolve(CREATE, &spec.subnet, ids)?);
-    let call = clients.ec2.associate_route_table().route_table_id(table).subnet_id(subnet).send();
-    let answer = clients.call(CREATE, Effect::Create, call).await.map_err(taken)?;
+) -> Result<AssociateRouteTableFluentBuilder, Failure> {
+    let (table, subnet) = (cx.resolve(CREATE, &spec.table)?, cx.resolve(CREATE, &spec.subnet)?);
+    Ok(cx.clients.ec2.associate_route_table().route_table_id(table).subnet_id(subnet))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &RouteTableAssociation, _token: &str) -> Result<String, Failure> {
+    let call = request(cx, spec)?.send();
+    let answer = cx.clients.call(CREATE, Effect::Create, call).await.map_err(taken)?;
     let own = answer.association_id.ok_or_else(|| incomplete(CREATE, "association id", Class::Unknown))?;
-    Ok(format!("{subnet}/{own}"))
+    Ok(format!("{}/{own}", cx.resolve(CREATE, &spec.subnet)?))
 }
 
 /// The subnet has an association already, with this table or another: it is looked for, and put right.
@@ -102,31 +104,24 @@ fn taken(failure: Failure) -> Failure {
 }
 
 /// The subnet's association, whichever table it is with: a subnet has one at most.
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &RouteTableAssociation,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let found = of_subnet(clients, resolve(DESCRIBE, &spec.subnet, ids)?).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &RouteTableAssociation) -> Result<Vec<String>, Failure> {
+    let found = of_subnet(cx.clients, cx.resolve(DESCRIBE, &spec.subnet)?).await?;
     let lasts = |found: &Found| !matches!(found.condition, Condition::Deleting { .. } | Condition::Gone);
     Ok(found.into_iter().filter(lasts).map(|found| found.id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    _resource: &Resource,
     spec: &RouteTableAssociation,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if changes.is_some() && !differs(changes, "table") {
         return Ok(());
     }
-    let table = resolve(REPLACE, &spec.table, ids)?;
+    let table = cx.resolve(REPLACE, &spec.table)?;
     // An earlier attempt may have gone through without an answer, and the association's own id is another since.
-    let now = of_subnet(clients, parts(id).0).await?;
+    let now = of_subnet(cx.clients, parts(id).0).await?;
     let own = now.first().map_or(parts(id).1, |found| parts(&found.id).1);
     let done = now.iter().any(|found| match &found.spec {
         Spec::RouteTableAssociation(association) => association.table == Reference::Id(table.to_owned()),
@@ -135,8 +130,8 @@ pub(super) async fn configure(
     if done {
         return Ok(());
     }
-    let call = clients.ec2.replace_route_table_association().association_id(own).route_table_id(table).send();
-    clients.call(REPLACE, Effect::Idempotent, call).await.map(drop)
+    let call = cx.clients.ec2.replace_route_table_association().association_id(own).route_table_id(table).send();
+    cx.clients.call(REPLACE, Effect::Idempotent, call).await.map(drop)
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -5,20 +5,21 @@
 //! made or deleted: it is found, and goes with its network. The rules are told with their
 //! groups in one look, and live in `security_group_rule`.
 
+use aws_sdk_ec2::operation::create_security_group::builders::CreateSecurityGroupFluentBuilder;
 use aws_sdk_ec2::types::{Filter, IpPermission, IpRange, ResourceType, SecurityGroup as Answer, SecurityGroupRule};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{filter, incomplete, of_cluster, resolve, tag_specification, tags_of};
+use super::identity::{filter, incomplete, of_cluster, tag_specification, tags_of};
 use super::pages::translate;
 use super::scope::Scope;
 use super::security_group_rule;
 use super::tagged::{found, mend_tags, of_resource, set_tags};
-use super::verbs::{MAX_FILTER_VALUES, gone, if_there, not_yet, there};
+use super::verbs::{Context, MAX_FILTER_VALUES, gone, if_there, not_yet, there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, SecurityGroup, Spec, group_names};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, SecurityGroup, Spec, group_names};
 
 const CREATE: &str = "ec2:CreateSecurityGroup";
 const DELETE: &str = "ec2:DeleteSecurityGroup";
@@ -74,62 +75,54 @@ fn seen(group: &Answer) -> Option<Found> {
     Some(if found.name.is_empty() { Found { name: name.to_owned(), ..found } } else { found })
 }
 
-/// Makes it; names are unique in a network, so a second time is refused. A default group is found.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &SecurityGroup,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    if spec.default {
-        let mut known = find(clients, resource, spec, ids).await?;
-        return known.pop().ok_or_else(|| not_yet(DESCRIBE, "the network's default group"));
-    }
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &SecurityGroup) -> Result<CreateSecurityGroupFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_security_group()
-        .vpc_id(resolve(CREATE, &spec.vpc, ids)?)
-        .group_name(&resource.name)
+        .vpc_id(cx.resolve(CREATE, &spec.vpc)?)
+        .group_name(&cx.resource.name)
         .description(&spec.description)
-        .tag_specifications(tag_specification(ResourceType::SecurityGroup, resource));
-    let answer = clients.call(CREATE, Effect::Idempotent, call.send()).await?;
+        .tag_specifications(tag_specification(ResourceType::SecurityGroup, cx.resource)))
+}
+
+/// Makes it; names are unique in a network, so a second time is refused. A default group is found.
+pub(super) async fn create(cx: Context<'_>, spec: &SecurityGroup, _token: &str) -> Result<String, Failure> {
+    if spec.default {
+        let mut known = find(cx, spec).await?;
+        return known.pop().ok_or_else(|| not_yet(DESCRIBE, "the network's default group"));
+    }
+    let call = request(cx, spec)?;
+    let answer = cx.clients.call(CREATE, Effect::Idempotent, call.send()).await?;
     answer.group_id.ok_or_else(|| incomplete(CREATE, "group id", Class::Unknown))
 }
 
 /// By tags inside its network; a default group by its name.
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &SecurityGroup,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let mut filters = if spec.default { vec![filter("group-name", DEFAULT)] } else { of_resource(resource) };
-    filters.push(filter("vpc-id", resolve(DESCRIBE, &spec.vpc, ids)?));
-    Ok(describe(clients, &filters).await?.into_iter().filter_map(|group| group.group_id).collect())
+pub(super) async fn find(cx: Context<'_>, spec: &SecurityGroup) -> Result<Vec<String>, Failure> {
+    let mut filters = if spec.default { vec![filter("group-name", DEFAULT)] } else { of_resource(cx.resource) };
+    filters.push(filter("vpc-id", cx.resolve(DESCRIBE, &spec.vpc)?));
+    Ok(describe(cx.clients, &filters).await?.into_iter().filter_map(|group| group.group_id).collect())
 }
 
 /// Sets tags. After a create it also takes away the rules that the group came with.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &SecurityGroup,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
-    mend_tags(clients, id, resource, changes).await?;
+    mend_tags(cx.clients, id, cx.resource, changes).await?;
     if changes.is_none() && spec.default {
-        set_tags(clients, id, &resource.tags).await?;
+        set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
     if changes.is_none() {
-        let rules = security_group_rule::of_groups(clients, &[id.to_owned()]).await?;
+        let rules = security_group_rule::of_groups(cx.clients, &[id.to_owned()]).await?;
         if rules.is_empty() {
             // They may not be visible yet.
-            return revoke_unseen(clients, id).await;
+            return revoke_unseen(cx.clients, id).await;
         }
         let rules: Vec<_> = rules.into_iter().filter(|rule| spec.default || came_with_it(rule)).collect();
-        revoke(clients, id, &rules).await?;
+        revoke(cx.clients, id, &rules).await?;
     }
     Ok(())
 }

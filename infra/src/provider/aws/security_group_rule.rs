@@ -3,6 +3,8 @@
 //! They are told by `security_group`: all rules of the cluster's groups, also those that others added and that carry no tags. A rule's packets
 //! and peer never change: another one takes its place. Only its description and tags are mended where it is.
 
+use aws_sdk_ec2::operation::authorize_security_group_egress::builders::AuthorizeSecurityGroupEgressFluentBuilder;
+use aws_sdk_ec2::operation::authorize_security_group_ingress::builders::AuthorizeSecurityGroupIngressFluentBuilder;
 use aws_sdk_ec2::types::{
     Filter, IpPermission, IpRange, Ipv6Range, PrefixListId, ResourceType, SecurityGroupRule as Answer,
     SecurityGroupRuleRequest, SecurityGroupRuleUpdate, UserIdGroupPair,
@@ -13,11 +15,11 @@ use super::failure::Effect;
 use super::identity::{incomplete, resolve, tag_specifications, tags_of};
 use super::pages::translate;
 use super::tagged::{differs, found, mend_tags, set_tags};
-use super::verbs::{MAX_FILTER_VALUES, gone, if_there, not_yet, there};
+use super::verbs::{Context, MAX_FILTER_VALUES, gone, if_there, not_yet, there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Direction, Peer, PortRange, Reference, Resource, SecurityGroupRule, Spec};
+use crate::resource::{Direction, Peer, PortRange, Reference, SecurityGroupRule, Spec};
 
 const AUTHORIZE_IN: &str = "ec2:AuthorizeSecurityGroupIngress";
 const AUTHORIZE_OUT: &str = "ec2:AuthorizeSecurityGroupEgress";
@@ -133,28 +135,38 @@ fn permission(spec: &SecurityGroupRule) -> IpPermission {
     .build()
 }
 
-/// Makes it. The cloud refuses a second one that says the same.
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
+pub(super) fn ingress(
+    cx: Context<'_>,
     spec: &SecurityGroupRule,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let rule = resolved(AUTHORIZE_IN, spec, ids)?;
-    let (group, permission) = (rule.group.to_string(), permission(&rule));
-    let tags = tag_specifications(ResourceType::SecurityGroupRule, resource);
+) -> Result<AuthorizeSecurityGroupIngressFluentBuilder, Failure> {
+    let rule = resolved(AUTHORIZE_IN, spec, cx.ids)?;
+    let call = cx.clients.ec2.authorize_security_group_ingress().group_id(rule.group.to_string());
+    let tags = tag_specifications(ResourceType::SecurityGroupRule, cx.resource);
+    Ok(call.ip_permissions(permission(&rule)).set_tag_specifications(tags))
+}
+
+pub(super) fn egress(
+    cx: Context<'_>,
+    spec: &SecurityGroupRule,
+) -> Result<AuthorizeSecurityGroupEgressFluentBuilder, Failure> {
+    let rule = resolved(AUTHORIZE_OUT, spec, cx.ids)?;
+    let call = cx.clients.ec2.authorize_security_group_egress().group_id(rule.group.to_string());
+    let tags = tag_specifications(ResourceType::SecurityGroupRule, cx.resource);
+    Ok(call.ip_permissions(permission(&rule)).set_tag_specifications(tags))
+}
+
+/// Makes it. The cloud refuses a second one that says the same.
+pub(super) async fn create(cx: Context<'_>, spec: &SecurityGroupRule, _token: &str) -> Result<String, Failure> {
+    let rule = resolved(AUTHORIZE_IN, spec, cx.ids)?;
     let (action, made) = match spec.direction {
         Direction::In => {
-            let call = clients.ec2.authorize_security_group_ingress().group_id(group).ip_permissions(permission);
-            let call = call.set_tag_specifications(tags).send();
-            let answer = clients.call(AUTHORIZE_IN, Effect::Idempotent, call).await?;
+            let call = ingress(cx, spec)?.send();
+            let answer = cx.clients.call(AUTHORIZE_IN, Effect::Idempotent, call).await?;
             (AUTHORIZE_IN, answer.security_group_rules)
         }
         Direction::Out => {
-            let call = clients.ec2.authorize_security_group_egress().group_id(group).ip_permissions(permission);
-            let call = call.set_tag_specifications(tags).send();
-            let answer = clients.call(AUTHORIZE_OUT, Effect::Idempotent, call).await?;
+            let call = egress(cx, spec)?.send();
+            let answer = cx.clients.call(AUTHORIZE_OUT, Effect::Idempotent, call).await?;
             (AUTHORIZE_OUT, answer.security_group_rules)
         }
     };
@@ -164,7 +176,7 @@ pub(super) async fn create(
     let id = id.ok_or_else(|| incomplete(action, "rule id", Class::Unknown))?;
     // Not every endpoint keeps the description of a rule that names a group.
     if described.unwrap_or_default() != rule.description {
-        describe(clients, &id, &rule).await?;
+        describe(cx.clients, &id, &rule).await?;
     }
     Ok(id)
 }
@@ -178,14 +190,9 @@ async fn describe(clients: &Clients, id: &str, rule: &SecurityGroupRule) -> Resu
 }
 
 /// By content: what lets the same packets pass between the same two sides.
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &SecurityGroupRule,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let wanted = resolved(DESCRIBE, spec, ids)?;
-    let rules = of_groups(clients, &[wanted.group.to_string()]).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &SecurityGroupRule) -> Result<Vec<String>, Failure> {
+    let wanted = resolved(DESCRIBE, spec, cx.ids)?;
+    let rules = of_groups(cx.clients, &[wanted.group.to_string()]).await?;
     let same = rules.into_iter().filter(|rule| same_packets(&spec_of(rule), &wanted));
     Ok(same.filter_map(|rule| rule.security_group_rule_id).collect())
 }
@@ -193,29 +200,27 @@ pub(super) async fn find(
 /// Sets description and tags. After a create it looks first: the rule may be one that was there before, and then
 /// lacks both.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &SecurityGroupRule,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     let (mend, tag) = match changes {
         Some(_) => (differs(changes, "description"), false),
         None => {
-            let rule = by_id(clients, id).await?.ok_or_else(|| not_yet(DESCRIBE, id))?;
+            let rule = by_id(cx.clients, id).await?.ok_or_else(|| not_yet(DESCRIBE, id))?;
             let tags = tags_of(rule.tags());
-            let tag = resource.tags.iter().any(|(key, value)| tags.get(key) != Some(value));
+            let tag = cx.resource.tags.iter().any(|(key, value)| tags.get(key) != Some(value));
             (rule.description().unwrap_or_default() != spec.description, tag)
         }
     };
     if mend {
-        describe(clients, id, &resolved(MODIFY, spec, ids)?).await?;
+        describe(cx.clients, id, &resolved(MODIFY, spec, cx.ids)?).await?;
     }
     if tag {
-        set_tags(clients, id, &resource.tags).await?;
+        set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// The rule as the modifying call wants it, whole, with -1 for ports where there are none; `spec` holds ids.

@@ -12,6 +12,7 @@ use super::bucket::{self, Owner, none_if_gone, request};
 use super::bucket_content::clear_below;
 use super::clients::Clients;
 use super::failure::Effect;
+use super::verbs::Context;
 use crate::provider::{Class, Failure, Ids};
 use crate::resource::{Bucket, Key, Kind, Resource, Spec, Tags};
 
@@ -145,7 +146,7 @@ impl StateBucket {
     async fn create(&self, clients: &Clients) -> Result<(), Failure> {
         let resource = self.resource();
         let Spec::Bucket(spec) = &resource.spec else { return Ok(()) };
-        bucket::create(clients, &resource, spec, &Ids::new(), "").await.map(drop)
+        bucket::create(Context { clients, resource: &resource, ids: &Ids::new() }, spec, "").await.map(drop)
     }
 
     async fn put_policy(&self, clients: &Clients) -> Result<(), Failure> {

@@ -2,18 +2,20 @@
 //!
 //! Whether instances get public addresses by themselves is an attribute that a new subnet has off.
 
+use aws_sdk_ec2::operation::create_subnet::builders::CreateSubnetFluentBuilder;
 use aws_sdk_ec2::types::{self, AttributeBooleanValue, Filter, ResourceType};
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, resolve, tag_specification};
+use super::identity::{incomplete, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
 use super::tagged::{differs, found, mend_tags, of_resource};
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, Spec, Subnet};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, Spec, Subnet};
 
 const DESCRIBE: &str = "ec2:DescribeSubnets";
 const CREATE: &str = "ec2:CreateSubnet";
@@ -45,34 +47,27 @@ fn standing(subnet: &types::Subnet) -> Condition {
     }
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Subnet,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &Subnet) -> Result<CreateSubnetFluentBuilder, Failure> {
+    Ok(cx
+        .clients
         .ec2
         .create_subnet()
-        .vpc_id(resolve(CREATE, &spec.vpc, ids)?)
+        .vpc_id(cx.resolve(CREATE, &spec.vpc)?)
         .cidr_block(spec.cidr.to_string())
         .availability_zone(&spec.zone)
-        .tag_specifications(tag_specification(ResourceType::Subnet, resource))
-        .send();
-    let answer = clients.call(CREATE, Effect::Create, call).await?;
+        .tag_specifications(tag_specification(ResourceType::Subnet, cx.resource)))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &Subnet, _token: &str) -> Result<String, Failure> {
+    let call = request(cx, spec)?.send();
+    let answer = cx.clients.call(CREATE, Effect::Create, call).await?;
     let id = answer.subnet.and_then(|subnet| subnet.subnet_id);
     id.ok_or_else(|| incomplete(CREATE, "subnet id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Subnet,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let vpc = resolve(DESCRIBE, &spec.vpc, ids)?;
-    let subnets = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &Subnet) -> Result<Vec<String>, Failure> {
+    let vpc = cx.resolve(DESCRIBE, &spec.vpc)?;
+    let subnets = list(cx.clients, &of_resource(cx.resource)).await?;
     // One with the same tags elsewhere is about to be replaced.
     let same = |subnet: &types::Subnet| {
         subnet.vpc_id() == Some(vpc) && subnet.cidr_block().and_then(|cidr| cidr.parse().ok()) == Some(spec.cidr)
@@ -81,20 +76,18 @@ pub(super) async fn find(
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Subnet,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     let of_new = changes.is_none() && spec.public_addresses;
     if of_new || differs(changes, "public addresses") {
         let value = AttributeBooleanValue::builder().value(spec.public_addresses).build();
-        let call = clients.ec2.modify_subnet_attribute().subnet_id(id).map_public_ip_on_launch(value).send();
-        clients.call("ec2:ModifySubnetAttribute", Effect::Idempotent, call).await?;
+        let call = cx.clients.ec2.modify_subnet_attribute().subnet_id(id).map_public_ip_on_launch(value).send();
+        cx.clients.call("ec2:ModifySubnetAttribute", Effect::Idempotent, call).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -9,13 +9,14 @@ use super::balancer::{elb_tags, mend_tags, number, only_ours, tags_of_all};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, resolve};
+use super::identity::incomplete;
 use super::pages::none_if_gone;
 use super::scope::Scope;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{CLUSTER_TAG, Kind, Reference, Resource, Spec, Tags, TargetGroup};
+use crate::provider::{Class, Failure};
+use crate::resource::{CLUSTER_TAG, Kind, Reference, Spec, Tags, TargetGroup};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeTargetGroups";
 const DELAY: &str = "deregistration_delay.timeout_seconds";
@@ -109,20 +110,15 @@ fn protocol(name: &str) -> ProtocolEnum {
     ProtocolEnum::from(name)
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &TargetGroup,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, spec: &TargetGroup, _token: &str) -> Result<String, Failure> {
     let action = "elasticloadbalancing:CreateTargetGroup";
-    let call = clients
+    let call = cx
+        .clients
         .elb
         .create_target_group()
-        .name(&resource.name)
+        .name(&cx.resource.name)
         .target_type(TargetTypeEnum::Instance)
-        .vpc_id(resolve(action, &spec.vpc, ids)?)
+        .vpc_id(cx.resolve(action, &spec.vpc)?)
         .protocol(protocol(&spec.protocol))
         .port(spec.port.into())
         .health_check_enabled(true)
@@ -134,38 +130,32 @@ pub(super) async fn create(
         .healthy_threshold_count(number(spec.healthy_after))
         .unhealthy_threshold_count(number(spec.unhealthy_after))
         .matcher(Matcher::builder().http_code(HEALTHY_STATUS).build())
-        .set_tags(elb_tags(&resource.tags));
-    let answer = clients.call(action, Effect::Create, call.send()).await?;
+        .set_tags(elb_tags(&cx.resource.tags));
+    let answer = cx.clients.call(action, Effect::Create, call.send()).await?;
     let arn = answer.target_groups().first().and_then(types::TargetGroup::target_group_arn);
     arn.map(str::to_owned).ok_or_else(|| incomplete(action, "ARN", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &TargetGroup,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let groups = named(clients, &resource.name).await?;
-    only_ours(clients, resource, groups.into_iter().filter_map(|one| one.target_group_arn).collect()).await
+pub(super) async fn find(cx: Context<'_>, _spec: &TargetGroup) -> Result<Vec<String>, Failure> {
+    let groups = named(cx.clients, &cx.resource.name).await?;
+    only_ours(cx.clients, cx.resource, groups.into_iter().filter_map(|one| one.target_group_arn).collect()).await
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &TargetGroup,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     if changes.is_none() || any_differs(changes, &["deregistration delay"]) {
         let delay = spec.deregistration_delay_seconds.to_string();
         let attribute = TargetGroupAttribute::builder().key(DELAY).value(delay).build();
-        let call = clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();
-        clients.call("elasticloadbalancing:ModifyTargetGroupAttributes", Effect::Idempotent, call).await?;
+        let call = cx.clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();
+        cx.clients.call("elasticloadbalancing:ModifyTargetGroupAttributes", Effect::Idempotent, call).await?;
     }
     if any_differs(changes, &HEALTH_FIELDS) {
-        let call = clients
+        let call = cx
+            .clients
             .elb
             .modify_target_group()
             .target_group_arn(id)
@@ -178,9 +168,9 @@ pub(super) async fn configure(
             .unhealthy_threshold_count(number(spec.unhealthy_after))
             .matcher(Matcher::builder().http_code(HEALTHY_STATUS).build())
             .send();
-        clients.call("elasticloadbalancing:ModifyTargetGroup", Effect::Idempotent, call).await?;
+        cx.clients.call("elasticloadbalancing:ModifyTargetGroup", Effect::Idempotent, call).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

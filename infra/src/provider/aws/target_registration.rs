@@ -9,13 +9,14 @@ use aws_sdk_elasticloadbalancingv2::types::{
 
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::{incomplete, resolve};
+use super::identity::incomplete;
 use super::pages::none_if_gone;
 use super::tagged::untagged;
+use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, Spec, TargetRegistration};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, Spec, TargetRegistration};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeTargetHealth";
 
@@ -108,19 +109,13 @@ fn standing(health: Option<&TargetHealth>) -> Condition {
     }
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &TargetRegistration,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) async fn create(cx: Context<'_>, spec: &TargetRegistration, _token: &str) -> Result<String, Failure> {
     let action = "elasticloadbalancing:RegisterTargets";
-    let (group, instance) = (resolve(action, &spec.target_group, ids)?, resolve(action, &spec.instance, ids)?);
+    let (group, instance) = (cx.resolve(action, &spec.target_group)?, cx.resolve(action, &spec.instance)?);
     let call =
-        clients.elb.register_targets().target_group_arn(group).targets(target(instance, spec.port.into())).send();
+        cx.clients.elb.register_targets().target_group_arn(group).targets(target(instance, spec.port.into())).send();
     // A machine that EC2 calls running may not be known as such here for a while.
-    let answer = clients.call(action, Effect::Idempotent, call).await;
+    let answer = cx.clients.call(action, Effect::Idempotent, call).await;
     answer.map_err(|failure| invalid_target(failure, Class::NotYet))?;
     Ok(id_of(group, instance, spec.port.into()))
 }
@@ -130,15 +125,10 @@ fn invalid_target(failure: Failure, class: Class) -> Failure {
     if failure.code == "InvalidTarget" { Failure { class, ..failure } } else { failure }
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &TargetRegistration,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let (group, instance) = (resolve(DESCRIBE, &spec.target_group, ids)?, resolve(DESCRIBE, &spec.instance, ids)?);
+pub(super) async fn find(cx: Context<'_>, spec: &TargetRegistration) -> Result<Vec<String>, Failure> {
+    let (group, instance) = (cx.resolve(DESCRIBE, &spec.target_group)?, cx.resolve(DESCRIBE, &spec.instance)?);
     let id = id_of(group, instance, spec.port.into());
-    Ok(match condition(clients, &id).await? {
+    Ok(match condition(cx.clients, &id).await? {
         Condition::Gone | Condition::Deleting { .. } => Vec::new(),
         Condition::Ready | Condition::Pending { .. } | Condition::Failed { .. } => vec![id],
     })
@@ -147,12 +137,10 @@ pub(super) async fn find(
 /// Nothing of a registration can be changed in place.
 #[expect(clippy::unused_async, reason = "every kind has the same six verbs")]
 pub(super) async fn configure(
-    _clients: &Clients,
+    _cx: Context<'_>,
     _id: &str,
-    _resource: &Resource,
     _spec: &TargetRegistration,
     _changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     Ok(())
 }

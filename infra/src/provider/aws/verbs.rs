@@ -2,13 +2,30 @@
 //!
 //! Nothing here calls anything, knows a single kind, or decides whether to try again.
 
+use super::clients::Clients;
+use super::identity::resolve;
 use crate::observed::Condition;
 use crate::plan::Difference;
-use crate::provider::{Class, Failure};
-use crate::resource::{CLUSTER_TAG, ROLE_TAG, Resource, Tags};
+use crate::provider::{Class, Failure, Ids};
+use crate::resource::{CLUSTER_TAG, ROLE_TAG, Reference, Resource, Tags};
 
 /// Most values of one filter that EC2 takes.
 pub(super) const MAX_FILTER_VALUES: usize = 200;
+
+/// What `create`, `find` and `configure` of every kind work with.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) clients: &'a Clients,
+    pub(super) resource: &'a Resource,
+    pub(super) ids: &'a Ids,
+}
+
+impl<'a> Context<'a> {
+    /// The cloud id that a reference means; see [`resolve`].
+    pub(super) fn resolve(self, action: &str, reference: &'a Reference) -> Result<&'a str, Failure> {
+        resolve(action, reference, self.ids)
+    }
+}
 
 /// Whether a field is to be set: it differs, or the resource has just been made.
 pub(super) fn to_set(changes: Option<&[Difference]>, field: &str) -> bool {

@@ -3,6 +3,7 @@
 //! Only disks with a role are told: an instance's own root disk carries the cluster's tags but no role, and comes and
 //! goes with its instance. A disk is never replaced and can only grow.
 
+use aws_sdk_ec2::operation::create_volume::builders::CreateVolumeFluentBuilder;
 use aws_sdk_ec2::types::{self, Filter, ResourceType, VolumeState, VolumeType};
 
 use super::changes::any_differs;
@@ -12,11 +13,12 @@ use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
 use super::tagged::{found, mend_tags, of_resource};
+use super::verbs::Context;
 use super::volume_attachment;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{ROLE_TAG, Resource, Spec, Volume};
+use crate::provider::{Class, Failure};
+use crate::resource::{ROLE_TAG, Spec, Volume};
 
 pub(super) const DESCRIBE: &str = "ec2:DescribeVolumes";
 
@@ -70,15 +72,8 @@ fn size(spec: &Volume) -> i32 {
     i32::try_from(spec.gib).unwrap_or(i32::MAX)
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Volume,
-    _ids: &Ids,
-    token: &str,
-) -> Result<String, Failure> {
-    let action = "ec2:CreateVolume";
-    let call = clients
+pub(super) fn request(cx: Context<'_>, spec: &Volume) -> CreateVolumeFluentBuilder {
+    cx.clients
         .ec2
         .create_volume()
         .availability_zone(&spec.zone)
@@ -86,37 +81,34 @@ pub(super) async fn create(
         .volume_type(VolumeType::from(spec.volume_type.as_str()))
         .encrypted(spec.encrypted)
         .set_kms_key_id(spec.kms_key.clone())
-        .client_token(token)
-        .tag_specifications(tag_specification(ResourceType::Volume, resource));
-    let answer = clients.call(action, Effect::Create, call.send()).await?;
+        .tag_specifications(tag_specification(ResourceType::Volume, cx.resource))
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &Volume, token: &str) -> Result<String, Failure> {
+    let action = "ec2:CreateVolume";
+    let call = request(cx, spec).client_token(token);
+    let answer = cx.clients.call(action, Effect::Create, call.send()).await?;
     answer.volume_id.ok_or_else(|| incomplete(action, "volume id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    _spec: &Volume,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let volumes = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, _spec: &Volume) -> Result<Vec<String>, Failure> {
+    let volumes = list(cx.clients, &of_resource(cx.resource)).await?;
     let lives = |volume: &types::Volume| !matches!(standing(volume), Condition::Gone | Condition::Deleting { .. });
     Ok(volumes.into_iter().filter(lives).filter_map(|volume| volume.volume_id).collect())
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Volume,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     if any_differs(changes, &["size in GiB", "type"]) {
         let kind = VolumeType::from(spec.volume_type.as_str());
-        let call = clients.ec2.modify_volume().volume_id(id).size(size(spec)).volume_type(kind).send();
-        clients.call("ec2:ModifyVolume", Effect::Idempotent, call).await?;
+        let call = cx.clients.ec2.modify_volume().volume_id(id).size(size(spec)).volume_type(kind).send();
+        cx.clients.call("ec2:ModifyVolume", Effect::Idempotent, call).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

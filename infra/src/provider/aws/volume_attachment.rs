@@ -8,13 +8,13 @@ use aws_sdk_ec2::types::{self, VolumeAttachmentState};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
-use super::identity::resolve;
 use super::tagged::untagged;
+use super::verbs::Context;
 use super::volume::{DESCRIBE, by_id};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Reference, Resource, Spec, VolumeAttachment};
+use crate::provider::{Class, Failure};
+use crate::resource::{Reference, Spec, VolumeAttachment};
 
 const ATTACH: &str = "ec2:AttachVolume";
 const DETACH: &str = "ec2:DetachVolume";
@@ -71,17 +71,11 @@ async fn attach(clients: &Clients, volume: &str, instance: &str, device: &str) -
     clients.call(ATTACH, Effect::Create, call).await.map(drop)
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &VolumeAttachment,
-    ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
-    let (volume, instance) = (resolve(ATTACH, &spec.volume, ids)?, resolve(ATTACH, &spec.instance, ids)?);
-    match attach(clients, volume, instance, &spec.device).await {
+pub(super) async fn create(cx: Context<'_>, spec: &VolumeAttachment, _token: &str) -> Result<String, Failure> {
+    let (volume, instance) = (cx.resolve(ATTACH, &spec.volume)?, cx.resolve(ATTACH, &spec.instance)?);
+    match attach(cx.clients, volume, instance, &spec.device).await {
         // An earlier attempt may have done it, without anybody having been told.
-        Err(failure) if failure.class == Class::InUse => match current(clients, volume).await? {
+        Err(failure) if failure.class == Class::InUse => match current(cx.clients, volume).await? {
             Some(there) if there.instance_id() == Some(instance) => Ok(id_of(volume, instance)),
             _ => Err(failure),
         },
@@ -89,42 +83,35 @@ pub(super) async fn create(
     }
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    _resource: &Resource,
-    spec: &VolumeAttachment,
-    ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let (volume, instance) = (resolve(ATTACH, &spec.volume, ids)?, resolve(ATTACH, &spec.instance, ids)?);
-    let there = current(clients, volume).await?.is_some_and(|there| there.instance_id() == Some(instance));
+pub(super) async fn find(cx: Context<'_>, spec: &VolumeAttachment) -> Result<Vec<String>, Failure> {
+    let (volume, instance) = (cx.resolve(ATTACH, &spec.volume)?, cx.resolve(ATTACH, &spec.instance)?);
+    let there = current(cx.clients, volume).await?.is_some_and(|there| there.instance_id() == Some(instance));
     Ok(there.then(|| id_of(volume, instance)).into_iter().collect())
 }
 
 /// Moves the disk into the right machine. While it is on its way out of the wrong one this fails with
 /// [`Class::InUse`]: to be tried again.
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    _resource: &Resource,
     spec: &VolumeAttachment,
     changes: Option<&[Difference]>,
-    ids: &Ids,
 ) -> Result<(), Failure> {
     if !any_differs(changes, &["instance"]) {
         return Ok(());
     }
     let (volume, _) = parts(ATTACH, id)?;
-    let instance = resolve(ATTACH, &spec.instance, ids)?;
-    let Some(there) = current(clients, volume).await? else {
-        return attach(clients, volume, instance, &spec.device).await;
+    let instance = cx.resolve(ATTACH, &spec.instance)?;
+    let Some(there) = current(cx.clients, volume).await? else {
+        return attach(cx.clients, volume, instance, &spec.device).await;
     };
     let holder = there.instance_id().unwrap_or("another machine");
     if holder == instance {
         return Ok(());
     }
     if !matches!(standing(&there), Condition::Deleting { .. }) {
-        let call = clients.ec2.detach_volume().volume_id(volume).instance_id(holder).send();
-        clients.call(DETACH, Effect::Idempotent, call).await?;
+        let call = cx.clients.ec2.detach_volume().volume_id(volume).instance_id(holder).send();
+        cx.clients.call(DETACH, Effect::Idempotent, call).await?;
     }
     let message = format!("{volume} is on its way out of {holder}");
     Err(failure(ATTACH, "still attached", message, Class::InUse))

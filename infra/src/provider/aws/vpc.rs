@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use aws_sdk_ec2::operation::create_vpc::builders::CreateVpcFluentBuilder;
 use aws_sdk_ec2::types::{self, AttributeBooleanValue, Filter, ResourceType, VpcAttributeName, VpcCidrBlockStateCode};
 
 use futures_util::future::try_join;
@@ -15,11 +16,11 @@ use super::identity::{incomplete, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
 use super::tagged::{differs, found, mend_tags, of_resource};
-use super::verbs::MAX_FILTER_VALUES;
+use super::verbs::{Context, MAX_FILTER_VALUES};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Resource, Spec, Vpc};
+use crate::provider::{Class, Failure};
+use crate::resource::{Spec, Vpc};
 
 const DESCRIBE: &str = "ec2:DescribeVpcs";
 const ATTRIBUTE: &str = "ec2:DescribeVpcAttribute";
@@ -98,28 +99,21 @@ fn standing(vpc: &types::Vpc) -> Condition {
     }
 }
 
-pub(super) async fn create(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Vpc,
-    _ids: &Ids,
-    _token: &str,
-) -> Result<String, Failure> {
+pub(super) fn request(cx: Context<'_>, spec: &Vpc) -> CreateVpcFluentBuilder {
+    let tags = tag_specification(ResourceType::Vpc, cx.resource);
+    cx.clients.ec2.create_vpc().cidr_block(spec.cidr.to_string()).tag_specifications(tags)
+}
+
+pub(super) async fn create(cx: Context<'_>, spec: &Vpc, _token: &str) -> Result<String, Failure> {
     let action = "ec2:CreateVpc";
-    let tags = tag_specification(ResourceType::Vpc, resource);
-    let call = clients.ec2.create_vpc().cidr_block(spec.cidr.to_string()).tag_specifications(tags).send();
-    let answer = clients.call(action, Effect::Create, call).await?;
+    let call = request(cx, spec).send();
+    let answer = cx.clients.call(action, Effect::Create, call).await?;
     let id = answer.vpc.and_then(|vpc| vpc.vpc_id);
     id.ok_or_else(|| incomplete(action, "vpc id", Class::Unknown))
 }
 
-pub(super) async fn find(
-    clients: &Clients,
-    resource: &Resource,
-    spec: &Vpc,
-    _ids: &Ids,
-) -> Result<Vec<String>, Failure> {
-    let vpcs = list(clients, &of_resource(resource)).await?;
+pub(super) async fn find(cx: Context<'_>, spec: &Vpc) -> Result<Vec<String>, Failure> {
+    let vpcs = list(cx.clients, &of_resource(cx.resource)).await?;
     // One with the same tags and other addresses is about to be replaced.
     let same = |vpc: &types::Vpc| vpc.cidr_block().and_then(|cidr| cidr.parse().ok()) == Some(spec.cidr);
     Ok(vpcs.into_iter().filter(same).filter_map(|vpc| vpc.vpc_id).collect())
@@ -145,23 +139,21 @@ fn attributes(spec: &Vpc, changes: Option<&[Difference]>) -> Vec<(VpcAttributeNa
 }
 
 pub(super) async fn configure(
-    clients: &Clients,
+    cx: Context<'_>,
     id: &str,
-    resource: &Resource,
     spec: &Vpc,
     changes: Option<&[Difference]>,
-    _ids: &Ids,
 ) -> Result<(), Failure> {
     for (name, value) in attributes(spec, changes) {
         let value = AttributeBooleanValue::builder().value(value).build();
-        let call = clients.ec2.modify_vpc_attribute().vpc_id(id);
+        let call = cx.clients.ec2.modify_vpc_attribute().vpc_id(id);
         let call = match name {
             VpcAttributeName::EnableDnsSupport => call.enable_dns_support(value),
             _ => call.enable_dns_hostnames(value),
         };
-        clients.call("ec2:ModifyVpcAttribute", Effect::Idempotent, call.send()).await?;
+        cx.clients.call("ec2:ModifyVpcAttribute", Effect::Idempotent, call.send()).await?;
     }
-    mend_tags(clients, id, resource, changes).await
+    mend_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

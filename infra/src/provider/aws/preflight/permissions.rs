@@ -116,15 +116,6 @@ fn verdict(answer: Result<(), Failure>) -> Verdict {
     }
 }
 
-/// The id of a resource, or one that looks like it if it does not exist yet.
-fn id(reference: &Reference, prefix: &str, ids: &Ids) -> String {
-    let known = match reference {
-        Reference::Id(id) => Some(id),
-        Reference::Key(key) => ids.get(key),
-    };
-    known.cloned().unwrap_or_else(|| stand_in(prefix))
-}
-
 fn stand_in(prefix: &str) -> String {
     format!("{prefix}-00000000000000000")
 }
@@ -211,8 +202,8 @@ mod tests {
     fn what_does_not_exist_yet_has_a_stand_in() {
         let key = Key::new(Kind::Vpc, "main");
         let ids = Ids::from([(key.clone(), "vpc-1".to_owned())]);
-        assert_eq!(id(&key.clone().into(), "vpc", &ids), "vpc-1");
-        assert_eq!(id(&key.into(), "vpc", &Ids::new()), "vpc-00000000000000000");
-        assert_eq!(id(&Reference::Id("vpc-2".to_owned()), "vpc", &ids), "vpc-2");
+        let references = [key.clone().into(), Reference::Id("vpc-2".to_owned())].into();
+        assert_eq!(makes::with_stand_ins(&references, &ids), ids);
+        assert_eq!(makes::with_stand_ins(&references, &Ids::new())[&key], "vpc-00000000000000000");
     }
 }
