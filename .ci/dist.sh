@@ -80,7 +80,7 @@ fill() {
     cp "$part/made/kvctl.fish" "$1/share/fish/vendor_completions.d/kvctl.fish"
     cp LICENSE-APACHE LICENSE-MIT "$1/share/doc/kvstore"
     sed "/^# Never on the root disk/d; /^AssertPathIsMountPoint=/d; s|/usr/local/bin/|$2/|" \
-        infra/src/user_data/kvnode.service >"$1/lib/systemd/system/kvnode.service"
+        terraform/nodes/kvnode.service >"$1/lib/systemd/system/kvnode.service"
     grep -q "^ExecStart=$2/kvnode " "$1/lib/systemd/system/kvnode.service" || die "the unit starts another program"
     chmod -R u=rwX,go=rX "$1"
 }

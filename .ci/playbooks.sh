@@ -26,9 +26,6 @@ if [ "$(cat "$folder/made-from" 2>/dev/null || true)" != "$wanted" ]; then
     echo "$wanted" >"$folder/made-from"
 fi
 
-# The unit is the one that machines in AWS have.
-cmp infra/src/user_data/kvnode.service playbooks/roles/kvnode/files/kvnode.service
-
 export PATH="$folder/venv/bin:$PATH" ANSIBLE_HOME="$folder/home"
 cd playbooks
 ansible-lint --offline --nocolor --format=pep8

@@ -78,8 +78,7 @@ printf 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\
 if wants static; then
     step "formatting"
     terraform fmt -check -diff -recursive "$copy"
-    step "the machines' script is kvctl's own"
-    for file in machine.sh kvnode.service; do cmp "infra/src/user_data/$file" "terraform/nodes/$file"; done
+    step "both configurations use the same provider"
     cmp terraform/.terraform.lock.hcl terraform/bootstrap/.terraform.lock.hcl
     step "the state is locked and encrypted"
     for wanted in 'use_lockfile *= true' 'encrypt *= true'; do grep -q "$wanted" terraform/backend.tf; done

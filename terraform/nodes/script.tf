@@ -1,6 +1,6 @@
 # What a new machine does at its first start: settings and a constant body, which cloud-init runs.
 #
-# machine.sh and kvnode.service are the very files that kvctl's own engine uses; a test compares them. No secret is in
+# machine.sh and kvnode.service are the very files that kvctl's own engine is built with. No secret is in
 # the script, since whoever may describe a machine may read it: secrets are fetched by name.
 
 locals {

@@ -21,14 +21,14 @@ pub use shell::quote;
 /// Most bytes of user data that EC2 takes, before base64.
 pub const MAX_BYTES: usize = 16 * 1024;
 /// The systemd unit of the daemon, the same on every machine.
-pub const UNIT: &str = include_str!("kvnode.service");
+pub const UNIT: &str = include_str!("../../../terraform/nodes/kvnode.service");
 
 /// Nodes of each zone that others meet the cluster at: enough that one is always up, few enough that the script of the
 /// largest network fits. Gossip tells of the rest.
 const MET_IN_ZONE: usize = 4;
 
 /// What every script does, after its settings.
-pub const BODY: &str = include_str!("machine.sh");
+pub const BODY: &str = include_str!("../../../terraform/nodes/machine.sh");
 
 /// What one machine has to know, as plain values.
 #[derive(Debug, Clone, PartialEq, Eq)]

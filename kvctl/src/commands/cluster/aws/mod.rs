@@ -72,7 +72,7 @@ pub(super) async fn plan(session: &Session, plan: &super::plan::Plan) -> Result<
     if engine(&plan.engine, &target) == Engine::Terraform {
         let (terraform, plan) = (plan.engine.terraform.as_deref(), plan.out.as_deref());
         let wish = terraform::Wish { terraform, plan, ..Default::default() };
-        return end(session, terraform::plan(session, &target, &wish).await);
+        return terraform::plan(session, &target, &wish).await;
     }
     end(session, plan::run(session, &target, None, plan.out.as_deref()).await)
 }
@@ -86,11 +86,10 @@ pub(super) async fn up(session: &Session, up: &super::up::Up) -> Result<Exit, Co
         let (terraform, plan) = (up.engine.terraform.as_deref(), up.plan.as_deref());
         let accept_outage = up.accept_outage;
         let wish = terraform::Wish { terraform, kvnode: program, plan, timeout, accept_outage, ..Default::default() };
-        let done = match up.dry_run {
+        return match up.dry_run {
             true => terraform::plan(session, &target, &wish).await,
-            false => share::around(session, &target, Box::pin(terraform::up(session, &target, &wish))).await,
+            false => terraform::up(session, &target, &wish).await,
         };
-        return end(session, done);
     }
     if up.dry_run {
         return end(session, plan::run(session, &target, program, None).await);
@@ -109,7 +108,7 @@ pub(super) async fn down(session: &Session, down: &super::down::Down) -> Result<
         let (delete_data, dry_run) = (down.delete_data, down.dry_run);
         let terraform = down.engine.terraform.as_deref();
         let wish = terraform::Wish { terraform, delete_data, dry_run, timeout, ..Default::default() };
-        return end(session, terraform::down(session, &target, &wish).await);
+        return terraform::down(session, &target, &wish).await;
     }
     let wish = down::Wish {
         delete_data: down.delete_data,

@@ -18,13 +18,16 @@ mod variables;
 use std::path::Path;
 use std::time::Duration;
 
+use super::target::Target;
+use super::{end, share};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
 pub(in crate::commands) use adopt::run as adopt;
 pub(in crate::commands) use bootstrap::run as bootstrap;
-pub(in crate::commands) use down::run as down;
 pub(in crate::commands) use failure::of as failed;
-pub(in crate::commands) use plan::run as plan;
 pub(in crate::commands) use unlock::run as unlock;
-pub(in crate::commands) use up::run as up;
 pub(super) use up::stage;
 pub(in crate::commands) use variables::run as variables;
 
@@ -62,4 +65,27 @@ impl Default for Wish<'_> {
             timeout: TIMEOUT,
         }
     }
+}
+
+/// `cluster plan` and `terraform plan`.
+pub(in crate::commands) async fn plan(
+    session: &Session,
+    target: &Target,
+    wish: &Wish<'_>,
+) -> Result<Exit, CommandError> {
+    end(session, plan::run(session, target, wish).await)
+}
+
+/// `cluster up` and `terraform apply`.
+pub(in crate::commands) async fn up(session: &Session, target: &Target, wish: &Wish<'_>) -> Result<Exit, CommandError> {
+    end(session, share::around(session, target, Box::pin(up::run(session, target, wish))).await)
+}
+
+/// `cluster down` and `terraform destroy`.
+pub(in crate::commands) async fn down(
+    session: &Session,
+    target: &Target,
+    wish: &Wish<'_>,
+) -> Result<Exit, CommandError> {
+    end(session, down::run(session, target, wish).await)
 }
