@@ -5,12 +5,13 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 
 use crate::commands::{
     aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, inventory,
     kv, logs, man, node, repair, ring, rolling_restart, terraform, token, verify,
 };
+use crate::ui::{Color, Form};
 use crate::{exit_code, reach};
 
 /// Operates kvstore clusters: replicated, durable, linearizable key-value stores.
@@ -56,65 +57,6 @@ pub struct Global {
     /// Colour: auto (honours NO_COLOR), always or never
     #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
     pub color: Color,
-}
-
-/// Form of the answer as it is asked for; the last three are forms of `verify` alone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub enum Form {
-    /// For people.
-    #[default]
-    Table,
-    /// One document.
-    Json,
-    /// One document a line.
-    Jsonl,
-    /// For code scanning.
-    Sarif,
-    /// For continuous integration.
-    Junit,
-    /// For a comment.
-    Markdown,
-}
-
-/// How a command answers, whatever the document's own form is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Output {
-    /// For people.
-    Table,
-    /// One document.
-    Json,
-    /// One document a line.
-    Jsonl,
-}
-
-impl Form {
-    /// How a command answers that is asked for this form.
-    #[must_use]
-    pub const fn output(self) -> Output {
-        match self {
-            Self::Table => Output::Table,
-            Self::Jsonl => Output::Jsonl,
-            Self::Json | Self::Sarif | Self::Junit | Self::Markdown => Output::Json,
-        }
-    }
-
-    /// Whether only `verify` has it.
-    #[must_use]
-    pub const fn is_of_reports(self) -> bool {
-        matches!(self, Self::Sarif | Self::Junit | Self::Markdown)
-    }
-}
-
-/// When to colour.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub enum Color {
-    /// On a terminal.
-    #[default]
-    Auto,
-    /// Always.
-    Always,
-    /// Never.
-    Never,
 }
 
 /// What to do.

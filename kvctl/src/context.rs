@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CommandError;
 use crate::provider::hosts::memory;
-use crate::provider::local::state::{self, read_bounded};
+use crate::state::{self, read_bounded};
 
 /// Largest file read: thousands of contexts.
 const MAX_FILE: u64 = 1024 * 1024;

@@ -13,7 +13,8 @@ use crate::advice::Caller;
 use crate::exit_code::Exit;
 use crate::provider::elf::Processor;
 use crate::provider::fit;
-use crate::provider::local::{bootstrap, launch, observe, secrets, state};
+use crate::provider::local::{bootstrap, launch, observe};
+use crate::state::{self, secrets};
 
 /// A failed command.
 #[derive(Debug)]

@@ -18,6 +18,7 @@ pub mod reach;
 pub mod rolling;
 pub mod session;
 pub mod settings;
+pub mod state;
 pub mod ui;
 pub mod units;
 

@@ -12,13 +12,12 @@ use infra::topology::ClusterName;
 use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
-use crate::cli::Output;
 use crate::context::{Context, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::{Folder, read_bounded};
 use crate::settings::Settings;
-use crate::ui::Ui;
+use crate::state::{Folder, read_bounded};
+use crate::ui::{Output, Ui};
 
 /// Largest certificate or token read.
 const MAX_SECRET: u64 = 256 * 1024;

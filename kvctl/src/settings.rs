@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::advice::quoted;
-use crate::cli::{Color, Form, Global, Output};
+use crate::cli::Global;
 use crate::error::CommandError;
 use crate::reach::{self, Reach};
+use crate::ui::{Color, Form, Output};
 use crate::units;
 
 /// Settings of one run.

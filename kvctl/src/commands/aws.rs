@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use infra::desired::operator_policy;
 
 use super::cluster::{self, Layout};
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 
 /// Commands on what AWS must allow.
 #[derive(Debug, clap::Subcommand)]

@@ -16,12 +16,12 @@ use crate::bench::connection::{Connection, Target};
 use crate::bench::keys::{Chooser, Distribution};
 use crate::bench::report::{self, Run};
 use crate::bench::server::{Snapshot, own_processor};
-use crate::cli::Output;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::Record;
 use crate::session::{Session, read_secrets};
+use crate::ui::Output;
 use crate::units;
 
 /// Most loops: each is a connection, and a node takes 4096.

@@ -11,9 +11,8 @@ use serde::Serialize;
 use super::kept::{Changed, Kept};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::secrets;
-use crate::provider::local::state::{Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{Folder, read_bounded, secrets};
 use crate::ui::table::table;
 
 const DAY: i64 = 24 * 60 * 60;

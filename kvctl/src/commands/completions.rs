@@ -17,8 +17,8 @@ use crate::cli::Cli;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::secrets;
 use crate::session::Session;
+use crate::state::secrets;
 
 /// Whoever types does not wait longer for the names of nodes elsewhere.
 const PATIENCE: Duration = Duration::from_millis(700);

@@ -25,9 +25,9 @@ use crate::exit_code::Exit;
 use crate::provider::hosts::memory;
 use crate::provider::local::observe::Clients;
 use crate::provider::local::process::{self, Record};
-use crate::provider::local::state::{Folder, check_private};
 use crate::provider::local::{kept, launch, ports};
 use crate::session::Session;
+use crate::state::{Folder, check_private};
 use crate::ui::Tone;
 use crate::ui::table::bytes;
 

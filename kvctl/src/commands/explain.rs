@@ -5,10 +5,10 @@
 use infra::verify::explanation::{Explanation, explain, explanations};
 use infra::verify::render::severity_name;
 
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::table_by;
 
 /// Tell what a finding means and how to mend it.

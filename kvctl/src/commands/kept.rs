@@ -12,8 +12,8 @@ use crate::error::CommandError;
 use crate::provider::hosts::credentials;
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::launch;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::Folder;
 
 /// The cluster of the context.
 pub(super) enum Kept {

@@ -13,9 +13,9 @@ use serde::Serialize;
 use super::kept::{Changed, Kept};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::secrets::{self, ADMIN_TOKEN};
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::Folder;
+use crate::state::secrets::{self, ADMIN_TOKEN};
 use crate::ui::table::table;
 
 /// Commands on tokens.

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use kvnode::certificates::write_private;
 
-use super::local::state::{Error, Folder, read_bounded};
+use crate::state::{Error, Folder, read_bounded};
 
 /// What was written, one path a line.
 const LIST: &str = ".kvctl-files";

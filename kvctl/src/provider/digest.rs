@@ -8,7 +8,7 @@ use std::path::Path;
 
 use sha2::{Digest, Sha256};
 
-use super::local::state::Error;
+use crate::state::Error;
 
 /// Bytes read at once.
 const READ_BLOCK: usize = 1024 * 1024;

@@ -10,10 +10,71 @@ pub mod table;
 
 use std::io::{self, IsTerminal, Write};
 
+use clap::ValueEnum;
+
 use crate::advice::Caller;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::settings::Settings;
+
+/// Form of the answer as it is asked for; the last three are forms of `verify` alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub enum Form {
+    /// For people.
+    #[default]
+    Table,
+    /// One document.
+    Json,
+    /// One document a line.
+    Jsonl,
+    /// For code scanning.
+    Sarif,
+    /// For continuous integration.
+    Junit,
+    /// For a comment.
+    Markdown,
+}
+
+/// How a command answers, whatever the document's own form is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Output {
+    /// For people.
+    Table,
+    /// One document.
+    Json,
+    /// One document a line.
+    Jsonl,
+}
+
+impl Form {
+    /// How a command answers that is asked for this form.
+    #[must_use]
+    pub const fn output(self) -> Output {
+        match self {
+            Self::Table => Output::Table,
+            Self::Jsonl => Output::Jsonl,
+            Self::Json | Self::Sarif | Self::Junit | Self::Markdown => Output::Json,
+        }
+    }
+
+    /// Whether only `verify` has it.
+    #[must_use]
+    pub const fn is_of_reports(self) -> bool {
+        matches!(self, Self::Sarif | Self::Junit | Self::Markdown)
+    }
+}
+
+/// When to colour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub enum Color {
+    /// On a terminal.
+    #[default]
+    Auto,
+    /// Always.
+    Always,
+    /// Never.
+    Never,
+}
 
 /// A colour with a meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,11 +16,11 @@ use serde::Serialize;
 
 use super::Bench;
 use crate::bench::server::{Snapshot, own_processor};
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::Record;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::bytes;
 
 /// Between two changes.

@@ -5,14 +5,14 @@
 use infra::topology::Topology;
 use serde::Serialize;
 
-use crate::cli::Output;
 use crate::context::{Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::memory;
 use crate::provider::local::process::{Presence, Record};
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::Folder;
+use crate::ui::Output;
 use crate::ui::table::table;
 
 /// List the clusters that this machine knows.

@@ -1,6 +1,7 @@
 //! `kvctl cluster`: make, look at and stop clusters.
 //!
-//! `target` finds out which cluster is meant and what it shall look like; each other file is one command.
+//! A command has its options in a file of its name. `target` finds out where the cluster is, and `local`, `hosts` or `aws`
+//! does the work. The other files are what those three share.
 
 pub mod adopt;
 #[cfg(feature = "aws")]
@@ -10,6 +11,7 @@ mod engine;
 mod hosts;
 pub mod init;
 pub mod list;
+mod local;
 mod network_folder;
 mod network_target;
 pub mod plan;
@@ -33,12 +35,13 @@ pub(super) use aws::{
 pub(super) use hosts::{
     Target as HostsTarget, checks as check_hosts, of_ssh, refuse_upgrade, resolve as resolve_hosts,
 };
+pub(super) use local::existing;
 pub(super) use network_target::{Target as NetworkTarget, resolve as resolve_network};
 pub(super) use remember::{anew as context_anew, remember as remember_context};
 pub(super) use remote::checks as check_remote;
 #[cfg(not(feature = "aws"))]
 pub(super) use target::without_aws;
-pub(super) use target::{Layout, Provider, existing, provider};
+pub(super) use target::{Layout, Provider, provider};
 pub(super) use told::checks as check_told;
 
 use crate::error::CommandError;

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::network_target::{read, remembered_file};
 use crate::context::{AwsPlace, Contexts, Engine};
 use crate::error::CommandError;
-use crate::provider::local::state::{Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{Folder, read_bounded};
 
 /// Folder of AWS clusters below the state folder; no cluster can have this name.
 const FOLDER: &str = ".aws";

@@ -14,8 +14,8 @@ use super::network_folder::{Home, Homes};
 use super::target::{Layout, impossible, read_specification};
 use crate::context::{AwsPlace, Contexts};
 use crate::error::CommandError;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::Folder;
 
 /// A cluster as meant.
 #[derive(Clone)]

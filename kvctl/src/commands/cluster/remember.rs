@@ -5,15 +5,15 @@
 use infra::topology::Topology;
 
 use super::hosts;
-use super::target::{Layout, existing};
+use super::local::existing;
+use super::target::Layout;
 use crate::context::{Context, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::memory;
 use crate::provider::local::observe::endpoint_now;
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::{Folder, secrets};
 
 /// Makes sure, before anything is started, that the cluster's context can be written afterwards.
 ///

@@ -18,9 +18,9 @@ use crate::commands::ring::change::{Watch, in_words};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::Clients;
-use crate::provider::local::state::Folder;
 use crate::provider::nodes::forecast::{Wish, forecast};
 use crate::session::Session;
+use crate::state::Folder;
 use crate::ui::progress::Progress;
 use crate::ui::table::{age, bytes};
 

@@ -19,8 +19,7 @@ use super::verdict::{self, Belief, Counts, Facts, Judgement, NodeFacts, Verdict}
 use crate::commands::ring::change_in_words as ring_change;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::launch;
-use crate::provider::local::observe::{self, Clients, endpoint};
+use crate::provider::local::observe::{Clients, endpoint};
 use crate::session::Session;
 use crate::ui::Tone;
 use crate::ui::table::{age, bytes, table};
@@ -89,22 +88,12 @@ pub(super) async fn run(session: &Session, status: &Status) -> Result<Exit, Comm
     }
     match target::provider(session, status.name.as_deref(), status.provider, status.file.as_deref())? {
         #[cfg(feature = "aws")]
-        Provider::Aws => return super::aws::status(session, status.name.as_deref(), status.file.as_deref()).await,
+        Provider::Aws => super::aws::status(session, status.name.as_deref(), status.file.as_deref()).await,
         #[cfg(not(feature = "aws"))]
-        Provider::Aws => return Err(target::without_aws()),
-        Provider::Hosts => return super::hosts::status(session, status.name.as_deref(), status.file.as_deref()).await,
-        Provider::Local => {}
+        Provider::Aws => Err(target::without_aws()),
+        Provider::Hosts => super::hosts::status(session, status.name.as_deref(), status.file.as_deref()).await,
+        Provider::Local => super::local::status(session, status).await,
     }
-    let (folder, saved, topology) = target::existing(session, status.name.as_deref())?;
-    let observation = observe::observe(&folder, &saved, &topology, launch::Machine::look()).await;
-    let clients = Clients::new(&folder, &topology)?;
-    let looked = Looked::at(folder.cluster().as_str(), &topology, &observation.nodes, &clients).await;
-    if session.machine() {
-        looked.document(session, saved.formed, &[] as &[()])?;
-    } else {
-        looked.draw(session)?;
-    }
-    Ok(exit(&looked))
 }
 
 /// What a verdict means to scripts.

@@ -1,24 +1,21 @@
-//! Which cluster a command means, and what it shall look like: options over the file over what is remembered over
-//! the default.
+//! Where the cluster is that a command means, and the options that say what it shall look like.
 //!
-//! What cannot be changed once the ring is formed is refused here, before anything is looked at.
+//! Each provider has a `target` of its own that goes on from here.
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use infra::network;
 use infra::spec::{self, Specification};
-use infra::topology::{ClusterName, Draft, Impossible, Node, Topology, ZoneDraft};
+use infra::topology::{ClusterName, Draft, Impossible, ZoneDraft};
 
 use super::network_folder::Homes;
-use super::reshape::{Reshape, Shapes};
 use crate::advice::quoted;
 use crate::context::Contexts;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
 use crate::provider::hosts::memory;
-use crate::provider::local::state::{Folder, Saved, read_bounded};
 use crate::session::Session;
+use crate::state::read_bounded;
 
 /// What a cluster shall look like.
 #[derive(Debug, Clone, Default, Args)]
@@ -142,106 +139,10 @@ pub(in crate::commands) fn without_aws() -> CommandError {
         .hint("build it with AWS: make aws, or cargo build --release; it takes some minutes and 8 GB of memory")
 }
 
-/// A cluster as meant.
-#[derive(Debug)]
-pub(super) struct Target {
-    /// Its state folder.
-    pub(super) folder: Folder,
-    /// What was remembered of it.
-    pub(super) saved: Option<Saved>,
-    /// What it shall look like, and the nodes that are still to leave.
-    pub(super) topology: Topology,
-    /// What it shall look like once they have left.
-    pub(super) wanted: Topology,
-}
-
-/// Finds out what a command means.
-///
-/// # Errors
-/// The specification or the options are impossible, or would change what is fixed.
-pub(super) fn resolve(session: &Session, named: Option<&str>, layout: &Layout) -> Result<Target, CommandError> {
-    let from_file = layout.file.as_deref().map(read_file).transpose()?;
-    let cluster = match (&from_file, named) {
-        (Some(draft), Some(named)) if draft.cluster != named => {
-            let message = format!("the file describes cluster {}, the command names {named}", draft.cluster);
-            return Err(CommandError::usage(message).hint("leave the name out"));
-        }
-        (Some(draft), _) => session.cluster_name(Some(&draft.cluster))?,
-        (None, named) => session.cluster_name(named)?,
-    };
-    let folder = session.folder(&cluster);
-    let saved = folder.load()?;
-    let remembered = saved.as_ref().map(|saved| saved.next.as_ref().unwrap_or(&saved.draft).clone());
-    let base = from_file.or(remembered).unwrap_or_else(|| Draft { cluster: cluster.to_string(), ..Draft::default() });
-    let draft = layout.apply(base)?;
-    let Some(formed) = saved.as_ref().filter(|saved| saved.formed).map(|saved| &saved.draft) else {
-        let topology = parse(draft)?;
-        return Ok(Target { folder, saved, wanted: topology.clone(), topology });
-    };
-    let wanted = parse(draft.after(formed))?;
-    refuse_fixed(&cluster, formed, wanted.draft())?;
-    let topology = parse(formed.with(wanted.draft()))?;
-    Ok(Target { folder, saved, topology, wanted })
-}
-
-impl Target {
-    /// Nodes that are there and are to go, the last of each zone first.
-    pub(super) fn leaving(&self) -> Vec<Node> {
-        self.topology.nodes().iter().rev().filter(|node| self.wanted.node(&node.name).is_none()).cloned().collect()
-    }
-
-    /// What it is, and what it is to become.
-    pub(super) fn shapes<'a>(&'a self, leaving: &'a [Node]) -> Shapes<'a> {
-        Shapes::direct(&self.folder, &self.topology, &self.wanted, leaving)
-    }
-
-    /// What is to become of its ring; nothing, if there is none.
-    pub(super) async fn reshape(&self) -> Reshape {
-        if !self.saved.as_ref().is_some_and(|saved| saved.formed) {
-            return Reshape::default();
-        }
-        Reshape::look(self.shapes(&self.leaving())).await
-    }
-}
-
-/// A cluster that exists, as it is remembered.
-///
-/// # Errors
-/// There is none.
-pub(crate) fn existing(session: &Session, named: Option<&str>) -> Result<(Folder, Saved, Topology), CommandError> {
-    session.refuse_api_only(named)?;
-    let cluster = session.cluster_name(named)?;
-    let folder = session.folder(&cluster);
-    let saved = folder.load()?.ok_or_else(|| {
-        CommandError::usage(format!("there is no cluster {cluster} in {}", session.settings.state_dir.display()))
-            .hint(format!("make it: kvctl cluster up {cluster}"))
-    })?;
-    let topology = parse(saved.draft.clone())?;
-    Ok((folder, saved, topology))
-}
-
-fn parse(draft: Draft) -> Result<Topology, CommandError> {
-    Topology::parse(draft).map_err(|problems| impossible(&problems))
-}
-
 /// Everything that is impossible about a draft, with the ways out.
 pub(super) fn impossible(problems: &[Impossible]) -> CommandError {
     let lines: Vec<String> = problems.iter().map(|one| format!("{one}; {}", one.fix)).collect();
     CommandError::usage(format!("this cluster cannot be:\n{}", lines.join("\n")))
-}
-
-fn read_file(path: &Path) -> Result<Draft, CommandError> {
-    match read_specification(path)? {
-        Specification::Local(topology) => Ok(topology.draft().clone()),
-        Specification::Hosts(hosts) => {
-            let message = format!("{} describes cluster {} on hosts", path.display(), hosts.cluster());
-            Err(CommandError::usage(message).hint("this command is for clusters on this machine"))
-        }
-        Specification::Aws(network) => {
-            let message = format!("{} describes cluster {} on AWS", path.display(), network.cluster());
-            Err(CommandError::usage(message).hint("this command is for clusters on this machine"))
-        }
-    }
 }
 
 /// The specification in a file.
@@ -343,21 +244,6 @@ fn zone_names(text: &str) -> Result<Vec<String>, CommandError> {
     }
 }
 
-fn refuse_fixed(cluster: &ClusterName, formed: &Draft, wanted: &Draft) -> Result<(), CommandError> {
-    let fixed = [
-        ("replicas", u32::from(formed.replicas), u32::from(wanted.replicas)),
-        ("partitions", formed.partitions, wanted.partitions),
-    ];
-    match fixed.into_iter().find(|(_, formed, wanted)| formed != wanted) {
-        None => Ok(()),
-        Some((what, formed, wanted)) => {
-            let message = format!("cluster {cluster} was formed with {formed} {what}; up cannot make it {wanted}");
-            Err(CommandError::new(Exit::Refused, message)
-                .hint("nothing was changed; a new cluster beside it: kvctl cluster up NAME"))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -412,17 +298,5 @@ mod tests {
         assert_eq!(zone_names("2").expect("good"), ["a", "b"]);
         assert!(zone_names("0").is_err());
         assert_eq!(zone_names("eu-1,eu-2").expect("good"), ["eu-1", "eu-2"]);
-    }
-
-    #[test]
-    fn what_is_fixed_is_refused() {
-        let cluster = "local".parse().expect("a name");
-        let formed = Draft::default();
-        let error = refuse_fixed(&cluster, &formed, &Draft { replicas: 1, ..formed.clone() }).expect_err("fixed");
-        assert_eq!(error.exit(), Exit::Refused);
-        insta::assert_snapshot!(error.render(), @r"
-        error: cluster local was formed with 3 replicas; up cannot make it 1
-               nothing was changed; a new cluster beside it: kvctl cluster up NAME
-        ");
     }
 }

@@ -14,13 +14,13 @@ use serde::Serialize;
 
 use super::remote::{self, Heard};
 use super::status::{Looked, Row};
-use crate::cli::Output;
 use crate::commands::ring;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::nodes::figures;
 use crate::rolling::latency::{Counted, Traffic};
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::{age, bytes, table_by};
 use crate::units;
 

@@ -6,11 +6,10 @@
 use infra::comparison::{Comparison, Difference, Outcome, lines, sides, verdict};
 use serde::Serialize;
 
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::Tone;
+use crate::ui::{Output, Tone};
 
 /// Most lines for people; the rest is counted. Programs get all.
 const MAX_LINES: usize = 200;

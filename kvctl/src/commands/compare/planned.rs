@@ -14,9 +14,9 @@ use sha2::{Digest, Sha256};
 
 use crate::commands::cluster::{NetworkTarget, terraform};
 use crate::error::CommandError;
-use crate::provider::local::state::Folder;
 use crate::provider::terraform::{Error, Mode, Program, Watch, Workspace};
 use crate::session::Session;
+use crate::state::Folder;
 
 /// Below the state folder; no cluster can have this name.
 const FOLDER: &str = ".compare";
@@ -59,7 +59,7 @@ async fn run(target: &NetworkTarget, program: Program, folder: &Path) -> Result<
 fn given(target: &NetworkTarget, account: Option<String>, folder: &Path) -> Result<Value, Error> {
     let path = folder.join(STAND_IN);
     Folder::ensure_dir(folder)?;
-    write_private(&path, STAND_IN_TEXT.as_bytes()).map_err(crate::provider::local::state::Error::from)?;
+    write_private(&path, STAND_IN_TEXT.as_bytes()).map_err(crate::state::Error::from)?;
     let path = path.display().to_string();
     let sha256 = Sha256::digest(STAND_IN_TEXT).iter().map(|byte| format!("{byte:02x}")).collect();
     let is_known = account.is_some();

@@ -11,7 +11,7 @@ use infra::verify::terraform::{self, Details, Reading};
 use serde_json::Value;
 
 use crate::error::CommandError;
-use crate::provider::local::state::read_bounded;
+use crate::state::read_bounded;
 
 /// What a file tells, and what kind of file it is.
 pub(super) struct Told {

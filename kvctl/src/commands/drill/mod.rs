@@ -23,13 +23,13 @@ use crate::exit_code::Exit;
 use crate::provider::local::launch;
 use crate::provider::local::observe::{credentials, endpoint};
 use crate::provider::local::roll::Machines;
-use crate::provider::local::state::Folder;
 use crate::rolling::change::Change;
 use crate::rolling::driver::{Failed, Lease};
 use crate::rolling::limits::Limits;
 use crate::rolling::reason::UnsafeReason;
 use crate::rolling::safety::{Consent, forbids};
 use crate::session::Session;
+use crate::state::Folder;
 use crate::ui::progress::Task;
 use crate::units;
 

@@ -14,10 +14,10 @@ use kvnode::runtime::clock;
 use super::Carried;
 use super::bulk::lacks_form;
 use super::key::{Encoding, decode, encode};
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::{age, bytes};
 
 /// Keys asked for at once: the server's most without values, and with them.

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::nodes::report::state_name;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::table;
 
 /// Longest time for the answer.

@@ -3,10 +3,10 @@
 //! Nodes keep the last hundred. A node that was away has none of the epochs in between.
 
 use super::TIMEOUT;
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::table::table;
 
 /// List the epochs of the ring.

@@ -6,7 +6,6 @@ use infra::topology::{ClusterName, NodeName};
 use serde::Serialize;
 
 use super::drive::GO_ON;
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::event::End;
@@ -18,8 +17,8 @@ use crate::rolling::observation::Observation;
 use crate::rolling::order::{self, Budget};
 use crate::rolling::reason::UnsafeReason;
 use crate::session::Session;
-use crate::ui::Tone;
 use crate::ui::table::table;
+use crate::ui::{Output, Tone};
 
 /// How a roll ended, for programs; in `jsonl` the last line.
 #[derive(Serialize)]

@@ -12,13 +12,13 @@ use super::screen::Screen;
 use super::{answer, notes};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::Folder;
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease};
 use crate::rolling::event::End;
 use crate::rolling::journal::{Batch, Journal};
 use crate::rolling::machine::{Decision, Machine};
 use crate::rolling::observation::Observation;
 use crate::session::Session;
+use crate::state::Folder;
 
 /// How often the seconds of what is awaited are drawn anew.
 const TICK: Duration = Duration::from_secs(1);

@@ -23,7 +23,6 @@ use crate::commands::cluster::{self, Provider};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::roll::Machines;
-use crate::provider::local::state::{self, Folder};
 use crate::provider::local::{kept, launch};
 use crate::rolling::change::Change;
 use crate::rolling::driver::Driver;
@@ -33,6 +32,7 @@ use crate::rolling::machine::Machine;
 use crate::rolling::observation::Observation;
 use crate::rolling::order::{self, Budget};
 use crate::session::Session;
+use crate::state::{self, Folder};
 use crate::units;
 
 /// Restart the nodes of a cluster one after the other, so that nobody notices.

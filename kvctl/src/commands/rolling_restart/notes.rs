@@ -12,8 +12,8 @@ use time::format_description::well_known::Rfc3339;
 use super::journal_file;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::{self, Folder, read_bounded};
 use crate::rolling::journal::Journal;
+use crate::state::{self, Folder, read_bounded};
 
 /// Largest journal read: a hundred times what a thousand nodes need.
 const MAX_JOURNAL: u64 = 16 * 1024 * 1024;

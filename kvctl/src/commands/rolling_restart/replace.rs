@@ -14,7 +14,6 @@ use crate::commands::cluster::{self, NetworkTarget};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::roll::Instances;
-use crate::provider::local::state::Folder;
 use crate::rolling::change::Change;
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::event::End;
@@ -24,6 +23,7 @@ use crate::rolling::machine::Machine;
 use crate::rolling::observation::Observation;
 use crate::rolling::order;
 use crate::session::Session;
+use crate::state::Folder;
 
 /// What the id of such a roll begins with: the journal keeps the form that earlier releases read.
 const MARK: &str = "replace-";

@@ -4,11 +4,11 @@
 
 use infra::topology::NodeName;
 
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::rolling::event::{Event, News};
 use crate::rolling::observation::Observation;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::progress::{Progress, Task};
 
 /// Shorter times are not worth telling.

@@ -16,8 +16,8 @@ use super::told;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::{self, Clients};
-use crate::provider::local::secrets::{self, ADMIN_TOKEN};
 use crate::session::Session;
+use crate::state::secrets::{self, ADMIN_TOKEN};
 
 /// What the name of the old token ends with.
 const PREVIOUS: &str = ".previous";

@@ -6,11 +6,10 @@ use infra::verify::finding::{Finding, Verdict};
 use infra::verify::render::{self, Counts, Document, Mark, Origin};
 use serde::Serialize;
 
-use crate::cli::{Form, Output};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::Tone;
+use crate::ui::{Form, Output, Tone};
 
 /// A finding as a line of a stream.
 #[derive(Serialize)]

@@ -22,8 +22,8 @@ use super::{Verify, answer, wanted};
 use crate::commands::cluster::{Mending, NetworkTarget};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::read_bounded;
 use crate::session::Session;
+use crate::state::read_bounded;
 
 /// Looks before it is believed that a step made something worse: what was just changed may be seen late.
 const MAX_LOOKS: u32 = 4;

@@ -9,8 +9,8 @@ use infra::processes::{Health, Observed};
 use infra::topology::{Node, Topology};
 use infra::verify::local::{self, Machine, Service, State};
 
-use crate::provider::local::state::{Folder, Saved};
 use crate::provider::local::{launch, observe, sockets, strangers};
+use crate::state::{Folder, Saved};
 
 /// Looks once; dials only if asked to.
 pub(super) async fn look(folder: &Folder, saved: &Saved, topology: &Topology, probe: bool) -> Machine {

@@ -22,8 +22,8 @@ use time::format_description::well_known::Rfc3339;
 use super::{Verify, machine, wanted};
 use crate::commands::cluster::{self, Layout, NetworkTarget, Provider};
 use crate::error::CommandError;
-use crate::provider::local::state::{Folder, Saved, read_bounded};
 use crate::session::Session;
+use crate::state::{Folder, Saved, read_bounded};
 
 /// What is verified.
 pub(super) struct Subject {

@@ -14,10 +14,10 @@ use serde::Serialize;
 use super::acceptance::{self, Consent, Judged};
 use super::source::{Subject, now};
 use super::{Verify, answer};
-use crate::cli::Form;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Form;
 
 /// Shortest time between two looks: more would be throttled.
 const SHORTEST: Duration = Duration::from_secs(1);

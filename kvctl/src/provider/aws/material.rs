@@ -15,8 +15,7 @@ use kvnode::certificates::{WriteError, write_private};
 use sha2::{Digest, Sha256};
 
 use crate::error::CommandError;
-use crate::provider::local::secrets;
-use crate::provider::local::state::{self, Folder, read_bounded};
+use crate::state::{self, Folder, read_bounded, secrets};
 
 /// Bytes read at once while a digest is made.
 const READ_BLOCK: usize = 1024 * 1024;

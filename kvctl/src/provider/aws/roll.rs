@@ -22,12 +22,11 @@ use super::clock::RunClock;
 use super::errand::{self, Answer, Request};
 use super::look::{self, Balance};
 use super::machines;
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
 use crate::provider::nodes::lease::{self, Vote};
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::{Observation, Ring, Seen};
+use crate::state::{Folder, secrets};
 
 /// After a target was taken out: the load balancer's own machines learn of it within seconds, and send requests until
 /// then.

@@ -7,7 +7,7 @@ use kvnode::certificates::write_private;
 use serde::{Deserialize, Serialize};
 
 use crate::provider::local::before::Identity;
-use crate::provider::local::state::{Error, Folder, read_bounded};
+use crate::state::{Error, Folder, read_bounded};
 
 /// Largest file read: a configuration, a certificate and its key.
 const MAX_BEFORE: u64 = 512 * 1024;

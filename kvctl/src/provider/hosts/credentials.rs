@@ -10,8 +10,7 @@ use infra::hosts::Host;
 use infra::topology::NodeName;
 
 use super::ssh::{Errand, Error, Ssh};
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
+use crate::state::{Folder, secrets};
 
 /// Longest time for one file, and for reading them again.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -14,8 +14,7 @@ use serde_json::{Map, Value, json};
 use super::memory::{Memory, kept_program};
 use super::read_token::read_token_file;
 use super::ssh::{common_options, shell_word};
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
+use crate::state::{Folder, secrets};
 
 /// Group of all nodes.
 const NODES: &str = "kvnode";

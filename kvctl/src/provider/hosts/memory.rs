@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;
 use crate::provider::digest::sha256;
-use crate::provider::local::state::{Error, Folder, read_bounded};
 use crate::rolling::change::Side;
+use crate::state::{Error, Folder, read_bounded};
 
 /// Folder of clusters on hosts below the state folder; no cluster can have this name.
 const FOLDER: &str = ".hosts";

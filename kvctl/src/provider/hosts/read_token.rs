@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use kvnode::api::tokens::{Entry, Role};
 use kvnode::certificates::write_private;
 
-use crate::provider::local::secrets::{self, Error};
-use crate::provider::local::state::{Folder, check_private};
+use crate::state::secrets::{self, Error};
+use crate::state::{Folder, check_private};
 
 /// Its name among the tokens.
 const NAME: &str = "playbooks";

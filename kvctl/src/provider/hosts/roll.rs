@@ -20,13 +20,12 @@ use super::settings::{self, Settings};
 use super::ssh::Ssh;
 use crate::provider::local::before::Identity;
 use crate::provider::local::observe::{Clients, ClientsError};
-use crate::provider::local::secrets;
-use crate::provider::local::state::{self, Folder, read_bounded};
-use crate::provider::local::tenure::Tenure;
 use crate::provider::nodes::Nodes;
+use crate::provider::nodes::tenure::Tenure;
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::Observation;
+use crate::state::{self, Folder, read_bounded, secrets};
 
 /// How long a node may take to answer over a network, under load.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

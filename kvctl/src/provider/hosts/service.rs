@@ -10,7 +10,7 @@ use kvnode::certificates::write_private;
 
 use super::before::Start;
 use super::ssh::{Errand, Error, Ssh};
-use crate::provider::local::state::Folder;
+use crate::state::Folder;
 
 /// Longest time for a question.
 const ASK_LIMIT: Duration = Duration::from_secs(60);
@@ -77,7 +77,7 @@ pub(super) async fn install(ssh: &Ssh, host: &Host, digest: &str, program: &Path
 pub(super) async fn change_over(ssh: &Ssh, host: &Host, folder: &Folder, start: &Start) -> Result<(), Error> {
     let file = folder.node_dir(&host.node.name).join("kvnode.toml");
     Folder::ensure_dir(&folder.node_dir(&host.node.name))?;
-    write_private(&file, start.configuration.as_bytes()).map_err(crate::provider::local::state::Error::from)?;
+    write_private(&file, start.configuration.as_bytes()).map_err(crate::state::Error::from)?;
     let arguments = [start.program.as_str()];
     let errand = Errand {
         what: "restart kvnode",

@@ -16,7 +16,7 @@ use kvnode::runtime::clock;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 
-use crate::provider::local::state::{self, Folder};
+use crate::state::{self, Folder};
 
 /// Its name in the search path.
 const NAME: &str = "ssh";

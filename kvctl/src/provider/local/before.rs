@@ -9,8 +9,7 @@ use infra::topology::NodeName;
 use kvnode::certificates::{write_private, write_public};
 use serde::{Deserialize, Serialize};
 
-use super::secrets;
-use super::state::{Error, Folder, Start, read_bounded};
+use crate::state::{Error, Folder, Start, read_bounded, secrets};
 
 /// Largest file read: a command line, a certificate and its key.
 const MAX_BEFORE: u64 = 512 * 1024;

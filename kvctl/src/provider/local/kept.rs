@@ -13,8 +13,8 @@ use std::process::Command;
 use sha2::{Digest, Sha256};
 
 use super::launch::PROGRAM;
-use super::state::{self, Folder};
 use crate::rolling::change::Change;
+use crate::state::{self, Folder};
 
 /// Bytes read at once.
 const BLOCK: usize = 1024 * 1024;

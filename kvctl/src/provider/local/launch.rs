@@ -12,8 +12,7 @@ use kvnode::runtime::{clock, memory};
 use nix::sys::signal::Signal;
 
 use super::process::{self, Presence, Record};
-use super::secrets;
-use super::state::{self, Folder};
+use crate::state::{self, Folder, secrets};
 
 /// The daemon's program.
 pub const PROGRAM: &str = "kvnode";

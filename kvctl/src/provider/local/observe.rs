@@ -13,9 +13,8 @@ use kvnode::client::{self, Client};
 
 use super::launch::{self, Machine};
 use super::process::{self, Presence, Record};
-use super::secrets;
-use super::state::{Error, Folder, Saved, read_bounded};
 use crate::provider::nodes::{Nodes, report};
+use crate::state::{Error, Folder, Saved, read_bounded, secrets};
 
 /// How long a node may take to answer a question about itself: on loopback it takes milliseconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

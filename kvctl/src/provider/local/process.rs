@@ -17,7 +17,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use super::state::{Error, Folder, read_bounded};
+use crate::state::{Error, Folder, read_bounded};
 
 /// Ticks in a second as the kernel shows them to programs: 100 on every Linux architecture, whatever its own rate.
 pub const TICKS_PER_SECOND: u64 = 100;

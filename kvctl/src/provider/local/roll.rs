@@ -13,16 +13,16 @@ use kvnode::runtime::clock;
 use parking_lot::Mutex;
 
 use super::before::{Before, Identity};
+use super::kept;
 use super::launch::{self, Started};
 use super::observe::{Clients, ClientsError};
 use super::process::{self, Presence, Record};
-use super::state::{Folder, Saved, Start};
-use super::tenure::Tenure;
-use super::{kept, secrets, state};
 use crate::provider::nodes::Nodes;
+use crate::provider::nodes::tenure::Tenure;
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::{Observation, Seen};
+use crate::state::{self, Folder, Saved, Start, secrets};
 
 /// How long a node may take to answer: under load on a busy machine much longer than on an idle one.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

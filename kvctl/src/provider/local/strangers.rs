@@ -20,8 +20,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio_rustls::TlsConnector;
 
 use super::observe::Clients;
-use super::secrets;
-use super::state::{Folder, read_bounded};
+use crate::state::{Folder, read_bounded, secrets};
 
 /// Longest time for one dial: on loopback an answer takes milliseconds.
 const PATIENCE: Duration = Duration::from_secs(2);

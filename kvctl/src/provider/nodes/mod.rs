@@ -9,6 +9,7 @@ pub mod forecast;
 pub mod lease;
 pub mod probe;
 pub mod report;
+pub mod tenure;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

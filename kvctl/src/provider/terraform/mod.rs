@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use infra::terraform::{ChangesError, Diagnostic, LockInfo};
 
-use super::local::state;
+use crate::state;
 
 pub use program::{OLDEST, Program};
 pub use run::Watch;

@@ -13,7 +13,7 @@ use super::run::{self, Watch};
 use super::sources;
 use super::{Error, Program};
 use crate::provider::carried::{put, remove};
-use crate::provider::local::state;
+use crate::state;
 
 const VARIABLES: &str = "terraform.tfvars.json";
 const BACKEND: &str = "backend.hcl";

@@ -17,10 +17,10 @@ use rand::rngs::SysRng;
 
 use super::board::{Board, State};
 use super::failure::Stage;
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::provider::aws::clock::RunClock;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::progress::{Progress, Task};
 
 /// How often the seconds of what is awaited are drawn anew.

@@ -19,8 +19,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
 use crate::provider::aws::machines::{Done, Machines};
-use crate::provider::local::state::{self, Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{self, Folder, read_bounded};
 
 /// Holds what is on its way, a line each.
 pub(super) const FILE: &str = "undelivered";

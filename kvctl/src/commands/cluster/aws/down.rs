@@ -17,11 +17,11 @@ use super::board::plural;
 use super::carry_out::carry_out;
 use super::failure::{self, Stage};
 use super::target::{Connected, Target};
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::Folder;
+use crate::ui::Output;
 
 /// Removals carried out in one call: the second takes what only became visible meanwhile.
 const MAX_ROUNDS: u32 = 3;

@@ -11,7 +11,7 @@ use kvnode::certificates::write_private;
 use crate::commands::cluster::network_folder::Home;
 use crate::context::AwsPlace;
 use crate::error::CommandError;
-use crate::provider::local::state::Folder;
+use crate::state::Folder;
 
 /// The authority's key: copied last, so that a folder that has it has everything.
 const LAST: &str = "ca-key.pem";

@@ -12,8 +12,8 @@ use super::carry_out::carry_out;
 use super::failure::{self, Stage};
 use super::target::{Connected, Target};
 use crate::error::CommandError;
-use crate::provider::local::state::{Folder, Lock};
 use crate::session::Session;
+use crate::state::{Folder, Lock};
 
 /// How to go on after a repair that changed something and ended.
 const COMMAND: &str = "kvctl verify --fix";

@@ -32,11 +32,11 @@ use serde::Serialize;
 
 use super::engine::EngineArgs;
 use super::target::Layout;
-use crate::cli::Output;
 use crate::context::Engine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 
 pub(in crate::commands) use delivery::Delivery;
 pub(in crate::commands) use journals::journals;

@@ -8,10 +8,10 @@ use kvnode::certificates::write_private;
 
 use super::look;
 use super::target::Target;
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::Output;
 
 pub(super) async fn run(
     session: &Session,

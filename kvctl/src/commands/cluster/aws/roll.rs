@@ -8,9 +8,9 @@ use super::failure::{self, Stage};
 use super::target::Target;
 use crate::error::CommandError;
 use crate::provider::aws::roll::{Instances, Place};
-use crate::provider::local::state::read_bounded;
 use crate::rolling::change::Change;
 use crate::session::Session;
+use crate::state::read_bounded;
 
 /// Longest file of settings: it travels in a command.
 const MAX_SETTINGS: u64 = 16 * 1024;

@@ -19,9 +19,9 @@ use crate::exit_code::Exit;
 use crate::provider::aws::machines::{Machines, Silent};
 use crate::provider::aws::plugin::{Plugin, Tunnel};
 use crate::provider::local::observe::{Clients, credentials};
-use crate::provider::local::secrets::ca_file;
-use crate::provider::local::state::Folder;
 use crate::session::{Session, here};
+use crate::state::Folder;
+use crate::state::secrets::ca_file;
 
 /// What certificates call a node of that name.
 const DOMAIN: &str = "kvnode.internal";

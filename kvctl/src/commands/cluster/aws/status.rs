@@ -13,12 +13,11 @@ use super::board::plural;
 use super::failure::Stage;
 use super::look::{self, Look};
 use super::target::Target;
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::Tone;
 use crate::ui::table::table;
+use crate::ui::{Output, Tone};
 
 #[derive(Serialize)]
 struct Document<'a> {

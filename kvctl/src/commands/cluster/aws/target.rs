@@ -26,9 +26,8 @@ use crate::provider::aws::material::{self, FolderMaterial};
 use crate::provider::elf::{Glibc, Processor};
 use crate::provider::fit;
 use crate::provider::local::launch;
-use crate::provider::local::secrets;
-use crate::provider::local::state::{self, Folder};
 use crate::session::Session;
+use crate::state::{self, Folder, secrets};
 
 /// Holds when nodes were last retired.
 pub(super) const RETIRED: &str = "retired";

@@ -18,14 +18,14 @@ use super::delivery;
 use super::failure::{self, Stage};
 use super::look::{self, Look, Word};
 use super::target::{Connected, Target};
-use crate::cli::Output;
 use crate::commands::cluster::remember;
 use crate::context::Engine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
-use crate::provider::local::state::{Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{Folder, read_bounded};
+use crate::ui::Output;
 
 /// Plans carried out in one call: the second mends what a lost reply or a late view left, the rest is for bad luck.
 const MAX_ROUNDS: u32 = 4;

@@ -20,9 +20,8 @@ use super::up::{GO_ON, TIMEOUT};
 use crate::error::CommandError;
 use crate::provider::hosts::ansible::{Playbook, Workspace};
 use crate::provider::hosts::ssh::Ssh;
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::{Folder, secrets};
 
 /// What becomes of the machines.
 pub(super) struct Change {

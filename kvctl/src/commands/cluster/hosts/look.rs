@@ -16,9 +16,8 @@ use crate::provider::digest::sha256;
 use crate::provider::fit;
 use crate::provider::hosts::facts::{self, Facts};
 use crate::provider::hosts::ssh::{Error, Ssh};
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::{Folder, secrets};
 
 /// What was seen of one host.
 pub(super) struct Seen<'a> {

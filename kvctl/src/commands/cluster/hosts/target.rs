@@ -15,9 +15,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::memory::{self, Memory};
 use crate::provider::local::observe::endpoint;
-use crate::provider::local::secrets;
-use crate::provider::local::state::Folder;
 use crate::session::Session;
+use crate::state::{Folder, secrets};
 
 /// A cluster as meant.
 #[derive(Debug, Clone)]

@@ -28,9 +28,10 @@ use crate::provider::hosts::ansible::{Done, Playbook, Program, Workspace};
 use crate::provider::hosts::facts::Facts;
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::hosts::{inventory, memory, read_token};
+use crate::provider::local::launch;
 use crate::provider::local::observe::Clients;
-use crate::provider::local::{launch, secrets};
 use crate::session::Session;
+use crate::state::secrets;
 use crate::ui::progress::Progress;
 
 /// Longest time unless said otherwise: packages may have to come from far away.

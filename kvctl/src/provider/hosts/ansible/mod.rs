@@ -15,7 +15,7 @@ pub use events::{Counts, Event, State};
 pub use program::{OLDEST, Program};
 pub use run::{Done, Playbook, Trouble, Workspace};
 
-use crate::provider::local::state;
+use crate::state;
 
 /// Why Ansible did not do what it was asked.
 #[derive(Debug, thiserror::Error)]

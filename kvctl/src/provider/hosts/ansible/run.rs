@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 
 use super::{Counts, Error, Event, Program, State, sources};
 use crate::provider::carried::put;
-use crate::provider::local::state::{self, Folder};
+use crate::state::{self, Folder};
 
 /// Folder of Ansible below the cluster's.
 const FOLDER: &str = "ansible";

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use crate::provider::carried;
-use crate::provider::local::state::Error;
+use crate::state::Error;
 
 macro_rules! sources {
     ($($path:literal)*) => {

@@ -25,9 +25,9 @@ use crate::commands::cluster::network_target::{read, remembered_file};
 use crate::commands::rolling_restart::replace;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::{self, read_bounded};
 use crate::rolling::driver::Driver;
 use crate::session::Session;
+use crate::state::{self, read_bounded};
 
 /// Holds the [`Origin`] while a change is not finished.
 pub(super) const FILE: &str = "transition.json";

@@ -15,7 +15,7 @@ use crate::commands::cluster::aws::{change, delivery};
 use crate::context::Engine;
 use crate::error::CommandError;
 use crate::provider::carried;
-use crate::provider::local::state::{self, Folder, read_bounded};
+use crate::state::{self, Folder, read_bounded};
 
 /// Shared beside the certificates.
 const FILES: [&str; 6] = ["keyring", "tokens", "admin.token", RETIRED, change::FILE, delivery::FILE];

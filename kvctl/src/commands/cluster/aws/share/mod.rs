@@ -24,9 +24,8 @@ use crate::commands::cluster::target::{Layout, impossible};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::carried;
-use crate::provider::local::secrets;
-use crate::provider::local::state::{self, Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{self, Folder, read_bounded, secrets};
 
 const AFTER: Stage = Stage::Changed("kvctl cluster share");
 /// Largest note read.

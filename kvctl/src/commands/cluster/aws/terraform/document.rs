@@ -7,10 +7,9 @@ use infra::terraform::{Change, Changes, Counts};
 use serde::Serialize;
 
 use super::driver::Driver;
-use crate::cli::Output;
 use crate::commands::cluster::aws::change::Outlook;
 use crate::error::CommandError;
-use crate::ui::Tone;
+use crate::ui::{Output, Tone};
 
 /// A plan, for programs.
 #[derive(Serialize)]

@@ -17,7 +17,6 @@ use serde_json::Value;
 
 use super::driver::{Driver, Seen, refuse_blocked};
 use super::{Wish, failure};
-use crate::cli::Output;
 use crate::commands::cluster::aws::carry_out::carry_out;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::Target;
@@ -25,6 +24,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{Mode, Planned};
 use crate::session::Session;
+use crate::ui::Output;
 
 /// Where Terraform keeps data volumes.
 const VOLUMES: &str = "module.nodes.aws_ebs_volume.data[";

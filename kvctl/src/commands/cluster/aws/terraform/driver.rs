@@ -22,9 +22,9 @@ use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::{Connected, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::state::{Folder, Lock};
 use crate::provider::terraform::{Mode, Planned, Program, Watch, Workspace};
 use crate::session::Session;
+use crate::state::{Folder, Lock};
 
 /// Folder of Terraform below the cluster's.
 const FOLDER: &str = "terraform";

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use infra::terraform::{Event, Severity, Step};
 
-use crate::cli::Output;
 use crate::error::CommandError;
 use crate::session::Session;
+use crate::ui::Output;
 use crate::ui::progress::Task;
 
 /// How many resources are done and which are not.

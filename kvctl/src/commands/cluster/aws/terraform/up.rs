@@ -12,7 +12,6 @@ use kvnode::runtime::clock;
 use super::document::{self, DoneDocument};
 use super::driver::{Driver, Seen};
 use super::{Wish, failure};
-use crate::cli::Output;
 use crate::commands::cluster::aws::change::{self, Outlook, Scope};
 use crate::commands::cluster::aws::delivery;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
@@ -23,6 +22,7 @@ use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
 use crate::provider::terraform::Planned;
 use crate::session::Session;
+use crate::ui::Output;
 
 /// Where a command stands that has begun to change things.
 const AFTER: Stage = Stage::Changed("kvctl cluster up --engine terraform");

@@ -16,9 +16,8 @@ use crate::commands::cluster::aws::target::{Connected, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material;
-use crate::provider::local::secrets;
-use crate::provider::local::state::{Folder, read_bounded};
 use crate::session::Session;
+use crate::state::{Folder, read_bounded, secrets};
 
 /// Largest secret read for its digest.
 const MAX_SECRET: u64 = 256 * 1024;

@@ -10,12 +10,11 @@ use infra::terraform::{AdoptionStep, NOT_IMPORTED, Takeover};
 use kvnode::runtime::clock;
 use serde::Serialize;
 
-use crate::cli::Output;
 use crate::commands::cluster::aws::terraform::driver::Driver;
 use crate::context::Engine;
 use crate::error::CommandError;
 use crate::provider::aws::clock::RunClock;
-use crate::ui::Tone;
+use crate::ui::{Output, Tone};
 
 /// Waits before what was written is looked for again: it may not be visible everywhere at once.
 const WAITS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];

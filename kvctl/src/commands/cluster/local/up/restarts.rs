@@ -10,8 +10,8 @@ use infra::processes::Health;
 use infra::topology::Node;
 use kvnode::runtime::clock;
 
-use super::super::remember;
 use super::{RESTART_GRACE, Run, With};
+use crate::commands::cluster::remember;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;

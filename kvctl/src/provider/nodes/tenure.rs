@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::state::{Folder, Lock};
 use crate::provider::nodes::Nodes;
-use crate::rolling::driver::{Ground, Lease, LeaseRefused};
+use crate::rolling::driver::{Failed, Ground, Lease, LeaseRefused};
+use crate::state::{Error, Folder, Lock, another};
 
 /// Nobody's until it is taken.
 #[derive(Default)]
@@ -60,5 +60,15 @@ impl Tenure {
     pub async fn release(&self, nodes: &Nodes, lease: &Lease) {
         nodes.release(lease).await;
         drop(self.lock.lock().take());
+    }
+}
+
+/// Who works on a folder is the only operator on this machine.
+impl From<Error> for LeaseRefused {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Busy { pid, .. } => Self::Held { holder: another(pid), until: "it ends".to_owned() },
+            other => Self::TooFew { granted: 0, needed: 1, why: Failed::because("the lock", &other).reason },
+        }
     }
 }

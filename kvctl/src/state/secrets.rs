@@ -1,4 +1,4 @@
-//! The keys of a local cluster: its certificate authority, certificates, gossip key and administrator's token.
+//! The keys of a cluster: its certificate authority, certificates, gossip key and administrator's token.
 //!
 //! Made once, each file by itself, so that an interrupted first start is simply continued. What a formed cluster
 //! lost is never made anew in silence (nodes that hold the old one would not know the new one): it is named.
@@ -16,7 +16,7 @@ use kvnode::certificates::{
 use rand::TryRng;
 use rand::rngs::SysRng;
 
-use super::state::{self, Folder, check_private, read_bounded};
+use crate::state::{self, Folder, check_private, read_bounded};
 
 /// Largest secret read, as of the daemon: a thousand tokens have a hundred KiB, more only if they are for long prefixes.
 const MAX_SECRET: u64 = 1 << 20;

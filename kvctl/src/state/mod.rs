@@ -3,6 +3,9 @@
 //! `cluster.json` is replaced atomically and written first, so that a folder without it was not made by kvctl. The
 //! folder is its owner's alone; anything else is named and left as it is. One kvctl works on it at a time.
 
+mod saved;
+pub mod secrets;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -11,9 +14,8 @@ use std::path::{Path, PathBuf};
 use infra::topology::{ClusterName, NodeName};
 use kvnode::certificates::{WriteError, write_private};
 
-use super::saved::VERSION;
-pub use super::saved::{Saved, Start};
-use crate::rolling::driver::{Failed, LeaseRefused};
+use saved::VERSION;
+pub use saved::{Saved, Start};
 
 /// Largest `cluster.json` read: a hundred times what 192 nodes need.
 const MAX_CLUSTER_FILE: u64 = 1024 * 1024;
@@ -78,18 +80,9 @@ pub enum Error {
     },
 }
 
-fn another(pid: Option<u32>) -> String {
+/// Whoever holds a folder, in words.
+pub(crate) fn another(pid: Option<u32>) -> String {
     format!("another kvctl{}", pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())
-}
-
-/// Who works on a folder is the only operator on this machine.
-impl From<Error> for LeaseRefused {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Busy { pid, .. } => Self::Held { holder: another(pid), until: "it ends".to_owned() },
-            other => Self::TooFew { granted: 0, needed: 1, why: Failed::because("the lock", &other).reason },
-        }
-    }
 }
 
 /// The folder of one cluster; it need not exist yet.

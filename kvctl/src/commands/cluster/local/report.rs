@@ -2,57 +2,19 @@
 //!
 //! Every line can be pasted as it stands.
 
-use std::path::PathBuf;
 use std::time::Instant;
 
 use infra::topology::Node;
-use serde::Serialize;
 
-use super::super::remember;
-use super::super::target::Target;
-use super::seconds_since;
+use super::target::Target;
 use crate::advice::quoted;
+use crate::commands::cluster::remember;
+use crate::commands::cluster::up::{Document, NodeDocument, seconds_since};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::Record;
 use crate::session::Session;
-
-/// What is told to programs.
-#[derive(Serialize)]
-pub(in crate::commands::cluster) struct Document {
-    pub(in crate::commands::cluster) cluster: String,
-    pub(in crate::commands::cluster) changed: bool,
-    pub(in crate::commands::cluster) seconds: f64,
-    pub(in crate::commands::cluster) endpoints: Vec<String>,
-    pub(in crate::commands::cluster) ca_file: PathBuf,
-    pub(in crate::commands::cluster) token_file: PathBuf,
-    pub(in crate::commands::cluster) nodes: Vec<NodeDocument>,
-}
-
-#[derive(Serialize)]
-pub(in crate::commands::cluster) struct NodeDocument {
-    pub(in crate::commands::cluster) name: String,
-    pub(in crate::commands::cluster) zone: String,
-    pub(in crate::commands::cluster) pid: Option<u32>,
-    pub(in crate::commands::cluster) api: String,
-    pub(in crate::commands::cluster) peer: String,
-    pub(in crate::commands::cluster) gossip: String,
-}
-
-impl NodeDocument {
-    /// `pid` is that of a node of this machine.
-    pub(in crate::commands::cluster) fn of(node: &Node, pid: Option<u32>) -> Self {
-        Self {
-            name: node.name.to_string(),
-            zone: node.zone.to_string(),
-            pid,
-            api: node.api.to_string(),
-            peer: node.peer.to_string(),
-            gossip: node.gossip.to_string(),
-        }
-    }
-}
 
 fn pid_of(target: &Target, node: &Node) -> Option<u32> {
     Record::load(&target.folder.process_file(&node.name)).ok().flatten().map(|record| record.pid)
