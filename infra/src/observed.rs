@@ -89,7 +89,7 @@ pub struct Unseen {
 
 /// Everything that was seen of one cluster.
 ///
-/// It holds the resources tagged as the cluster's, those of kinds recognised by name whose name is wanted (whether
+/// It holds the resources tagged as the cluster's, those of kinds recognised by name whose name is desired (whether
 /// tagged or not: the planner refuses foreign ones), everything inside a parent that is ours (rules, routes, entries,
 /// associations, listeners), and the default security group of a network that is ours.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

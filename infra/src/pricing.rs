@@ -1,6 +1,6 @@
 //! About what a network costs: a dated table of list prices, on demand, without taxes, traffic or discounts.
 //!
-//! The table is checked in and says when it was written. It knows one region and a dozen machine sizes; for
+//! The table is checked in and says when it was written. It knows one region and a dozen instance sizes; for
 //! everything else the estimate says that it does not know, and counts nothing. Usage is not estimated at all: bytes
 //! through gateways and the load balancer, log entries, requests.
 
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn the_reference_network_sums_up_by_hand() {
         let estimate = of(Draft::default());
-        // 3 NAT gateways, 3 of their addresses, a load balancer with 3 addresses, 3 machines, 3 disks of 100 GiB.
+        // 3 NAT gateways, 3 of their addresses, a load balancer with 3 addresses, 3 instances, 3 disks of 100 GiB.
         let hourly = 3.0 * 0.045 + 3.0 * 0.005 + 0.0225 + 3.0 * 0.005 + 3.0 * 0.096 + 3.0 * 100.0 * 0.08 / 730.0;
         assert!((estimate.hourly - hourly).abs() < 1e-9, "{estimate:?}");
         assert_eq!(estimate.unknown, Vec::<String>::new());

@@ -104,7 +104,7 @@ pub enum Command {
     /// Prove that kvctl's own engine and Terraform make the same network
     #[command(subcommand)]
     Compare(compare::Command),
-    /// Tell what a finding means and how to mend it
+    /// Tell what a finding means and how to repair it
     Explain(explain::Explain),
     /// Drive Terraform for a cluster in AWS
     #[command(subcommand)]
@@ -189,7 +189,7 @@ mod tests {
           context          Choose the cluster to work with
           verify           Prove that a cluster is as intended: rules, routes, tags, machines, sockets
           compare          Prove that kvctl's own engine and Terraform make the same network
-          explain          Tell what a finding means and how to mend it
+          explain          Tell what a finding means and how to repair it
           terraform        Drive Terraform for a cluster in AWS
           aws              Tell what AWS must allow
           inventory        Tell Ansible which nodes there are

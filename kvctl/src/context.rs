@@ -64,7 +64,7 @@ pub enum Engine {
 impl Engine {
     /// What its resources say in their tag `ManagedBy`.
     #[must_use]
-    pub const fn writer(self) -> &'static str {
+    pub const fn manager(self) -> &'static str {
         match self {
             Self::Sdk => "kvctl",
             Self::Terraform => "terraform",

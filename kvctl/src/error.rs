@@ -171,8 +171,8 @@ impl From<load::connection::Unusable> for CommandError {
 impl From<state::Error> for CommandError {
     fn from(error: state::Error) -> Self {
         let (exit, hint) = match &error {
-            state::Error::Open { path, wanted, .. } => {
-                (Exit::Refused, format!("nothing was changed; close it: chmod {wanted:03o} {}", path.display()))
+            state::Error::Open { path, desired, .. } => {
+                (Exit::Refused, format!("nothing was changed; close it: chmod {desired:03o} {}", path.display()))
             }
             state::Error::OtherOwner { .. } => {
                 (Exit::Refused, "nothing was changed; another folder: add --state-dir DIR".to_owned())
@@ -212,7 +212,7 @@ impl From<launch::Error> for CommandError {
         let hint = match &error {
             launch::Error::State(_) => None,
             launch::Error::NoProgram { .. } => Some("nothing was changed; name it: kvctl cluster up --kvnode PATH"),
-            launch::Error::Spawn { .. } | launch::Error::Ended { .. } => Some("once it is mended: kvctl cluster up"),
+            launch::Error::Spawn { .. } | launch::Error::Ended { .. } => Some("once it is repaired: kvctl cluster up"),
             launch::Error::Hangs { .. } => {
                 Some("it may wait for a disk that does not answer; look at that, then call again")
             }

@@ -59,8 +59,8 @@ mod tests {
             Exit::Interrupted,
         ];
         for code in codes.map(|code| code as u8) {
-            let told = HELP.split([' ', ',', '\n']).any(|word| word == code.to_string());
-            assert!(told, "{code} is not in the help");
+            let reported = HELP.split([' ', ',', '\n']).any(|word| word == code.to_string());
+            assert!(reported, "{code} is not in the help");
         }
     }
 }

@@ -63,7 +63,7 @@ fn execute(cli: &Cli) -> Result<Exit, CommandError> {
     // One thread: a command mostly waits, and what measures (bench) shares the machine with what is measured.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CommandError::failed("cannot start the runtime").because(&error))?;
-    if commands::only_looks(&cli.command) {
+    if commands::only_reads(&cli.command) {
         session.interruption.end_quietly();
     }
     let ended = runtime.block_on(async {

@@ -158,7 +158,7 @@ mod tests {
         Reach { endpoints, ca_file: path(ca_file), token_file: path(token_file), typed: true }
     }
 
-    fn told(reach: &Reach, context: Option<&Context>) -> String {
+    fn reported(reach: &Reach, context: Option<&Context>) -> String {
         match reach.over(context.map(|context| ("prod", context))) {
             Ok((name, way)) => format!(
                 "{name} ({}): {} {} {}",
@@ -182,16 +182,16 @@ mod tests {
             aws: None,
         };
         let check = |named: (&str, &str, &str), expected: &str| {
-            assert_eq!(told(&reach(named.0, named.1, named.2), Some(&context)), expected);
+            assert_eq!(reported(&reach(named.0, named.1, named.2), Some(&context)), expected);
         };
         check(("https://b:1", "", ""), "prod (remote): https://b:1 /prod/ca /prod/token");
         check(("", "", "/guest"), "prod (hosts): https://a:1 /prod/ca /guest");
         check(("https://c:1", "/c/ca", "/c/token"), "c:1 (remote): https://c:1 /c/ca /c/token");
-        insta::assert_snapshot!(told(&reach("https://c:1", "/c/ca", ""), Some(&context)), @r"
+        insta::assert_snapshot!(reported(&reach("https://c:1", "/c/ca", ""), Some(&context)), @r"
         error: --ca-file names another authority, and no token that belongs with it
                a context's token is not sent to other clusters; name one: --token-file FILE
         ");
-        insta::assert_snapshot!(told(&reach("https://c:1", "", ""), None), @r"
+        insta::assert_snapshot!(reported(&reach("https://c:1", "", ""), None), @r"
         error: this does not say how to reach a cluster, and no context is chosen
                add --ca-file FILE and --token-file FILE
                once for all calls: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE

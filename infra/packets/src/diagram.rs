@@ -47,7 +47,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// The answer where it needs no look inside.
+    /// The answer where it needs no observation inside.
     pub(super) const fn at_once(self, left: Id, right: Id) -> Option<Id> {
         match (self, left, right) {
             (Self::Union, ALL, _) | (Self::Union, _, ALL) => Some(ALL),

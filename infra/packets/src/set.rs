@@ -17,7 +17,7 @@ use super::dimension::{
 use super::{Block, ICMP, ICMP_V6, Packet, witness};
 
 /// Boxes that [`fmt::Debug`] tells; a set may have thousands.
-const TOLD_BOXES: usize = 8;
+const REPORTED_BOXES: usize = 8;
 
 /// A set of packets.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -177,9 +177,9 @@ impl PacketSet {
 impl fmt::Debug for PacketSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut boxes = self.boxes();
-        let told: Vec<String> = boxes.by_ref().take(TOLD_BOXES).map(|one: PacketBox| one.to_string()).collect();
+        let reported: Vec<String> = boxes.by_ref().take(REPORTED_BOXES).map(|one: PacketBox| one.to_string()).collect();
         let more = if boxes.next().is_some() { ", ..." } else { "" };
-        write!(f, "{{{}{more}}}", told.join(", "))
+        write!(f, "{{{}{more}}}", reported.join(", "))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The algebra against brute force, against itself, and against a thousand rules.
 //!
-//! One more way to combine sets is one more arm of `algebra::Wish`; one more kind of rules that might be slow is one
+//! One more way to combine sets is one more arm of `algebra::Shape`; one more kind of rules that might be slow is one
 //! more line in `many_rules`; one more packet that people should see is one more line in `witnesses`.
 
 mod algebra;

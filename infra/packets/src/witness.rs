@@ -88,8 +88,8 @@ fn lowest(diagram: &Diagram, set: Id) -> Option<Packet> {
     let (destination, rest) = host(&steps(nodes, rest, DESTINATION, family))?;
     let to = *steps(nodes, rest, DESTINATION_PORT, family).first()?;
     let with_ports = protocol.low == u128::from(TCP) || protocol.low == u128::from(UDP);
-    let wish = if with_ports { SOURCE_PORT_SHOWN } else { 0 };
-    let from = nearest(&steps(nodes, to.then, SOURCE_PORT, family), wish.into())?;
+    let shape = if with_ports { SOURCE_PORT_SHOWN } else { 0 };
+    let from = nearest(&steps(nodes, to.then, SOURCE_PORT, family), shape.into())?;
     Some(Packet {
         protocol: narrow(protocol.low),
         source: family.address(source),
@@ -106,6 +106,6 @@ fn host(steps: &[Step]) -> Option<(u128, Id)> {
     Some((step.low + u128::from(names_a_network), step.then))
 }
 
-fn nearest(steps: &[Step], wish: u128) -> Option<u128> {
-    steps.iter().map(|step| wish.clamp(step.low, step.high)).min_by_key(|port| port.abs_diff(wish))
+fn nearest(steps: &[Step], shape: u128) -> Option<u128> {
+    steps.iter().map(|step| shape.clamp(step.low, step.high)).min_by_key(|port| port.abs_diff(shape))
 }

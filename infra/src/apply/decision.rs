@@ -18,10 +18,10 @@ pub enum Doing {
     Create,
     /// Looking for what may have been made.
     Find,
-    /// Bringing it to what is wanted.
+    /// Bringing it to what is desired.
     Configure,
     /// Asking where it stands.
-    Look,
+    Poll,
     /// Deleting it.
     Delete,
 }
@@ -53,7 +53,7 @@ pub enum Next {
         after: Duration,
     },
     /// See whether it is gone as was said.
-    Look,
+    Poll,
     /// Nothing more can be done about it in this run.
     Stop,
 }
@@ -69,7 +69,7 @@ pub fn after_failure(doing: Doing, class: Class, tried: Tried, limits: &Limits) 
             Next::Again { after: backoff(tried, 1_000, 4_000) }
         }
         // Not trusted even then: a code like `InvalidRoute.NotFound` may be about something else than what is deleted.
-        (Doing::Delete, Class::Gone) => Next::Look,
+        (Doing::Delete, Class::Gone) => Next::Poll,
         (Doing::Delete, Class::InUse) => match within(tried, limits.blocked, limits.in_use_interval) {
             Next::Again { after } => Next::Ask { after },
             other => other,
@@ -125,12 +125,12 @@ pub enum Search {
 }
 
 /// What follows from a search that found `found` candidates; `recreated` counts earlier verdicts of
-/// [`Search::Create`], `waited` is the time since the search began and `looked` counts its looks, from 1.
+/// [`Search::Create`], `waited` is the time since the search began and `polled` counts its looks, from 1.
 #[must_use]
 pub fn after_search(
     cause: Cause,
     found: usize,
-    looked: u32,
+    polled: u32,
     waited: Duration,
     recreated: u32,
     limits: &Limits,
@@ -139,11 +139,11 @@ pub fn after_search(
         return Search::Adopt;
     }
     let patience = match cause {
-        Cause::Unknown => limits.dwell,
+        Cause::Unknown => limits.soak,
         Cause::Exists => limits.invisible,
     };
     if waited < patience {
-        let doubled = Duration::from_millis(500 << looked.saturating_sub(1).min(4));
+        let doubled = Duration::from_millis(500 << polled.saturating_sub(1).min(4));
         return Search::Again { after: doubled.min(patience - waited) };
     }
     match cause {
@@ -184,7 +184,7 @@ pub enum Becoming {
     },
 }
 
-/// What follows from where something stands `waited` after the first look, if it shall become ready.
+/// What follows from where something stands `waited` after the first poll, if it shall become ready.
 #[must_use]
 pub fn while_becoming(kind: Kind, condition: Condition, waited: Duration, limits: &Limits) -> Becoming {
     let wait = |what: String, limit: Duration| match waited < limit {
@@ -244,7 +244,7 @@ pub fn while_going(kind: Kind, condition: &Condition, waited: Duration, unharmed
     }
 }
 
-/// Time between two looks: short at first, since most things are ready at once, then a quarter of the wait so far.
+/// Time between two polls: short at first, since most things are ready at once, then a quarter of the wait so far.
 fn interval(waited: Duration) -> Duration {
     (waited / 4).clamp(Duration::from_millis(200), Duration::from_secs(5))
 }

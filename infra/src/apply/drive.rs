@@ -107,30 +107,30 @@ async fn run<C: Cloud>(cloud: &C, plan: &Plan, command: Command) -> (StepId, Ans
     let step = &plan.steps[command.step];
     let kind = step.kind();
     let answer = match (command.operation, resource(step)) {
-        (Operation::Create { token }, Some(wanted)) => Answer::Made(cloud.create(wanted, &command.ids, &token).await),
-        (Operation::Find, Some(wanted)) => Answer::Found(cloud.find(wanted, &command.ids).await),
-        (Operation::Configure { id, fresh }, Some(wanted)) => {
+        (Operation::Create { token }, Some(desired)) => Answer::Made(cloud.create(desired, &command.ids, &token).await),
+        (Operation::Find, Some(desired)) => Answer::Found(cloud.find(desired, &command.ids).await),
+        (Operation::Configure { id, fresh }, Some(desired)) => {
             let changes = match &step.action {
                 Action::Update { changes, .. } if !fresh => Some(changes.as_slice()),
                 _ => None,
             };
-            Answer::Configured(cloud.configure(&id, wanted, changes, &command.ids).await)
+            Answer::Configured(cloud.configure(&id, desired, changes, &command.ids).await)
         }
-        (Operation::Look { id }, _) => Answer::Seen(cloud.condition(kind, &id).await),
+        (Operation::Poll { id }, _) => Answer::Seen(cloud.condition(kind, &id).await),
         (Operation::Delete { id }, _) => Answer::Deleted(cloud.delete(kind, &id).await),
         (Operation::Holders { id }, _) => Answer::Held(cloud.holders(kind, &id).await),
         // Deletions never make, find or change: the machine does not ask for it.
-        (Operation::Create { .. }, None) => Answer::Made(Err(nothing_wanted())),
-        (Operation::Find, None) => Answer::Found(Err(nothing_wanted())),
-        (Operation::Configure { .. }, None) => Answer::Configured(Err(nothing_wanted())),
+        (Operation::Create { .. }, None) => Answer::Made(Err(nothing_desired())),
+        (Operation::Find, None) => Answer::Found(Err(nothing_desired())),
+        (Operation::Configure { .. }, None) => Answer::Configured(Err(nothing_desired())),
     };
     (command.step, answer)
 }
 
-fn nothing_wanted() -> Failure {
+fn nothing_desired() -> Failure {
     Failure {
         action: "apply".to_owned(),
-        code: "nothing wanted".to_owned(),
+        code: "nothing desired".to_owned(),
         message: "a deletion wants nothing".to_owned(),
         class: Class::Invalid,
     }
@@ -159,9 +159,9 @@ mod tests {
     fn plan(cloud: &FakeCloud) -> Plan {
         let network = Network::parse(Draft::default()).expect("the default can be built");
         let inputs = Inputs { account: "123456789012".to_owned(), artifact_sha256: "ab".repeat(32) };
-        let wanted = resources(&network, &inputs);
-        let observed = block_on(cloud.observe("kvstore-dev", &wanted)).expect("no faults");
-        Plan::between(&wanted, &observed)
+        let desired = resources(&network, &inputs);
+        let observed = block_on(cloud.observe("kvstore-dev", &desired)).expect("no faults");
+        Plan::between(&desired, &observed)
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub struct Limits {
     /// Total time that something just made, or what it refers to, may be invisible.
     pub invisible: Duration,
     /// How long one looks for what an operation with an unknown outcome may have made before making it again.
-    pub dwell: Duration,
+    pub soak: Duration,
     /// How often something is made again after an unknown outcome that left nothing visible.
     pub recreations: u32,
     /// How often something that turned out broken is deleted and made anew.
@@ -49,7 +49,7 @@ pub struct Limits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Measure {
     /// After an unknown outcome it looks for what was made before it makes it again.
-    LookAfterUnknown,
+    FindAfterUnknown,
     /// It waits until something that it deleted is gone.
     WaitForGone,
     /// It waits until something that it made is ready.
@@ -66,7 +66,7 @@ impl Default for Limits {
             transient: minutes(2),
             not_yet: minutes(2),
             invisible: minutes(1),
-            dwell: Duration::from_secs(20),
+            soak: Duration::from_secs(20),
             recreations: 4,
             replacements: 2,
             before_replacement: Duration::from_secs(12),

@@ -36,7 +36,7 @@ pub enum Operation {
         fresh: bool,
     },
     /// `condition`.
-    Look {
+    Poll {
         /// Its id.
         id: String,
     },
@@ -61,7 +61,7 @@ pub enum Answer {
     Found(Result<Vec<String>, Failure>),
     /// To a configuration.
     Configured(Result<(), Failure>),
-    /// To a look.
+    /// To a poll.
     Seen(Result<Condition, Failure>),
     /// To a deletion.
     Deleted(Result<(), Failure>),
@@ -145,7 +145,7 @@ pub struct Outcome {
     pub left: Vec<StepId>,
     /// Steps never started.
     pub not_started: Vec<StepId>,
-    /// Ids of wanted resources that exist, as far as is known.
+    /// Ids of desired resources that exist, as far as is known.
     pub ids: Ids,
     /// It was asked to stop before the end.
     pub interrupted: bool,
@@ -271,8 +271,8 @@ impl<'p> Machine<'p> {
         while self.in_flight < self.allowed {
             let Some(step) = self.due(now) else { break };
             let Some(progress) = self.active.get(&step) else { continue };
-            let wanted = &self.plan.steps[step];
-            let operation = progress.operation(wanted, self.nonce_of(wanted.kind()), &self.ids);
+            let desired = &self.plan.steps[step];
+            let operation = progress.operation(desired, self.nonce_of(desired.kind()), &self.ids);
             self.in_flight += 1;
             commands.push(Command { step, operation, ids: Arc::clone(&self.ids) });
         }

@@ -45,7 +45,7 @@ enum Phase {
     Finding {
         cause: Cause,
         failure: Failure,
-        looked: u32,
+        polled: u32,
     },
     Configuring,
     Becoming,
@@ -84,7 +84,7 @@ pub(super) struct Progress {
     /// When the first and the last deletion were accepted.
     deleted: Option<(Duration, Duration)>,
     holders: Vec<Holder>,
-    told: Option<String>,
+    reported: Option<String>,
     /// Something could not be found for so long while it was configured: it, or what it refers to?
     missing: Option<Failure>,
 }
@@ -109,7 +109,7 @@ impl Progress {
             broken: BTreeSet::new(),
             deleted: None,
             holders: Vec::new(),
-            told: None,
+            reported: None,
             missing: None,
         }
     }
@@ -134,11 +134,11 @@ impl Progress {
         let id = self.id().to_owned();
         match self.phase {
             Phase::Creating => Operation::Create {
-                token: resource(step).map(|wanted| token(nonce, wanted, ids, self.replaced)).unwrap_or_default(),
+                token: resource(step).map(|desired| token(nonce, desired, ids, self.replaced)).unwrap_or_default(),
             },
             Phase::Finding { .. } => Operation::Find,
             Phase::Configuring => Operation::Configure { id, fresh: self.is_fresh(step) },
-            Phase::Becoming | Phase::Going => Operation::Look { id },
+            Phase::Becoming | Phase::Going => Operation::Poll { id },
             Phase::Deleting => Operation::Delete { id },
             Phase::Asking { .. } => Operation::Holders { id },
         }
@@ -165,7 +165,7 @@ impl Progress {
             Answer::Configured(Err(failure)) => self.failed(context, Doing::Configure, failure, news),
             Answer::Seen(Err(failure)) if failure.class == Class::Gone => self.seen(context, Condition::Gone, news),
             Answer::Seen(Ok(condition)) => self.seen(context, condition, news),
-            Answer::Seen(Err(failure)) => self.failed(context, Doing::Look, failure, news),
+            Answer::Seen(Err(failure)) => self.failed(context, Doing::Poll, failure, news),
             Answer::Deleted(Ok(())) => self.deleted(context),
             Answer::Deleted(Err(failure)) => self.failed(context, Doing::Delete, failure, news),
             Answer::Held(holders) => self.held(context, holders, news),
@@ -195,10 +195,10 @@ impl Progress {
         if context.limits.leaves_out(Measure::WaitForGone) || context.step.kind().is_made_at_once() {
             return self.gone(context);
         }
-        self.look_whether_gone(context)
+        self.poll_whether_gone(context)
     }
 
-    fn look_whether_gone(&mut self, context: &Context<'_>) -> Move {
+    fn poll_whether_gone(&mut self, context: &Context<'_>) -> Move {
         let first = self.deleted.map_or(context.now, |(first, _)| first);
         self.deleted = Some((first, context.now));
         self.enter(Phase::Going, context.now)
@@ -230,7 +230,7 @@ impl Progress {
                 self.phase = Phase::Asking { again: context.now + after };
                 Move::At(context.now)
             }
-            Next::Look => self.look_whether_gone(context),
+            Next::Poll => self.poll_whether_gone(context),
             Next::Stop if (doing, failure.class) == (Doing::Configure, Class::Gone) => {
                 self.missing = Some(failure);
                 self.enter(Phase::Becoming, context.now)
@@ -243,10 +243,10 @@ impl Progress {
     fn doubt(&mut self, context: &Context<'_>, failure: Failure, news: &mut Vec<News>) -> Move {
         let cause = if failure.class == Class::Exists { Cause::Exists } else { Cause::Unknown };
         news.push(News::Retrying { failure: failure.clone(), after_ms: 0, attempt: self.recreated + 1 });
-        if cause == Cause::Unknown && context.limits.leaves_out(Measure::LookAfterUnknown) {
+        if cause == Cause::Unknown && context.limits.leaves_out(Measure::FindAfterUnknown) {
             return self.enter(Phase::Creating, context.now);
         }
-        self.enter(Phase::Finding { cause, failure, looked: 0 }, context.now)
+        self.enter(Phase::Finding { cause, failure, polled: 0 }, context.now)
     }
 
     fn found(&mut self, context: &Context<'_>, mut ids: Vec<String>, news: &mut Vec<News>) -> Move {
@@ -265,9 +265,9 @@ impl Progress {
         ids.sort_unstable();
         self.tries.clear();
         let waited = context.now.saturating_sub(self.since);
-        let Phase::Finding { cause, failure, looked } = &mut self.phase else { return Move::At(context.now) };
-        *looked += 1;
-        match decision::after_search(*cause, ids.len(), *looked, waited, self.recreated, context.limits) {
+        let Phase::Finding { cause, failure, polled } = &mut self.phase else { return Move::At(context.now) };
+        *polled += 1;
+        match decision::after_search(*cause, ids.len(), *polled, waited, self.recreated, context.limits) {
             Search::Adopt => {
                 let id = ids.swap_remove(0);
                 news.push(News::Adopted { id: id.clone() });
@@ -389,9 +389,9 @@ impl Progress {
     }
 
     fn wait(&mut self, context: &Context<'_>, after: Duration, what: String, news: &mut Vec<News>) -> Move {
-        if self.told.as_ref() != Some(&what) {
+        if self.reported.as_ref() != Some(&what) {
             news.push(News::Waiting { id: self.id().to_owned(), what: what.clone(), since_ms: millis(self.since) });
-            self.told = Some(what);
+            self.reported = Some(what);
         }
         Move::At(context.now + after)
     }

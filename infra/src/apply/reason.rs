@@ -141,7 +141,7 @@ impl Reason {
                 format!("remove what holds it and is not this cluster's, then run {command} again")
             }
             Self::Foreign { .. } => "choose another project or environment name, or remove what has the name".into(),
-            Self::Broken { .. } => format!("mend what the message names, then run {command} again"),
+            Self::Broken { .. } => format!("repair what the message names, then run {command} again"),
             Self::Blocked { .. } | Self::Vanished { .. } | Self::TimedOut { .. } | Self::GaveUp { .. } => {
                 format!("run {command} again; it plans anew and goes on from here")
             }

@@ -1,6 +1,6 @@
 //! Two sides, resource by resource, field by field, tag by tag.
 //!
-//! Of fields with several values only what the other side lacks is told. A machine's script is compared by its digest,
+//! Of fields with several values only what the other side lacks is told. An instance's script is compared by its digest,
 //! so that its tag says nothing more.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,15 +64,16 @@ fn whole(way: Way, node: &Node) -> Difference {
 
 /// Takes the one of several with one key that differs least; gives its differences.
 fn most_alike(node: &Node, all: &mut Vec<&Node>, sides: (Side, Side)) -> Option<Vec<Difference>> {
-    let best = (0..all.len()).map(|at| (pair(node, all[at], sides), at)).min_by_key(|(told, at)| (told.len(), *at));
-    let (told, at) = best?;
+    let best =
+        (0..all.len()).map(|at| (pair(node, all[at], sides), at)).min_by_key(|(reported, at)| (reported.len(), *at));
+    let (reported, at) = best?;
     let _twin = all.remove(at);
-    Some(told)
+    Some(reported)
 }
 
 /// What differs between two that are the same resource, before it is told of whom: the field, both values, and whether
 /// it is a reference.
-type Told = (String, (String, String), bool);
+type Reported = (String, (String, String), bool);
 
 /// Everything in which two that are the same resource differ.
 fn pair(node: &Node, twin: &Node, sides: (Side, Side)) -> Vec<Difference> {
@@ -89,33 +90,34 @@ fn pair(node: &Node, twin: &Node, sides: (Side, Side)) -> Vec<Difference> {
     .collect()
 }
 
-fn fields(node: &Node, twin: &Node) -> Vec<Told> {
-    let differing = node.fields.iter().zip(&twin.fields).filter(|(wish, seen)| wish.value.differs(&seen.value));
-    let told = differing.map(|(wish, seen)| {
-        let by_reference = matches!(wish.value, Value::Reference(_) | Value::References(_) | Value::Absent);
-        (wish.name.to_owned(), values(&wish.value, &seen.value), by_reference)
+fn fields(node: &Node, twin: &Node) -> Vec<Reported> {
+    let differing = node.fields.iter().zip(&twin.fields).filter(|(expected, seen)| expected.value.differs(&seen.value));
+    let reported = differing.map(|(expected, seen)| {
+        let by_reference = matches!(expected.value, Value::Reference(_) | Value::References(_) | Value::Absent);
+        (expected.name.to_owned(), values(&expected.value, &seen.value), by_reference)
     });
-    let images = node.image.clone().zip(twin.image.clone()).filter(|(wish, seen)| wish != seen);
-    told.chain(images.map(|images| ("image".to_owned(), images, false))).collect()
+    let images = node.image.clone().zip(twin.image.clone()).filter(|(expected, seen)| expected != seen);
+    reported.chain(images.map(|images| ("image".to_owned(), images, false))).collect()
 }
 
 /// The cloud's own name, or what stands for it. A wrong tag `Name` is told as a tag.
-fn name(node: &Node, twin: &Node) -> Option<Told> {
-    let (wish, seen) = (node.own_name.as_ref().unwrap_or(&node.name), twin.own_name.as_ref().unwrap_or(&twin.name));
-    let is_told = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
-    (wish != seen && !is_told).then(|| ("name".to_owned(), (wish.clone(), seen.clone()), false))
+fn name(node: &Node, twin: &Node) -> Option<Reported> {
+    let (expected, seen) = (node.own_name.as_ref().unwrap_or(&node.name), twin.own_name.as_ref().unwrap_or(&twin.name));
+    let is_reported = twin.own_name.is_none() && twin.tags.get(NAME_TAG) != node.tags.get(NAME_TAG);
+    (expected != seen && !is_reported).then(|| ("name".to_owned(), (expected.clone(), seen.clone()), false))
 }
 
-/// All tags. The writer is not the first side's but the one that the second side should name.
-fn tags(node: &Node, twin: &Node, side: Side) -> Vec<Told> {
+/// All tags. The manager is not the first side's but the one that the second side should name.
+fn tags(node: &Node, twin: &Node, side: Side) -> Vec<Reported> {
     let keys: BTreeSet<&String> = node.tags.keys().chain(twin.tags.keys()).collect();
     let text = |node: &Node, key: &str| node.tags.get(key).cloned().unwrap_or_else(|| NONE.to_owned());
     let both = keys.into_iter().filter(|key| *key != USER_DATA_TAG).map(|key| {
-        let (wish, seen) = (text(node, key), text(twin, key));
-        let wish = if key == MANAGED_BY { side.writer().map_or_else(|| seen.clone(), str::to_owned) } else { wish };
-        (format!("tag {key}"), (wish, seen), false)
+        let (expected, seen) = (text(node, key), text(twin, key));
+        let expected =
+            if key == MANAGED_BY { side.manager().map_or_else(|| seen.clone(), str::to_owned) } else { expected };
+        (format!("tag {key}"), (expected, seen), false)
     });
-    both.filter(|(_, (wish, seen), _)| wish != seen).collect()
+    both.filter(|(_, (expected, seen), _)| expected != seen).collect()
 }
 
 /// Two values in words; of several only those that the other has not.

@@ -27,7 +27,7 @@ pub struct Node {
     pub tags: Tags,
     /// What it says of itself.
     pub fields: Vec<Field>,
-    /// The image of a machine that is yet to be made: an id, or the parameter that names one.
+    /// The image of an instance that is yet to be made: an id, or the parameter that names one.
     pub image: Option<String>,
     /// Terraform's address.
     pub address: Option<String>,
@@ -43,7 +43,7 @@ pub struct Graph {
 impl Graph {
     /// What the model wants.
     #[must_use]
-    pub fn wanted(resources: &[Resource]) -> Self {
+    pub fn desired(resources: &[Resource]) -> Self {
         let node = |resource: &Resource| Node {
             key: resource.key.clone(),
             name: if resource.key.kind.takes_tags() { resource.name.clone() } else { String::new() },
@@ -70,10 +70,10 @@ impl Graph {
             reader.name(kind);
         }
         // What is told at two addresses was found twice: each takes a place of its own.
-        let mut told: BTreeMap<(Kind, &str), usize> = BTreeMap::new();
+        let mut reported: BTreeMap<(Kind, &str), usize> = BTreeMap::new();
         let mut nodes = Vec::with_capacity(found.len());
         for (at, one) in found.iter().enumerate() {
-            let times = told.entry((one.kind(), one.id.as_str())).or_default();
+            let times = reported.entry((one.kind(), one.id.as_str())).or_default();
             let mut places = details.places.iter().filter(|place| place.kind == one.kind() && place.id == one.id);
             nodes.push(reader.node(at, places.nth(*times), details));
             *times += 1;
@@ -186,7 +186,7 @@ impl<'a> Naming<'a> {
             own_name: own.filter(|_| matches!(&found.spec, Spec::SecurityGroup(group) if !group.default)),
             tags: found.tags.clone(),
             fields: self.translated(at).fields(),
-            // A machine that runs keeps the image that it was started with.
+            // An instance that runs keeps the image that it was started with.
             image: image(&found.spec).filter(|_| is_planned).map(|id| parameter(id, details)),
             address: place.map(|place| place.address.clone()),
             key,

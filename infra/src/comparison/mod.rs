@@ -1,10 +1,10 @@
 //! Whether two engines make the same cluster: the resources of one side held against those of the other.
 //!
-//! A side is what the model wants ([`Graph::wanted`]) or what a file tells ([`Graph::of_reading`]): Terraform's plan or
+//! A side is what the model wants ([`Graph::desired`]) or what a file tells ([`Graph::of_reading`]): Terraform's plan or
 //! state, or a snapshot of a cluster. Kind, role, name, fields and tags are compared, references by what they lead to,
 //! never by id. Who made it is the one thing that differs rightly ([`MANAGED_BY`](crate::resource::MANAGED_BY)). Every difference is told, once and
 //! where it is. What cannot be compared stands in a table by name ([`NOT_COMPARED`]); nothing else is passed over. No
-//! file is read here, nothing is run, nothing is mended.
+//! file is read here, nothing is run, nothing is repaired.
 
 mod compare;
 mod graph;
@@ -52,8 +52,8 @@ impl Side {
         }
     }
 
-    /// The writer that its resources name, where that is one.
-    const fn writer(self) -> Option<&'static str> {
+    /// The manager that its resources name, where that is one.
+    const fn manager(self) -> Option<&'static str> {
         match self {
             Self::TerraformPlan | Self::TerraformState => Some("terraform"),
             Self::Model => Some("kvctl"),
@@ -155,7 +155,7 @@ impl Comparison {
 /// What the model wants where Terraform was given the same: the account and the daemon's binary that a file tells.
 /// `account` is what this machine knows beside it.
 #[must_use]
-pub fn wanted(network: &Network, reading: &Reading, account: Option<&str>) -> Vec<Resource> {
+pub fn desired(network: &Network, reading: &Reading, account: Option<&str>) -> Vec<Resource> {
     let Reading { snapshot, details, .. } = reading;
     let known = network.draft().account.clone().or_else(|| details.account.clone());
     let account = known.or_else(|| snapshot.account()).or_else(|| account.map(str::to_owned));
@@ -166,8 +166,8 @@ pub fn wanted(network: &Network, reading: &Reading, account: Option<&str>) -> Ve
 
 /// Compares what the model wants with what Terraform's file tells.
 #[must_use]
-pub fn engines(wanted: &[Resource], reading: &Reading, second: Side) -> Comparison {
-    let model = Graph::wanted(wanted);
+pub fn engines(desired: &[Resource], reading: &Reading, second: Side) -> Comparison {
+    let model = Graph::desired(desired);
     compare(&model, Side::Model, reading, second)
 }
 

@@ -18,7 +18,7 @@ pub fn verdict(comparison: &Comparison) -> String {
         Outcome::Same if *first == Side::Model => format!("The two engines make the same {same} resources."),
         Outcome::Same => format!("The two sides have the same {same} resources."),
         Outcome::Undetermined => format!(
-            "It cannot be told whether they are the same: {} not known before the apply.",
+            "It cannot be determined whether they are the same: {} not known before the apply.",
             count(undetermined.len(), "value is", "values are")
         ),
         Outcome::Differ => {

@@ -26,7 +26,7 @@ fn plan() -> Value {
 
 /// What the plan as it is asks of the model.
 fn model() -> Vec<Resource> {
-    wanted(&network(), &reading(PLAN), None)
+    desired(&network(), &reading(PLAN), None)
 }
 
 fn compared(document: &Value) -> Comparison {
@@ -104,7 +104,7 @@ fn a_real_plan_of_the_reference_network_is_the_same() {
 }
 
 #[test]
-fn every_seeded_difference_is_told_and_nothing_else() {
+fn every_seeded_difference_is_reported_and_nothing_else() {
     let (mut wrong, mut count) = (Vec::new(), 0);
     for line in SEEDED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (change, expected) = line.split_once(" => ").expect("a line has `=>`");
@@ -113,9 +113,9 @@ fn every_seeded_difference_is_told_and_nothing_else() {
         let mut document = plan();
         seed(&mut document, address, done, serde_json::from_str(value).expect("JSON"));
         let all = compared(&document);
-        let told = lines(&all).join("; ");
-        if told != expected || all.outcome() == Outcome::Same {
-            wrong.push(format!("{change} => {told}"));
+        let reported = lines(&all).join("; ");
+        if reported != expected || all.outcome() == Outcome::Same {
+            wrong.push(format!("{change} => {reported}"));
         }
         count += 1;
     }
@@ -132,7 +132,10 @@ fn what_a_plan_leaves_open_is_neither_the_same_nor_different() {
     seed(&mut document, "module.nat.aws_nat_gateway.main", "refer allocation_id", hidden);
     let all = compared(&document);
     assert_eq!((all.outcome(), all.differences.len(), all.undetermined.len()), (Outcome::Undetermined, 0, 6));
-    assert_eq!(verdict(&all), "It cannot be told whether they are the same: 6 values are not known before the apply.");
+    assert_eq!(
+        verdict(&all),
+        "It cannot be determined whether they are the same: 6 values are not known before the apply."
+    );
     // What is certain counts.
     seed(&mut document, "module.vpc.aws_vpc.main", "set enable_dns_support", json!(false));
     let all = compared(&document);
@@ -147,7 +150,7 @@ fn two_files_of_one_kind_are_told_apart() {
     let mut document = plan();
     seed(&mut document, "module.vpc.aws_vpc_endpoint.s3", "take", Value::Null);
     seed(&mut document, "module.nodes.aws_ebs_volume.data[\"a1\"]", "set size", json!(50));
-    let graph = Graph::of_reading(&first, Some(&Graph::wanted(&model())));
+    let graph = Graph::of_reading(&first, Some(&Graph::desired(&model())));
     let side = Side::TerraformPlan;
     let same = compare(&graph, side, &first, side);
     assert_eq!(verdict(&same), "The two sides have the same 114 resources.");
@@ -199,7 +202,7 @@ fn another_network_differs() {
     let draft = Draft { environment: "prod".to_owned(), ..Draft::default() };
     let network = Network::parse(draft).expect("can be built");
     let reading = read(PLAN, &network).expect("reads");
-    let all = engines(&wanted(&network, &reading, None), &reading, Side::TerraformPlan);
+    let all = engines(&desired(&network, &reading, None), &reading, Side::TerraformPlan);
     let names = all.differences.iter().filter(|one| one.field.as_deref() == Some("tag kvstore:cluster")).count();
     assert_eq!((all.outcome(), names), (Outcome::Differ, 61), "every tagged resource");
 }

@@ -77,7 +77,7 @@ fn load_balancer(list: &mut List<'_>) {
     let network = list.network;
     let group = Key::new(Kind::SecurityGroup, "lb");
     let mut needs = vec![internet_gateway()];
-    needs.extend(routing::public_ways(network.zones()));
+    needs.extend(routing::public_routing(network.zones()));
     needs.extend(list.inside(Kind::SecurityGroupRule, &group));
     needs.extend(network.zones().iter().map(|zone| Key::new(Kind::NetworkAclAssociation, zone.public_role())));
     let balancer = LoadBalancer {

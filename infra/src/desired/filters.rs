@@ -19,7 +19,7 @@ const DEFAULT_GROUP_DESCRIPTION: &str = "default VPC security group";
 const ANYWHERE: &str = "0.0.0.0/0";
 /// First entry for client addresses; there are few.
 const CLIENTS: u16 = 100;
-/// Ports that our own machines choose.
+/// Ports that our own instances choose.
 const CHOSEN: PortRange = PortRange { from: *EPHEMERAL.start() as i32, to: *EPHEMERAL.end() as i32 };
 
 pub(super) fn add(list: &mut List<'_>) {
@@ -42,7 +42,7 @@ fn groups(list: &mut List<'_>) {
         let name = network.name(&format!("sg-{}", group.role()));
         list.add(group.role(), name, Spec::SecurityGroup(spec), Vec::new());
     }
-    // The one the network came with is wanted without any rule: nothing that forgets its group may talk.
+    // The one the network came with is desired without any rule: nothing that forgets its group may talk.
     let spec = SecurityGroup { vpc: vpc().into(), description: DEFAULT_GROUP_DESCRIPTION.to_owned(), default: true };
     list.add("default", network.name("sg-default"), Spec::SecurityGroup(spec), Vec::new());
     for rule in network.rules() {

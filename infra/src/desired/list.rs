@@ -32,7 +32,7 @@ impl<'a> List<'a> {
 
     /// One that is recognised by what it says; its name is made of its role.
     pub(super) fn add_content(&mut self, spec: Spec, needs: Vec<Key>) -> Key {
-        let role = spec.derived_role().expect("invariant: wanted references are keys");
+        let role = spec.derived_role().expect("invariant: desired references are keys");
         let name = self.network.name(&format!("{}-{}", short(spec.kind()), role.replace('/', "-")));
         self.add(&role, name, spec, needs)
     }

@@ -1,12 +1,12 @@
-//! Everything a network is made of: the wanted resources, a function of the network and two facts alone.
+//! Everything a network is made of: the desired resources, a function of the network and two facts alone.
 //!
 //! References are keys, names and tags are complete, and what must be there first without being named stands in
 //! `needs`. One file per family of resources. Nothing here compares, orders or calls; the planner does.
 
 mod balancer;
 mod filters;
+mod instances;
 mod list;
-mod machines;
 mod operator;
 mod policies;
 mod routing;
@@ -18,7 +18,7 @@ use crate::network::Network;
 use crate::resource::Resource;
 use list::List;
 
-pub use machines::DATA_DEVICE;
+pub use instances::DATA_DEVICE;
 pub use operator::operator_policy;
 
 /// What a network's resources depend on beside the network itself.
@@ -36,7 +36,7 @@ pub fn artifact_path(sha256: &str) -> String {
     format!("kvnode/{sha256}/kvnode")
 }
 
-/// All wanted resources, in an order people read well; keys are unique.
+/// All desired resources, in an order people read well; keys are unique.
 #[must_use]
 pub fn resources(network: &Network, inputs: &Inputs) -> Vec<Resource> {
     let mut list = List::new(network, inputs);
@@ -44,6 +44,6 @@ pub fn resources(network: &Network, inputs: &Inputs) -> Vec<Resource> {
     filters::add(&mut list);
     services::add(&mut list);
     balancer::add(&mut list);
-    machines::add(&mut list);
+    instances::add(&mut list);
     list.resources()
 }

@@ -172,7 +172,7 @@ pub fn operator_policy(network: &Network, account: &str, shared: bool) -> Value 
     // Sessions are called after who began them.
     let own_sessions =
         ["username", "userid"].map(|who| arn("ssm", region, account, &format!("session/${{aws:{who}}}-*")));
-    let machines = arn("ec2", region, account, "instance/*");
+    let instances = arn("ec2", region, account, "instance/*");
     let mut statements = vec![
         allow(json!(READS), json!("*")),
         with(allow(json!(changes.concat()), json!("*")), here),
@@ -187,7 +187,7 @@ pub fn operator_policy(network: &Network, account: &str, shared: bool) -> Value 
         allow(json!("ssm:GetParameter"), json!(image)),
         allow(json!("ssm:SendCommand"), json!(document)),
         with(
-            allow(json!(["ssm:SendCommand", "ssm:StartSession"]), json!(machines)),
+            allow(json!(["ssm:SendCommand", "ssm:StartSession"]), json!(instances)),
             json!({ "StringEquals": { "ssm:resourceTag/kvstore:cluster": cluster } }),
         ),
         allow(json!("ssm:StartSession"), json!([shell, port])),

@@ -49,7 +49,7 @@ pub(super) fn flow_logs(network: &Network, inputs: &Inputs, group: &str) -> Stri
     ])
 }
 
-/// Nodes may read the artifacts. All of them: a machine that was started with an earlier one may fetch it again.
+/// Nodes may read the artifacts. All of them: an instance that was started with an earlier one may fetch it again.
 pub(super) fn artifacts(network: &Network, inputs: &Inputs) -> String {
     let objects = format!("arn:{}:s3:::{}/kvnode/*", network.partition(), network.bucket(&inputs.account));
     document(&[json!({ "Effect": "Allow", "Action": ["s3:GetObject"], "Resource": [objects] })])
@@ -57,7 +57,7 @@ pub(super) fn artifacts(network: &Network, inputs: &Inputs) -> String {
 
 /// Nodes may read the cluster's secrets that all nodes need, each its own key, and nothing else in the account.
 ///
-/// One role does for all: EC2 writes into the credentials of a machine which private address they were made for, and that
+/// One role does for all: EC2 writes into the credentials of an instance which private address they were made for, and that
 /// has to be the one in the tag of the key.
 pub(super) fn secrets(network: &Network, inputs: &Inputs) -> String {
     let parameter = |path: &str| arn(network, inputs, "ssm", &format!("parameter{}", network.parameter(path)));

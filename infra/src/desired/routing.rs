@@ -100,7 +100,7 @@ fn endpoint(list: &mut List<'_>) {
 }
 
 /// What a private subnet needs to reach the internet.
-pub(super) fn ways_out(zone: &Zone, through: &Zone) -> Vec<Key> {
+pub(super) fn routes_out(zone: &Zone, through: &Zone) -> Vec<Key> {
     vec![
         Key::new(Kind::Route, format!("{}/{DEFAULT_ROUTE}", zone.private_role())),
         Key::new(Kind::RouteTableAssociation, zone.private_role()),
@@ -110,7 +110,7 @@ pub(super) fn ways_out(zone: &Zone, through: &Zone) -> Vec<Key> {
 }
 
 /// What the public subnets need to be reached.
-pub(super) fn public_ways(zones: &[Zone]) -> Vec<Key> {
+pub(super) fn public_routing(zones: &[Zone]) -> Vec<Key> {
     let associations = zones.iter().map(|zone| Key::new(Kind::RouteTableAssociation, zone.public_role()));
     std::iter::once(Key::new(Kind::Route, format!("public/{DEFAULT_ROUTE}"))).chain(associations).collect()
 }

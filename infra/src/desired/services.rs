@@ -27,17 +27,17 @@ fn flow_logs(list: &mut List<'_>) {
     let group = network.name("lg-flow-logs");
     let spec = Spec::LogGroup(LogGroup { retention_days: Some(network.draft().flow_log_days) });
     let log_group = list.add("flow-logs", group.clone(), spec, Vec::new());
-    let writer = Spec::Role(Role {
+    let manager = Spec::Role(Role {
         trust: policies::flow_logs_trust(network, inputs),
         policies: BTreeMap::from([("write-flow-logs".to_owned(), policies::flow_logs(network, inputs, &group))]),
         managed_policies: BTreeSet::new(),
         boundary: network.draft().permissions_boundary.clone(),
     });
-    let writer = list.add("flow-logs", network.name_in_region("role-flow-logs"), writer, Vec::new());
+    let manager = list.add("flow-logs", network.name_in_region("role-flow-logs"), manager, Vec::new());
     let spec = Spec::FlowLog(FlowLog {
         vpc: vpc().into(),
         log_group: log_group.into(),
-        role: writer.into(),
+        role: manager.into(),
         traffic: "ALL".to_owned(),
         aggregation_seconds: AGGREGATION_SECONDS,
     });

@@ -34,8 +34,8 @@ fn summary(kinds: &[Kind]) -> String {
         let fields: Vec<String> = fields.iter().map(|field| cut(format!("{}={}", field.name, field.value))).collect();
         format!("{} | {} | {}", resource.key, resource.name.replace("kvstore-dev", "~"), fields.join("; "))
     };
-    let wanted = list(|_| {});
-    wanted.iter().filter(|resource| kinds.contains(&resource.key.kind)).map(line).collect::<Vec<_>>().join("\n")
+    let desired = list(|_| {});
+    desired.iter().filter(|resource| kinds.contains(&resource.key.kind)).map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
@@ -175,14 +175,14 @@ fn the_reference_network_lets_these_packets_pass() {
 
 #[test]
 fn groups_are_found_by_the_names_that_they_have() {
-    let wanted = list(|_| {});
+    let desired = list(|_| {});
     let own = |resource: &&Resource| matches!(&resource.spec, Spec::SecurityGroup(group) if !group.default);
-    let names: BTreeSet<&str> = wanted.iter().filter(own).map(|resource| resource.name.as_str()).collect();
+    let names: BTreeSet<&str> = desired.iter().filter(own).map(|resource| resource.name.as_str()).collect();
     assert_eq!(names, group_names("kvstore-dev").iter().map(String::as_str).collect());
 }
 
 #[test]
-fn the_reference_network_has_these_services_and_machines() {
+fn the_reference_network_has_these_services_and_instances() {
     use Kind::*;
     insta::assert_snapshot!(summary(&[LogGroup, FlowLog, InstanceProfile, Bucket, Object, Parameter]), @r"
     log-group/flow-logs | ~-lg-flow-logs | retention days=30
@@ -222,16 +222,16 @@ fn the_reference_network_has_these_services_and_machines() {
 
 #[test]
 fn an_instance_is_private_and_has_its_script() {
-    let wanted = list(|_| {});
-    let instance = wanted.iter().find(|one| one.key == Key::new(Kind::Instance, "a1")).expect("there");
+    let desired = list(|_| {});
+    let instance = desired.iter().find(|one| one.key == Key::new(Kind::Instance, "a1")).expect("there");
     let Spec::Instance(spec) = &instance.spec else { panic!("an instance") };
     assert_eq!((spec.address.to_string().as_str(), spec.public_address), ("10.0.0.11", false));
     assert!(spec.metadata_tokens_required && spec.running);
     let node = network(|_| {}).nodes()[0].clone();
     assert_eq!(spec.user_data, crate::user_data::render(&network(|_| {}), &node, &inputs()));
     assert_eq!(spec.user_data_digest.len(), 16);
-    let told = StartedWith { api: 8080, peer: 7946, gossip: 7947, replicas: 3, partitions: 256 };
-    assert_eq!(spec.started_with, Some(told));
+    let reported = StartedWith { api: 8080, peer: 7946, gossip: 7947, replicas: 3, partitions: 256 };
+    assert_eq!(spec.started_with, Some(reported));
     let needs: Vec<String> = instance.dependencies().map(|key| key.to_string()).collect();
     insta::assert_snapshot!(needs.join("\n"), @r"
     subnet/private-us-east-1a
@@ -263,9 +263,9 @@ fn an_instance_is_private_and_has_its_script() {
 
 #[test]
 fn policies_allow_the_least() {
-    let wanted = list(|_| {});
+    let desired = list(|_| {});
     let mut lines = Vec::new();
-    for resource in &wanted {
+    for resource in &desired {
         let Spec::Role(role) = &resource.spec else { continue };
         assert!(role.managed_policies.is_empty(), "the cloud's own policies allow more than is needed");
         lines.push(format!("{} trust {}", resource.name, role.trust));
@@ -284,9 +284,9 @@ fn policies_allow_the_least() {
 #[test]
 fn a_given_certificate_is_used_and_none_is_made() {
     let arn = "arn:aws:acm:us-east-1:123456789012:certificate/x";
-    let wanted = list(|draft| draft.certificate = Some(arn.to_owned()));
-    assert!(wanted.iter().all(|resource| resource.key.kind != Kind::Certificate));
-    let used = wanted.iter().find_map(|resource| match &resource.spec {
+    let desired = list(|draft| draft.certificate = Some(arn.to_owned()));
+    assert!(desired.iter().all(|resource| resource.key.kind != Kind::Certificate));
+    let used = desired.iter().find_map(|resource| match &resource.spec {
         Spec::Listener(listener) => Some(&listener.certificate),
         _ => None,
     });
@@ -295,12 +295,12 @@ fn a_given_certificate_is_used_and_none_is_made() {
 
 #[test]
 fn a_cluster_of_one_zone_has_no_load_balancer() {
-    let wanted = list(|draft| {
+    let desired = list(|draft| {
         draft.zones.truncate(1);
         draft.zones[0].nodes = 3;
         draft.accept_zone_outage = true;
     });
-    let kinds: BTreeSet<Kind> = wanted.iter().map(|resource| resource.key.kind).collect();
+    let kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
     let missing: Vec<String> =
         Kind::ALL.into_iter().filter(|kind| !kinds.contains(kind)).map(|kind| kind.to_string()).collect();
     let balancer = ["certificate", "target-group", "load-balancer", "listener", "listener-rule", "target-registration"];
@@ -309,8 +309,8 @@ fn a_cluster_of_one_zone_has_no_load_balancer() {
 
 #[test]
 fn other_parts_of_the_world_have_other_names() {
-    let wanted = list(|draft| *draft = Draft::for_region("cn-north-1"));
-    let text = format!("{wanted:?}");
+    let desired = list(|draft| *draft = Draft::for_region("cn-north-1"));
+    let text = format!("{desired:?}");
     for expected in ["\"com.amazonaws.cn-north-1.s3", "arn:aws-cn:s3:::", "*.cn-north-1.elb.amazonaws.com.cn"] {
         assert!(text.contains(expected), "{expected}");
     }
@@ -320,9 +320,9 @@ fn other_parts_of_the_world_have_other_names() {
 }
 
 /// Whether the entries of a list let a packet pass, as the cloud decides it: the lowest number that matches.
-fn passes(wanted: &[Resource], acl: &str, direction: Direction, protocol: &str, port: i32, other: &str) -> bool {
+fn passes(desired: &[Resource], acl: &str, direction: Direction, protocol: &str, port: i32, other: &str) -> bool {
     let other: std::net::Ipv4Addr = other.parse().expect("an address");
-    let mut entries: Vec<&NetworkAclEntry> = wanted
+    let mut entries: Vec<&NetworkAclEntry> = desired
         .iter()
         .filter_map(|resource| match &resource.spec {
             Spec::NetworkAclEntry(entry) => Some(entry),
@@ -342,7 +342,7 @@ fn passes(wanted: &[Resource], acl: &str, direction: Direction, protocol: &str, 
 #[test]
 fn lists_pass_what_is_meant_and_its_replies() {
     use Direction::{In, Out};
-    let wanted = list(|draft| {
+    let desired = list(|draft| {
         draft.client_cidrs = vec!["203.0.113.0/24".to_owned()];
         draft.rules = vec![RuleDraft {
             group: "nodes".to_owned(),
@@ -396,14 +396,14 @@ fn lists_pass_what_is_meant_and_its_replies() {
         ("public", In, "6", 443, world, false),
         ("public", Out, "17", 40000, world, false),
     ] {
-        let passed = passes(&wanted, acl, direction, protocol, port, other);
+        let passed = passes(&desired, acl, direction, protocol, port, other);
         assert_eq!(passed, expected, "{acl} {direction:?} {protocol}/{port} {other}");
     }
 }
 
 #[test]
 fn lists_never_have_more_entries_than_the_cloud_takes() {
-    let wanted = list(|draft| {
+    let desired = list(|draft| {
         draft.client_cidrs = (0..6).map(|index| format!("203.0.{index}.0/24")).collect();
         let rule = |index: u16| RuleDraft {
             group: "lb".to_owned(),
@@ -416,7 +416,7 @@ fn lists_never_have_more_entries_than_the_cloud_takes() {
         draft.rules = (0..7).map(rule).collect();
     });
     let mut counts: BTreeMap<(Reference, Direction), usize> = BTreeMap::new();
-    for resource in &wanted {
+    for resource in &desired {
         if let Spec::NetworkAclEntry(entry) = &resource.spec {
             *counts.entry((entry.acl.clone(), entry.direction)).or_default() += 1;
         }
@@ -425,12 +425,12 @@ fn lists_never_have_more_entries_than_the_cloud_takes() {
     assert_eq!(counts.values().max(), Some(&19));
 }
 
-fn check_list(wanted: &[Resource]) -> Result<(), TestCaseError> {
-    let keys: BTreeSet<&Key> = wanted.iter().map(|resource| &resource.key).collect();
-    prop_assert_eq!(keys.len(), wanted.len(), "keys are unique");
-    let names: BTreeSet<(Kind, &str)> = wanted.iter().map(|one| (one.key.kind, one.name.as_str())).collect();
-    prop_assert_eq!(names.len(), wanted.len(), "names are unique");
-    for resource in wanted {
+fn check_list(desired: &[Resource]) -> Result<(), TestCaseError> {
+    let keys: BTreeSet<&Key> = desired.iter().map(|resource| &resource.key).collect();
+    prop_assert_eq!(keys.len(), desired.len(), "keys are unique");
+    let names: BTreeSet<(Kind, &str)> = desired.iter().map(|one| (one.key.kind, one.name.as_str())).collect();
+    prop_assert_eq!(names.len(), desired.len(), "names are unique");
+    for resource in desired {
         check_one(resource)?;
         for needed in resource.dependencies() {
             prop_assert!(keys.contains(&needed), "{} needs {}", resource.key, needed);
@@ -438,9 +438,9 @@ fn check_list(wanted: &[Resource]) -> Result<(), TestCaseError> {
     }
     // In an order in which everything that is needed comes first, there is no cycle.
     let mut done: BTreeSet<&Key> = BTreeSet::new();
-    while done.len() < wanted.len() {
+    while done.len() < desired.len() {
         let ready = |one: &&Resource| !done.contains(&one.key) && one.dependencies().all(|key| done.contains(&key));
-        let ready: Vec<&Key> = wanted.iter().filter(ready).map(|one| &one.key).collect();
+        let ready: Vec<&Key> = desired.iter().filter(ready).map(|one| &one.key).collect();
         prop_assert!(!ready.is_empty(), "a cycle among what is left");
         done.extend(ready);
     }
@@ -456,7 +456,7 @@ fn check_one(resource: &Resource) -> Result<(), TestCaseError> {
     }
     if key.kind.takes_tags() {
         let expected = ["Environment", "ManagedBy", "Name", "Project", "Region", CLUSTER_TAG, ROLE_TAG];
-        // Only a key says which machine may read it.
+        // Only a key says which instance may read it.
         prop_assert_eq!(tags.contains_key(ADDRESS_TAG), key.role.ends_with("/key.pem"));
         let common = tags.keys().map(String::as_str).filter(|tag| *tag != ADDRESS_TAG);
         prop_assert_eq!(common.collect::<Vec<_>>(), expected);
@@ -485,9 +485,9 @@ fn the_reference_list_holds_together() {
 
 #[test]
 fn a_large_cluster_is_listed_and_holds_together() {
-    let wanted = list(|draft| draft.zones.iter_mut().for_each(|zone| zone.nodes = 100));
-    assert_eq!(wanted.iter().filter(|one| one.key.kind == Kind::Instance).count(), 300);
-    check_list(&wanted).expect("holds");
+    let desired = list(|draft| draft.zones.iter_mut().for_each(|zone| zone.nodes = 100));
+    assert_eq!(desired.iter().filter(|one| one.key.kind == Kind::Instance).count(), 300);
+    check_list(&desired).expect("holds");
 }
 
 proptest! {

@@ -70,7 +70,7 @@ mod tests {
         Draft { zones: zones.iter().map(zone).collect(), ..Draft::default() }
     }
 
-    fn told(hosts: &Hosts) -> String {
+    fn reported(hosts: &Hosts) -> String {
         let one = |host: &Host| format!("{}={}", host.node.name, host.node.api.ip().octets()[3]);
         hosts.hosts().iter().map(one).collect::<Vec<_>>().join(" ")
     }
@@ -80,7 +80,7 @@ mod tests {
         let known = Hosts::parse(draft(&[("a", "11 12"), ("b", "21"), ("c", "31")])).expect("possible");
         let check = |zones: &[(&str, &str)], expected: &str| {
             let next = Hosts::parse(draft(zones).after(&known)).expect("possible");
-            assert_eq!(told(&next), expected);
+            assert_eq!(reported(&next), expected);
         };
         check(&[("a", "12"), ("b", "21"), ("c", "31")], "a2=12 b1=21 c1=31");
         check(&[("a", "12 11"), ("b", "21"), ("c", "31")], "a2=12 a1=11 b1=21 c1=31");
@@ -96,7 +96,7 @@ mod tests {
         let old = Hosts::parse(old).expect("possible");
         let next = Hosts::parse(draft(&[("a", "11"), ("b", "21 22"), ("d", "41")]).after(&old)).expect("possible");
         let both = next.with([&old.hosts()[2]]).expect("possible");
-        assert_eq!(told(&both), "a1=11 b1=21 b2=22 d1=41 c1=31");
+        assert_eq!(reported(&both), "a1=11 b1=21 b2=22 d1=41 c1=31");
         assert_eq!(both.hosts().last(), old.hosts().last(), "with the way to it");
         // On the way from one zone that holds all copies to another nobody asks for consent.
         let narrow = |zone, hosts| Hosts::parse(Draft { accept_zone_outage: true, ..draft(&[(zone, hosts)]) });

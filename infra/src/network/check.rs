@@ -1,6 +1,6 @@
 //! The rules a draft must meet, all of them checked; every broken one is reported with the way out.
 //!
-//! Copies, partitions and quorum follow the same rules as on one machine (`topology::layout`); the bounds of names,
+//! Copies, partitions and quorum follow the same rules as on one instance (`topology::layout`); the bounds of names,
 //! zones and addresses are the cloud's.
 
 use std::collections::BTreeMap;
@@ -187,7 +187,7 @@ fn zones(draft: &Draft, found: &mut Vec<Impossible>) {
     }
 }
 
-/// The region's name and one letter. Local zones have longer names, and neither NAT gateways nor every machine.
+/// The region's name and one letter. Local zones have longer names, and neither NAT gateways nor every instance.
 fn is_zone_of(region: &str, zone: &str) -> bool {
     zone.strip_prefix(region)
         .is_some_and(|letter| letter.len() == 1 && letter.bytes().all(|byte| byte.is_ascii_lowercase()))
@@ -200,7 +200,7 @@ fn zone_like(region: &str, zone: &str) -> String {
 
 fn room(draft: &Draft, pairs: &[(Ipv4Net, Ipv4Net)], found: &mut Vec<Impossible>) {
     for (index, (ZoneDraft { nodes, .. }, (private, _))) in draft.zones.iter().zip(pairs).enumerate() {
-        // The last address is the broadcast address, which no machine can have.
+        // The last address is the broadcast address, which no instance can have.
         let addresses = 1_u32 << (32 - private.prefix_len()).min(31);
         let places = addresses.saturating_sub(FIRST_NODE_ADDRESS + 2);
         if u32::from(*nodes) > places {
@@ -213,7 +213,7 @@ fn room(draft: &Draft, pairs: &[(Ipv4Net, Ipv4Net)], found: &mut Vec<Impossible>
     }
 }
 
-/// The same cluster as one machine would run it, for the rules that are the same.
+/// The same cluster as one instance would run it, for the rules that are the same.
 fn ring(draft: &Draft) -> topology::Draft {
     let zone = |zone: &ZoneDraft| topology::ZoneDraft { name: zone.name.clone(), nodes: zone.nodes };
     topology::Draft {

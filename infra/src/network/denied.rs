@@ -121,7 +121,7 @@ fn sources(network: &Network, other: Other) -> Vec<Ipv4Net> {
     }
 }
 
-/// Where the members of a group are: machines carry the groups of nodes and of monitoring; the load balancer takes
+/// Where the members of a group are: instances carry the groups of nodes and of monitoring; the load balancer takes
 /// addresses of its choice in the public subnets.
 fn members(network: &Network, group: Group) -> Vec<Ipv4Net> {
     match group {
@@ -138,7 +138,7 @@ fn meet(one: &[Ipv4Net], other: &[Ipv4Net]) -> bool {
 mod tests {
     use super::*;
 
-    fn told(from: &str, to: &str, protocol: &str, ports: &str) -> String {
+    fn reported(from: &str, to: &str, protocol: &str, ports: &str) -> String {
         let [from, to, protocol, ports] = [from, to, protocol, ports].map(str::to_owned);
         let denied = vec![DeniedDraft { from, to, protocol, ports, reason: "audit 7".to_owned() }];
         match Network::parse(Draft { denied, ..Draft::default() }) {
@@ -156,7 +156,7 @@ mod tests {
             ("lb", "nodes", "tcp", "7946", "1 kept"),
             ("10.0.0.99/32", "nodes", "tcp", "7946", "1 kept"),
             ("lb", "nodes", "tcp", "8080", "denied[0]: rule \"REST from the network\" of group nodes allows it"),
-            // Machines carry both groups.
+            // Instances carry both groups.
             (
                 "monitoring",
                 "nodes",
@@ -173,18 +173,21 @@ mod tests {
             ),
             ("198.51.100.0/24", "lb", "all", "", "denied[0]: rule \"REST from clients\" of group lb allows it"),
         ] {
-            assert_eq!(told(from, to, protocol, ports), expected, "{from} to {to} {protocol} {ports}");
+            assert_eq!(reported(from, to, protocol, ports), expected, "{from} to {to} {protocol} {ports}");
         }
     }
 
     #[test]
-    fn what_cannot_be_a_row_is_told_field_by_field() {
-        insta::assert_snapshot!(told("10.0.0.1/8", "knots", "icmp", "1").replace("; ", "\n"), @r#"
+    fn what_cannot_be_a_row_is_reported_field_by_field() {
+        insta::assert_snapshot!(reported("10.0.0.1/8", "knots", "icmp", "1").replace("; ", "\n"), @r#"
         denied[0].from: "10.0.0.1/8" is neither a group nor a block of addresses
         denied[0].to: there is no group "knots"
         denied[0].protocol: "icmp" is not tcp, udp or all
         "#);
-        assert_eq!(told("nodes", "nodes", "all", "1"), "denied[0].ports: all packets have no ports");
-        assert_eq!(told("nodes", "nodes", "tcp", "9-8"), "denied[0].ports: \"9-8\" is not a port or a range of ports");
+        assert_eq!(reported("nodes", "nodes", "all", "1"), "denied[0].ports: all packets have no ports");
+        assert_eq!(
+            reported("nodes", "nodes", "tcp", "9-8"),
+            "denied[0].ports: \"9-8\" is not a port or a range of ports"
+        );
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::topology::Ports;
 
-/// The image of a new machine unless another is asked for: the newest Amazon Linux 2023, by its public parameter.
+/// The image of a new instance unless another is asked for: the newest Amazon Linux 2023, by its public parameter.
 pub const DEFAULT_IMAGE: &str = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64";
 /// TLS 1.2 and 1.3 with forward secrecy.
 pub const DEFAULT_TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
@@ -43,7 +43,7 @@ pub struct Draft {
     pub ports: Ports,
     /// Consent to a layout that the loss of one zone stops.
     pub accept_zone_outage: bool,
-    /// The machines' size.
+    /// The instances' size.
     pub instance_type: String,
     /// Their image: `ami-…`, or a public parameter that names one.
     pub image: String,

@@ -217,7 +217,7 @@ fn messages(vpc: Ipv4Net, number: u16, rule: &Rule, message: PortRange) -> Vec<L
     all.into_iter().filter_map(entry).collect()
 }
 
-/// Through the NAT gateway: in from the machine, unless that is let in anyway, and out to the world.
+/// Through the NAT gateway: in from the instance, unless that is let in anyway, and out to the world.
 fn through_gateway(needs: &mut Needs, vpc: Ipv4Net, cidr: Ipv4Net, alone: bool) {
     let ports = needs.ports;
     if alone && !needs.high() {
@@ -266,11 +266,11 @@ mod tests {
             description: "why".to_owned(),
         };
         let vpc: Ipv4Net = "10.0.0.0/16".parse().expect("a block");
-        let told: Vec<String> = entries(vpc, &[rule]).iter().map(told).collect();
-        assert_eq!(told, expected, "{group} {direction:?} {packets:?} {other}");
+        let reported: Vec<String> = entries(vpc, &[rule]).iter().map(reported).collect();
+        assert_eq!(reported, expected, "{group} {direction:?} {packets:?} {other}");
     }
 
-    fn told(entry: &ListEntry) -> String {
+    fn reported(entry: &ListEntry) -> String {
         let mut text = format!("{:?} {:?} {} ", entry.side, entry.direction, entry.number).to_lowercase();
         let PortRange { from, to } = entry.ports;
         let protocol = format!("{:?}", entry.protocol).to_lowercase();

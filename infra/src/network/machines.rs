@@ -1,4 +1,4 @@
-//! What the cluster's machines have for a program: their kind of processor, and the C library of their system.
+//! What the cluster's instances have for a program: their kind of processor, and the C library of their system.
 //!
 //! Both follow from names. Of an image that is named by its id nothing is known here.
 
@@ -22,7 +22,7 @@ impl Network {
     }
 }
 
-/// Whether machines of a family (`m7g`, `c6gn`, `a1`) have Arm processors: a `g` after the generation says so.
+/// Whether instances of a family (`m7g`, `c6gn`, `a1`) have Arm processors: a `g` after the generation says so.
 pub(super) fn is_arm(family: &str) -> bool {
     let after_generation = family.trim_start_matches(|one: char| one.is_ascii_lowercase());
     let attributes = after_generation.trim_start_matches(|one: char| one.is_ascii_digit());

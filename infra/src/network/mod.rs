@@ -1,4 +1,4 @@
-//! A cluster in a network of its own: addresses, zones, machines, and who may reach whom.
+//! A cluster in a network of its own: addresses, zones, instances, and who may reach whom.
 //!
 //! A [`Draft`] is what somebody asked for; [`Network::parse`] turns it into a [`Network`], or lists everything that
 //! is impossible about it. A network that exists is one that can be built. What it is built of is said by
@@ -83,7 +83,7 @@ impl Zone {
     }
 }
 
-/// A machine that holds data.
+/// An instance that holds data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// Its name, for example `a1`: the zone's letter and its number there.

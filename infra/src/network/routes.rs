@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use crate::network::Network;
 
-    fn told(routes: &[(&str, &str)]) -> String {
+    fn reported(routes: &[(&str, &str)]) -> String {
         let draft = |(destination, target): &(&str, &str)| RouteDraft {
             destination: (*destination).to_owned(),
             target: (*target).to_owned(),
@@ -87,7 +87,10 @@ mod tests {
 
     #[test]
     fn a_route_leads_to_other_addresses_through_what_somebody_made() {
-        assert_eq!(told(&[("172.16.0.0/12", "pcx-0123456789abcdef0"), ("10.1.0.0/16", "tgw-01234567")]), "2 routes");
+        assert_eq!(
+            reported(&[("172.16.0.0/12", "pcx-0123456789abcdef0"), ("10.1.0.0/16", "tgw-01234567")]),
+            "2 routes"
+        );
         for (destination, target, word) in [
             ("172.16.0.1/12", "pcx-01234567", "host bits"),
             ("0.0.0.0/0", "tgw-01234567", "own network"),
@@ -95,10 +98,10 @@ mod tests {
             ("172.16.0.0/12", "eni-01234567", "no peering"),
             ("172.16.0.0/12", "pcx-1", "no peering"),
         ] {
-            let told = told(&[(destination, target)]);
-            assert!(told.contains(word) && told.contains("routes[0]."), "{told}");
+            let reported = reported(&[(destination, target)]);
+            assert!(reported.contains(word) && reported.contains("routes[0]."), "{reported}");
         }
-        let twice = told(&[("172.16.0.0/12", "pcx-01234567"), ("172.16.0.0/12", "pcx-89abcdef")]);
+        let twice = reported(&[("172.16.0.0/12", "pcx-01234567"), ("172.16.0.0/12", "pcx-89abcdef")]);
         assert!(twice.contains("routes[1]: there are two routes to 172.16.0.0/12"), "{twice}");
     }
 }

@@ -25,7 +25,7 @@ pub const NODE_EXPORTER_PORT: u16 = 9100;
 /// A security group of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
-    /// The machines that hold the data.
+    /// The instances that hold the data.
     Nodes,
     /// The load balancer.
     LoadBalancer,

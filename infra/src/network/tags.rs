@@ -51,7 +51,7 @@ mod tests {
     use super::*;
     use crate::network::Network;
 
-    fn told(tags: &[(&str, &str)]) -> String {
+    fn reported(tags: &[(&str, &str)]) -> String {
         let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         match Network::parse(Draft { tags, ..Draft::default() }) {
             Ok(network) => format!("{} tags", network.draft().tags.len()),
@@ -61,8 +61,8 @@ mod tests {
 
     #[test]
     fn a_tag_is_one_that_every_service_takes_and_nobody_has() {
-        assert_eq!(told(&[("cost-center", "4711"), ("Owner", "Zoë, no: Zoë")]).lines().count(), 1);
-        assert_eq!(told(&[("cost-center", "4711"), ("team/owner", "Zoë @ data")]), "2 tags");
+        assert_eq!(reported(&[("cost-center", "4711"), ("Owner", "Zoë, no: Zoë")]).lines().count(), 1);
+        assert_eq!(reported(&[("cost-center", "4711"), ("team/owner", "Zoë @ data")]), "2 tags");
         for (tags, path, word) in [
             (&[("name", "x")][..], "tags.name", "another tag has this name"),
             (&[("kvstore:role", "x")], "tags.kvstore:role", "another tag has this name"),
@@ -71,11 +71,11 @@ mod tests {
             (&[("owner", "")], "tags.owner", "a value 1 to 256"),
             (&[("owner", "a;b")], "tags.owner", "a value 1 to 256"),
         ] {
-            let told = told(tags);
-            assert!(told.starts_with(path) && told.contains(word), "{told}");
+            let reported = reported(tags);
+            assert!(reported.starts_with(path) && reported.contains(word), "{reported}");
         }
         let many: Vec<(String, String)> = (0..=MAX_TAGS).map(|one| (format!("t{one}"), "x".to_owned())).collect();
         let many: Vec<(&str, &str)> = many.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        assert!(told(&many).starts_with("tags: 21 tags"));
+        assert!(reported(&many).starts_with("tags: 21 tags"));
     }
 }

@@ -139,12 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_waiver_is_told_field_by_field() {
+    fn what_cannot_be_a_waiver_is_reported_field_by_field() {
         let [check, resource, reason, until] = ["SG-4", " ", "", "2026-02-30"].map(str::to_owned);
         let waivers = vec![WaiverDraft { check, resource, reason, until }];
         let found = Network::parse(Draft { waivers, ..Draft::default() }).expect_err("must be refused");
-        let told: Vec<String> = found.iter().map(|one| format!("{one}; {}", one.fix)).collect();
-        insta::assert_snapshot!(told.join("\n"), @r#"
+        let reported: Vec<String> = found.iter().map(|one| format!("{one}; {}", one.fix)).collect();
+        insta::assert_snapshot!(reported.join("\n"), @r#"
         waivers[0].check: "SG-4" is not the id of a check; for example KV-SG-004
         waivers[0].resource: a resource has 1 to 255 characters; parts of the fingerprint such as instance/a1, a name, or "*"
         waivers[0].reason: a reason has 1 to 255 characters; say why it is accepted

@@ -16,49 +16,49 @@ use crate::topology::NodeName;
 /// How often a circle may make another resource be made anew; each time takes all that are in it.
 const MAX_ESCALATIONS: usize = 16;
 /// What we write into the tag `ManagedBy`.
-const WRITER: &str = "kvctl";
+const MANAGER: &str = "kvctl";
 
 impl Plan {
-    /// What would make the world as wanted. Pure and complete; nothing is looked up later.
+    /// What would make the world as desired. Pure and complete; nothing is looked up later.
     #[must_use]
-    pub fn between(wanted: &[Resource], observed: &Observed) -> Self {
-        Self::between_as(WRITER, wanted, observed)
+    pub fn between(desired: &[Resource], observed: &Observed) -> Self {
+        Self::between_as(MANAGER, desired, observed)
     }
 
-    /// As [`Plan::between`], in the eyes of another writer: what `wanted` says of the tag `ManagedBy` is as it is, and
-    /// nobody but others than `writer` is in the way.
+    /// As [`Plan::between`], in the eyes of another manager: what `desired` says of the tag `ManagedBy` is as it is, and
+    /// nobody but others than `manager` is in the way.
     #[must_use]
-    pub fn between_as(writer: &str, wanted: &[Resource], observed: &Observed) -> Self {
-        Self::build(writer, wanted, observed, &[])
+    pub fn between_as(manager: &str, desired: &[Resource], observed: &Observed) -> Self {
+        Self::build(manager, desired, observed, &[])
     }
 
     /// As [`Plan::between`], with new instances for these nodes even if no field tells that they are outdated.
     #[must_use]
-    pub fn replacing(wanted: &[Resource], observed: &Observed, outdated: &[NodeName]) -> Self {
-        Self::build(WRITER, wanted, observed, outdated)
+    pub fn replacing(desired: &[Resource], observed: &Observed, outdated: &[NodeName]) -> Self {
+        Self::build(MANAGER, desired, observed, outdated)
     }
 
-    fn build(writer: &str, wanted: &[Resource], observed: &Observed, outdated: &[NodeName]) -> Self {
+    fn build(manager: &str, desired: &[Resource], observed: &Observed, outdated: &[NodeName]) -> Self {
         let survey = Survey::of(observed);
-        let matching = Matching::of(wanted, &survey);
+        let matching = Matching::of(desired, &survey);
         let unseen: BTreeSet<Kind> = observed.unseen.iter().flat_map(|unseen| unseen.kinds.clone()).collect();
-        let foreign = foreign(wanted, &survey, &matching, &observed.cluster);
+        let foreign = foreign(desired, &survey, &matching, &observed.cluster);
         let names: BTreeSet<&Key> = foreign.iter().filter_map(foreign_key).collect();
         let blocked = |resource: &Resource| unseen.contains(&resource.key.kind) || names.contains(&resource.key);
-        let mut decisions = Decisions::between(wanted, &survey, &matching, &blocked);
+        let mut decisions = Decisions::between(desired, &survey, &matching, &blocked);
         outdated
             .iter()
             .for_each(|node| decisions.replace(&Key::new(Kind::Instance, node.as_str()), "it has another image"));
         let steps = arrange(&mut decisions);
-        let kinds: BTreeSet<Kind> = wanted.iter().map(|resource| resource.key.kind).collect();
+        let kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
         let relevant = observed.unseen.iter().filter(|unseen| unseen.kinds.iter().any(|kind| kinds.contains(kind)));
         let mut blockers: Vec<Blocker> = relevant.cloned().map(Blocker::Unseen).collect();
-        blockers.extend(other_writers(&survey, writer));
+        blockers.extend(other_managers(&survey, manager));
         blockers.extend(foreign.iter().cloned());
-        blockers.extend(fixed(wanted, &survey, &matching));
-        let ids = (0..wanted.len())
+        blockers.extend(fixed(desired, &survey, &matching));
+        let ids = (0..desired.len())
             .filter(|at| matches!(decisions.fates[*at], Fate::Same | Fate::Update(_) | Fate::Await(_)))
-            .filter_map(|at| Some((wanted[at].key.clone(), survey.found[matching.kept[at]?].id.clone())))
+            .filter_map(|at| Some((desired[at].key.clone(), survey.found[matching.kept[at]?].id.clone())))
             .collect();
         Self {
             format: FORMAT,
@@ -67,7 +67,7 @@ impl Plan {
             steps,
             ids,
             blockers,
-            notes: [decisions.notes, deaf_lists(wanted)].concat(),
+            notes: [decisions.notes, deaf_lists(desired)].concat(),
         }
     }
 
@@ -75,18 +75,18 @@ impl Plan {
     /// `keep_data`.
     #[must_use]
     pub fn removal(observed: &Observed, keep_data: bool) -> Self {
-        Self::removal_as(WRITER, observed, keep_data)
+        Self::removal_as(MANAGER, observed, keep_data)
     }
 
-    /// As [`Plan::removal`], in the eyes of another writer.
+    /// As [`Plan::removal`], in the eyes of another manager.
     #[must_use]
-    pub fn removal_as(writer: &str, observed: &Observed, keep_data: bool) -> Self {
+    pub fn removal_as(manager: &str, observed: &Observed, keep_data: bool) -> Self {
         let survey = Survey::of(observed);
         let matching = Matching::none(&survey);
         let mut decisions = Decisions::removal(&survey, &matching, keep_data);
         let steps = arrange(&mut decisions);
         let mut blockers: Vec<Blocker> = observed.unseen.iter().cloned().map(Blocker::Unseen).collect();
-        blockers.extend(other_writers(&survey, writer));
+        blockers.extend(other_managers(&survey, manager));
         Self {
             format: FORMAT,
             cluster: observed.cluster.clone(),
@@ -123,7 +123,7 @@ fn escalate(decisions: &mut Decisions<'_>, circle: &[Node]) -> bool {
     for node in circle {
         if let Node::Make(at) = node
             && let Fate::Update(changes) = &decisions.fates[*at]
-            && decisions.wanted[*at].key.kind != Kind::Volume
+            && decisions.desired[*at].key.kind != Kind::Volume
         {
             let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
             let why = format!("{} can only be changed by making it anew", fields.join(", "));
@@ -154,7 +154,7 @@ fn steps(decisions: &Decisions<'_>, graph: &Graph<'_, '_>, order: &[usize]) -> V
 }
 
 fn make(decisions: &Decisions<'_>, at: usize, after: BTreeSet<StepId>) -> Step {
-    let resource = decisions.wanted[at].clone();
+    let resource = decisions.desired[at].clone();
     let id = || decisions.matching.kept[at].map(|found| decisions.survey.found[found].id.clone()).unwrap_or_default();
     let (key, name) = (resource.key.clone(), resource.name.clone());
     let (action, because, risk) = match &decisions.fates[at] {
@@ -176,7 +176,7 @@ fn delete(decisions: &Decisions<'_>, at: FoundAt, after: BTreeSet<StepId>) -> St
     let found: &Found = decisions.survey.found[at];
     let standing = decisions.matching.standing[at];
     let (key, name) = match standing {
-        Standing::Kept(wanted) => (decisions.wanted[wanted].key.clone(), decisions.wanted[wanted].name.clone()),
+        Standing::Kept(desired) => (decisions.desired[desired].key.clone(), decisions.desired[desired].name.clone()),
         _ => (Key::new(found.kind(), found.id.clone()), found.name.clone()),
     };
     let idle = matches!(found.condition, Condition::Failed { .. }) || is_idle(decisions, at);
@@ -203,30 +203,30 @@ fn is_idle(decisions: &Decisions<'_>, at: FoundAt) -> bool {
     (second(at) || default) && survey.users[at].iter().all(harmless)
 }
 
-/// What is wanted, as another writer tags it: a cluster is as wanted whoever writes it.
+/// What is desired, as another manager tags it: a cluster is as desired whoever writes it.
 #[must_use]
-pub fn written_by(writer: &str, wanted: &[Resource]) -> Vec<Resource> {
-    let mut wanted = wanted.to_vec();
-    for tag in wanted.iter_mut().filter_map(|resource| resource.tags.get_mut(MANAGED_BY)) {
-        writer.clone_into(tag);
+pub fn written_by(manager: &str, desired: &[Resource]) -> Vec<Resource> {
+    let mut desired = desired.to_vec();
+    for tag in desired.iter_mut().filter_map(|resource| resource.tags.get_mut(MANAGED_BY)) {
+        manager.clone_into(tag);
     }
-    wanted
+    desired
 }
 
-fn other_writers(survey: &Survey<'_>, we: &str) -> Vec<Blocker> {
-    let writer = |found: &&Found| found.tags.get(MANAGED_BY).filter(|writer| *writer != we).cloned();
+fn other_managers(survey: &Survey<'_>, we: &str) -> Vec<Blocker> {
+    let manager = |found: &&Found| found.tags.get(MANAGED_BY).filter(|manager| *manager != we).cloned();
     let all = survey.found.iter();
-    all.filter_map(|found| Some(Blocker::OtherWriter { id: found.id.clone(), writer: writer(found)? })).collect()
+    all.filter_map(|found| Some(Blocker::OtherManager { id: found.id.clone(), manager: manager(found)? })).collect()
 }
 
-/// Wanted names that somebody else has.
-fn foreign(wanted: &[Resource], survey: &Survey<'_>, matching: &Matching, cluster: &str) -> Vec<Blocker> {
+/// Desired names that somebody else has.
+fn foreign(desired: &[Resource], survey: &Survey<'_>, matching: &Matching, cluster: &str) -> Vec<Blocker> {
     let by_name: std::collections::HashMap<(Kind, &str), &Found> = survey
         .foreign
         .iter()
         .flat_map(|found| [((found.kind(), found.name.as_str()), *found), ((found.kind(), found.id.as_str()), *found)])
         .collect();
-    let missing = wanted.iter().zip(&matching.kept).filter(|(_, kept)| kept.is_none());
+    let missing = desired.iter().zip(&matching.kept).filter(|(_, kept)| kept.is_none());
     let named = missing.filter(|(resource, _)| resource.key.kind.identity() == Identity::Name);
     named
         .filter_map(|(resource, _)| {
@@ -244,45 +244,45 @@ fn foreign(wanted: &[Resource], survey: &Survey<'_>, matching: &Matching, cluste
 const fn foreign_key(blocker: &Blocker) -> Option<&Key> {
     match blocker {
         Blocker::Foreign { key, .. } => Some(key),
-        Blocker::Unseen(_) | Blocker::OtherWriter { .. } | Blocker::Fixed { .. } => None,
+        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } => None,
     }
 }
 
 /// Network ACLs that are so full of the file's own rules that what routers say of packets that are too large is left out.
-fn deaf_lists(wanted: &[Resource]) -> Vec<Note> {
+fn deaf_lists(desired: &[Resource]) -> Vec<Note> {
     let hears = |acl: &Key, way: Direction| {
-        wanted.iter().any(|resource| match &resource.spec {
+        desired.iter().any(|resource| match &resource.spec {
             Spec::NetworkAclEntry(entry) => {
                 entry.acl.key() == Some(acl) && entry.direction == way && entry.ports == Some(PortRange::TOO_LARGE)
             }
             _ => false,
         })
     };
-    let lists = wanted.iter().filter(|resource| resource.key.kind == Kind::NetworkAcl);
+    let lists = desired.iter().filter(|resource| resource.key.kind == Kind::NetworkAcl);
     let deaf = lists.filter(|list| [Direction::In, Direction::Out].into_iter().any(|way| !hears(&list.key, way)));
     let text = "the rules of cluster.yaml take all its entries: what routers say of packets that are too large does not \
                 pass, and large answers may never arrive behind a tunnel. Summarise the rules";
     deaf.map(|list| Note { key: list.key.clone(), name: list.name.clone(), text: text.to_owned() }).collect()
 }
 
-/// What the machines that run were started with and keep for ever: new ones beside them would not agree with them.
-fn fixed(wanted: &[Resource], survey: &Survey<'_>, matching: &Matching) -> Vec<Blocker> {
-    let told = |spec: &Spec| match spec {
+/// What the instances that run were started with and keep for ever: new ones beside them would not agree with them.
+fn fixed(desired: &[Resource], survey: &Survey<'_>, matching: &Matching) -> Vec<Blocker> {
+    let reported = |spec: &Spec| match spec {
         Spec::Instance(instance) => instance.started_with,
         _ => None,
     };
-    let kept = wanted.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
-        let (wanted, formed) = (told(&resource.spec)?, told(&survey.found[(*kept)?].spec)?);
+    let kept = desired.iter().zip(&matching.kept).filter_map(|(resource, kept)| {
+        let (desired, formed) = (reported(&resource.spec)?, reported(&survey.found[(*kept)?].spec)?);
         Some([
-            ("replicas", u32::from(formed.replicas), u32::from(wanted.replicas)),
-            ("partitions", formed.partitions, wanted.partitions),
+            ("replicas", u32::from(formed.replicas), u32::from(desired.replicas)),
+            ("partitions", formed.partitions, desired.partitions),
         ])
     });
-    let changed: BTreeSet<(&str, u32, u32)> = kept.flatten().filter(|(_, formed, wanted)| formed != wanted).collect();
-    let blocker = |(what, formed, wanted): (&str, u32, u32)| Blocker::Fixed {
+    let changed: BTreeSet<(&str, u32, u32)> = kept.flatten().filter(|(_, formed, desired)| formed != desired).collect();
+    let blocker = |(what, formed, desired): (&str, u32, u32)| Blocker::Fixed {
         what: what.to_owned(),
         formed: formed.to_string(),
-        wanted: wanted.to_string(),
+        desired: desired.to_string(),
     };
     changed.into_iter().map(blocker).collect()
 }

@@ -1,17 +1,17 @@
-//! What becomes of each wanted and each found resource, and why.
+//! What becomes of each desired and each found resource, and why.
 //!
 //! A resource that must be made anew takes those with it that cannot exist without it; the others are changed after
 //! it. Data is never taken: volumes and parameters that nobody wants are told of and left. The order of the steps is
 //! not decided here.
 
 use super::compare::{differences, sentence};
-use super::matching::{Matching, Standing, WantedAt, is_default};
+use super::matching::{DesiredAt, Matching, Standing, is_default};
 use super::survey::{FoundAt, Survey};
 use super::{Difference, Note};
 use crate::observed::Condition;
 use crate::resource::{Key, Kind, OnChange, Reference, Resource, Spec, Value};
 
-/// What becomes of a wanted resource.
+/// What becomes of a desired resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Fate {
     /// It is made.
@@ -22,7 +22,7 @@ pub(super) enum Fate {
     Update(Vec<Difference>),
     /// It is waited for; in the cloud's words.
     Await(String),
-    /// It is as wanted.
+    /// It is as desired.
     Same,
     /// A blocker stands in the way.
     Blocked,
@@ -30,10 +30,10 @@ pub(super) enum Fate {
 
 /// Everything that is decided before the order.
 pub(super) struct Decisions<'a> {
-    pub(super) wanted: &'a [Resource],
+    pub(super) desired: &'a [Resource],
     pub(super) survey: &'a Survey<'a>,
     pub(super) matching: &'a Matching,
-    /// For each wanted resource.
+    /// For each desired resource.
     pub(super) fates: Vec<Fate>,
     /// For each found resource: why it is deleted.
     pub(super) doomed: Vec<Option<String>>,
@@ -45,21 +45,21 @@ pub(super) struct Decisions<'a> {
 impl<'a> Decisions<'a> {
     /// Compares; `blocked` tells of which missing resources nothing may be made.
     pub(super) fn between(
-        wanted: &'a [Resource],
+        desired: &'a [Resource],
         survey: &'a Survey<'a>,
         matching: &'a Matching,
         blocked: &dyn Fn(&Resource) -> bool,
     ) -> Self {
         let mut decisions = Self {
-            wanted,
+            desired,
             survey,
             matching,
-            fates: Vec::with_capacity(wanted.len()),
+            fates: Vec::with_capacity(desired.len()),
             doomed: vec![None; survey.found.len()],
             notes: Vec::new(),
-            specs: (0..survey.found.len()).map(|at| matching.translated(survey, wanted, at)).collect(),
+            specs: (0..survey.found.len()).map(|at| matching.translated(survey, desired, at)).collect(),
         };
-        for (at, resource) in wanted.iter().enumerate() {
+        for (at, resource) in desired.iter().enumerate() {
             let fate = match matching.kept[at] {
                 Some(found) => decisions.compare(at, found),
                 None if blocked(resource) => Fate::Blocked,
@@ -75,7 +75,7 @@ impl<'a> Decisions<'a> {
     /// Everything that is ours goes; volumes and parameters stay if `keep_data`.
     pub(super) fn removal(survey: &'a Survey<'a>, matching: &'a Matching, keep_data: bool) -> Self {
         let mut decisions = Self {
-            wanted: &[],
+            desired: &[],
             survey,
             matching,
             fates: Vec::new(),
@@ -97,15 +97,15 @@ impl<'a> Decisions<'a> {
 
     /// Has a resource made anew that would have stayed.
     pub(super) fn replace(&mut self, key: &Key, why: &str) {
-        let at = self.wanted.iter().position(|resource| resource.key == *key);
+        let at = self.desired.iter().position(|resource| resource.key == *key);
         if let Some(at) = at.filter(|at| matches!(self.fates[*at], Fate::Same | Fate::Update(_) | Fate::Await(_))) {
             self.fates[at] = Fate::Replace(why.to_owned());
             self.spread();
         }
     }
 
-    fn compare(&mut self, at: WantedAt, found_at: FoundAt) -> Fate {
-        let (resource, found) = (&self.wanted[at], self.survey.found[found_at]);
+    fn compare(&mut self, at: DesiredAt, found_at: FoundAt) -> Fate {
+        let (resource, found) = (&self.desired[at], self.survey.found[found_at]);
         let all = differences(resource, found, &self.specs[found_at]);
         // A volume may hold data; a network's own group lives as long as the network.
         let stays = resource.key.kind == Kind::Volume || is_default(&found.spec);
@@ -131,7 +131,7 @@ impl<'a> Decisions<'a> {
         }
     }
 
-    fn create(&mut self, at: WantedAt) -> Fate {
+    fn create(&mut self, at: DesiredAt) -> Fate {
         let Some(old) = self.matching.going.get(&at) else { return Fate::Create("it does not exist".to_owned()) };
         let found = self.survey.found[*old];
         let state = match &found.condition {
@@ -187,14 +187,14 @@ impl<'a> Decisions<'a> {
         }
     }
 
-    /// Whether it is the attachment of a volume that is kept as data, to a machine that stays.
+    /// Whether it is the attachment of a volume that is kept as data, to an instance that stays.
     fn stays_with_data(&self, at: FoundAt) -> bool {
         let Spec::VolumeAttachment(attachment) = &self.survey.found[at].spec else { return false };
         let of_kept_data = self
             .survey
             .find(Kind::Volume, &attachment.volume)
             .is_some_and(|volume| !self.is_kept(volume) && self.doomed[volume].is_none());
-        of_kept_data && self.survey.carrier[at].is_none_or(|machine| self.doomed[machine].is_none())
+        of_kept_data && self.survey.carrier[at].is_none_or(|instance| self.doomed[instance].is_none())
     }
 
     fn is_kept(&self, at: FoundAt) -> bool {
@@ -238,7 +238,7 @@ impl<'a> Decisions<'a> {
     /// What the deletion of `gone` does to a kept resource that names it: why it has to go too, if it has to.
     fn struck(&mut self, gone: FoundAt, user: FoundAt) -> Option<String> {
         let Standing::Kept(at) = self.matching.standing[user] else { return None };
-        if self.doomed[user].is_some() || self.wanted[at].key.kind == Kind::Volume {
+        if self.doomed[user].is_some() || self.desired[at].key.kind == Kind::Volume {
             return None;
         }
         let name = self.label(gone);
@@ -246,7 +246,7 @@ impl<'a> Decisions<'a> {
             return Some(format!("it goes away with {name}"));
         }
         let Standing::Kept(anew) = self.matching.standing[gone] else { return None };
-        let reference = Reference::Key(self.wanted[anew].key.clone());
+        let reference = Reference::Key(self.desired[anew].key.clone());
         let fields = self.specs[user].fields();
         let naming = fields.iter().zip(self.survey.found[user].spec.fields());
         let mut changes = Vec::new();
@@ -266,7 +266,7 @@ impl<'a> Decisions<'a> {
         None
     }
 
-    fn add_changes(&mut self, at: WantedAt, changes: Vec<Difference>) {
+    fn add_changes(&mut self, at: DesiredAt, changes: Vec<Difference>) {
         if changes.is_empty() {
             return;
         }
@@ -284,13 +284,13 @@ impl<'a> Decisions<'a> {
     /// How people call a found resource.
     pub(super) fn label(&self, at: FoundAt) -> String {
         match self.matching.standing[at] {
-            Standing::Kept(wanted) => self.wanted[wanted].key.to_string(),
+            Standing::Kept(desired) => self.desired[desired].key.to_string(),
             _ => format!("{} {}", self.survey.found[at].kind().noun(), self.survey.found[at].id),
         }
     }
 
-    fn note(&mut self, at: WantedAt, text: String) {
-        let resource = &self.wanted[at];
+    fn note(&mut self, at: DesiredAt, text: String) {
+        let resource = &self.desired[at];
         self.notes.push(Note { key: resource.key.clone(), name: resource.name.clone(), text });
     }
 

@@ -1,4 +1,4 @@
-//! Which found resource is which wanted one.
+//! Which found resource is which desired one.
 //!
 //! Parents first, because what is recognised by its content needs to know which parents are kept. Of several with one
 //! key the one in use is kept. Nothing is compared beyond what that choice needs.
@@ -12,14 +12,14 @@ use super::translate::translate;
 use crate::observed::Condition;
 use crate::resource::{Identity, Key, Kind, Reference, Resource, Spec};
 
-/// Index of a wanted resource.
-pub(super) type WantedAt = usize;
+/// Index of a desired resource.
+pub(super) type DesiredAt = usize;
 
-/// What a found resource is to the wanted ones.
+/// What a found resource is to the desired ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     /// It is this one.
-    Kept(WantedAt),
+    Kept(DesiredAt),
     /// It has the key of one that is kept.
     Second(FoundAt),
     /// Nobody wants it.
@@ -32,30 +32,30 @@ pub(super) enum Standing {
 pub(super) struct Matching {
     /// For each found resource.
     pub(super) standing: Vec<Standing>,
-    /// For each wanted resource: the found one that is kept.
+    /// For each desired resource: the found one that is kept.
     pub(super) kept: Vec<Option<FoundAt>>,
-    /// Wanted resources of which one was seen going away.
-    pub(super) going: BTreeMap<WantedAt, FoundAt>,
+    /// Desired resources of which one was seen going away.
+    pub(super) going: BTreeMap<DesiredAt, FoundAt>,
 }
 
 impl Matching {
-    /// Nothing is wanted.
+    /// Nothing is desired.
     pub(super) fn none(survey: &Survey<'_>) -> Self {
         Self::of(&[], survey)
     }
 
-    pub(super) fn of(wanted: &[Resource], survey: &Survey<'_>) -> Self {
-        let names = Names::of(wanted);
+    pub(super) fn of(desired: &[Resource], survey: &Survey<'_>) -> Self {
+        let names = Names::of(desired);
         let mut matching = Self {
             standing: vec![Standing::Extra; survey.found.len()],
-            kept: vec![None; wanted.len()],
+            kept: vec![None; desired.len()],
             going: BTreeMap::new(),
         };
         let mut start = 0;
         while start < survey.found.len() {
             let kind = survey.found[start].kind();
             let end = start + survey.found[start..].iter().take_while(|one| one.kind() == kind).count();
-            matching.match_kind(wanted, survey, &names, start..end);
+            matching.match_kind(desired, survey, &names, start..end);
             start = end;
         }
         matching
@@ -63,15 +63,15 @@ impl Matching {
 
     fn match_kind(
         &mut self,
-        wanted: &[Resource],
+        desired: &[Resource],
         survey: &Survey<'_>,
         names: &Names<'_>,
         all: std::ops::Range<FoundAt>,
     ) {
-        let mut groups: BTreeMap<WantedAt, Vec<FoundAt>> = BTreeMap::new();
+        let mut groups: BTreeMap<DesiredAt, Vec<FoundAt>> = BTreeMap::new();
         let mut nameless = Vec::new();
         for at in all {
-            let key = self.wanted_of(survey, names, wanted, at);
+            let key = self.desired_of(survey, names, desired, at);
             if self.is_going(survey, at) {
                 self.standing[at] = Standing::Going;
                 self.going.extend(key.map(|key| (key, at)));
@@ -82,7 +82,7 @@ impl Matching {
             }
         }
         // Somebody changed its tag `kvstore:role`: the name tells, if nothing else plays that role. There may be several.
-        let mut named: BTreeMap<WantedAt, Vec<FoundAt>> = BTreeMap::new();
+        let mut named: BTreeMap<DesiredAt, Vec<FoundAt>> = BTreeMap::new();
         for at in nameless {
             let found = survey.found[at];
             if found.kind().identity() == Identity::Tag
@@ -95,7 +95,7 @@ impl Matching {
         }
         groups.append(&mut named);
         for (key, group) in groups {
-            self.keep_one(wanted, key, survey, &group);
+            self.keep_one(desired, key, survey, &group);
         }
     }
 
@@ -104,7 +104,13 @@ impl Matching {
             || survey.carrier[at].is_some_and(|carrier| self.standing[carrier] == Standing::Going)
     }
 
-    fn wanted_of(&self, survey: &Survey<'_>, names: &Names<'_>, wanted: &[Resource], at: FoundAt) -> Option<WantedAt> {
+    fn desired_of(
+        &self,
+        survey: &Survey<'_>,
+        names: &Names<'_>,
+        desired: &[Resource],
+        at: FoundAt,
+    ) -> Option<DesiredAt> {
         let found = survey.found[at];
         let kind = found.kind();
         if is_default(&found.spec) {
@@ -114,25 +120,25 @@ impl Matching {
         match kind.identity() {
             Identity::Tag => names.key(&Key::new(kind, found.role()?)),
             Identity::Name => names.named(kind, &found.name).or_else(|| names.named(kind, &found.id)),
-            Identity::Content => names.key(&Key::new(kind, self.translated(survey, wanted, at).derived_role()?)),
+            Identity::Content => names.key(&Key::new(kind, self.translated(survey, desired, at).derived_role()?)),
         }
     }
 
     /// What it says, with the ids of kept resources as keys.
-    pub(super) fn translated(&self, survey: &Survey<'_>, wanted: &[Resource], at: FoundAt) -> Spec {
+    pub(super) fn translated(&self, survey: &Survey<'_>, desired: &[Resource], at: FoundAt) -> Spec {
         translate(&survey.found[at].spec, &mut |kind, reference| match survey
             .find(kind, reference)
             .map(|named| self.standing[named])
         {
-            Some(Standing::Kept(key)) => Reference::Key(wanted[key].key.clone()),
+            Some(Standing::Kept(key)) => Reference::Key(desired[key].key.clone()),
             _ => reference.clone(),
         })
     }
 
-    fn keep_one(&mut self, wanted: &[Resource], key: WantedAt, survey: &Survey<'_>, group: &[FoundAt]) {
+    fn keep_one(&mut self, desired: &[Resource], key: DesiredAt, survey: &Survey<'_>, group: &[FoundAt]) {
         let best = match group {
             [only] => Some(*only),
-            several => several.iter().copied().max_by_key(|at| self.worth(wanted, key, survey, *at)),
+            several => several.iter().copied().max_by_key(|at| self.worth(desired, key, survey, *at)),
         };
         let Some(best) = best else { return };
         for at in group {
@@ -146,52 +152,52 @@ impl Matching {
     /// equals, so that every run keeps the same one.
     fn worth<'s>(
         &self,
-        wanted: &[Resource],
-        key: WantedAt,
+        desired: &[Resource],
+        key: DesiredAt,
         survey: &'s Survey<'_>,
         at: FoundAt,
     ) -> (bool, bool, bool, usize, Reverse<usize>, bool, Reverse<&'s str>) {
         let found = survey.found[at];
-        let spec = self.translated(survey, wanted, at);
+        let spec = self.translated(survey, desired, at);
         // A network has one internet gateway, which cannot be let go while addresses are in use.
-        let has_place = !matches!(&spec, Spec::InternetGateway(_)) || spec == wanted[key].spec;
+        let has_place = !matches!(&spec, Spec::InternetGateway(_)) || spec == desired[key].spec;
         (
             !matches!(found.condition, Condition::Failed { .. }),
-            fits(&wanted[key], &spec),
+            fits(&desired[key], &spec),
             has_place,
             survey.dependents(at),
-            Reverse(differences(&wanted[key], found, &spec).len()),
+            Reverse(differences(&desired[key], found, &spec).len()),
             found.condition == Condition::Ready,
             Reverse(found.id.as_str()),
         )
     }
 }
 
-/// Wanted resources by what they are found by.
+/// Desired resources by what they are found by.
 struct Names<'a> {
-    keys: HashMap<&'a Key, WantedAt>,
-    names: HashMap<(Kind, &'a str), WantedAt>,
-    default_group: Option<WantedAt>,
+    keys: HashMap<&'a Key, DesiredAt>,
+    names: HashMap<(Kind, &'a str), DesiredAt>,
+    default_group: Option<DesiredAt>,
 }
 
 impl<'a> Names<'a> {
-    fn of(wanted: &'a [Resource]) -> Self {
+    fn of(desired: &'a [Resource]) -> Self {
         Self {
-            keys: wanted.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
-            names: wanted
+            keys: desired.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
+            names: desired
                 .iter()
                 .enumerate()
                 .map(|(at, resource)| ((resource.key.kind, resource.name.as_str()), at))
                 .collect(),
-            default_group: wanted.iter().position(|resource| is_default(&resource.spec)),
+            default_group: desired.iter().position(|resource| is_default(&resource.spec)),
         }
     }
 
-    fn key(&self, key: &Key) -> Option<WantedAt> {
+    fn key(&self, key: &Key) -> Option<DesiredAt> {
         self.keys.get(key).copied()
     }
 
-    fn named(&self, kind: Kind, name: &str) -> Option<WantedAt> {
+    fn named(&self, kind: Kind, name: &str) -> Option<DesiredAt> {
         self.names.get(&(kind, name)).copied()
     }
 }

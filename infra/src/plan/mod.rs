@@ -1,4 +1,4 @@
-//! What would have to be done: the difference between wanted and observed resources.
+//! What would have to be done: the difference between desired and observed resources.
 //!
 //! [`Plan::between`] and [`Plan::removal`] are pure and complete: every decision is in the plan, with its reasons and
 //! risk, in an order that can be carried out. Carrying it out (`apply`) takes none. A plan can be saved, shown and
@@ -57,14 +57,14 @@ pub enum Risk {
     Destructive,
 }
 
-/// One field that is not as wanted.
+/// One field that is not as desired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     /// The field, or `tag NAME`.
     pub field: String,
     /// What was seen.
     pub from: String,
-    /// What is wanted.
+    /// What is desired.
     pub to: String,
     /// What it asks for.
     pub on_change: OnChange,
@@ -105,7 +105,7 @@ pub enum Action {
 /// One decision, with its reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Which resource; of a delete that has no key among the wanted: the kind and its id or role.
+    /// Which resource; of a delete that has no key among the desired: the kind and its id or role.
     pub key: Key,
     /// Its name, for people.
     pub name: String,
@@ -134,7 +134,7 @@ pub enum Blocker {
     /// Something could not be looked at.
     #[error("{} could not be looked at ({}): {}", list(&.0.kinds), .0.action, .0.reason)]
     Unseen(Unseen),
-    /// A name that is wanted belongs to somebody else.
+    /// A name that is desired belongs to somebody else.
     #[error("{key}: {name} ({id}) exists and is not this cluster's: {why}")]
     Foreign {
         /// What was to be made.
@@ -146,17 +146,19 @@ pub enum Blocker {
         /// How we know, for example `it has no tag kvstore:cluster`.
         why: String,
     },
-    /// Another engine is the cluster's one writer.
-    #[error("{id} is managed by {writer}; a cluster has one writer")]
-    OtherWriter {
+    /// Another engine is the cluster's one manager.
+    #[error("{id} is managed by {manager}; a cluster has one manager")]
+    #[serde(rename = "other_writer")]
+    OtherManager {
         /// What says so.
         id: String,
         /// Its tag `ManagedBy`.
-        writer: String,
+        #[serde(rename = "writer")]
+        manager: String,
     },
     /// Something shall change that no running cluster can change.
     #[error(
-        "the nodes were formed with {formed} {what}, which cannot be made {wanted}: leave {what} as they are, or make \
+        "the nodes were formed with {formed} {what}, which cannot be made {desired}: leave {what} as they are, or make \
         another cluster beside this one"
     )]
     Fixed {
@@ -164,8 +166,9 @@ pub enum Blocker {
         what: String,
         /// What the nodes were started with.
         formed: String,
-        /// What is wanted.
-        wanted: String,
+        /// What is desired.
+        #[serde(rename = "wanted")]
+        desired: String,
     },
 }
 
@@ -195,7 +198,7 @@ pub struct Plan {
     pub basis: String,
     /// In an order that can be carried out.
     pub steps: Vec<Step>,
-    /// Ids of wanted resources that exist: what references resolve to.
+    /// Ids of desired resources that exist: what references resolve to.
     pub ids: Vec<(Key, String)>,
     /// Not empty: nothing may be done.
     pub blockers: Vec<Blocker>,

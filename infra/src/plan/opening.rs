@@ -1,6 +1,6 @@
 //! Whom a plan lets in that somebody shut out: a rule for public addresses in a security group that stands without it.
 //!
-//! A plan makes what is wanted, and so undoes what a person did on purpose in a hurry: a load balancer that was narrowed
+//! A plan makes what is desired, and so undoes what a person did on purpose in a hurry: a load balancer that was narrowed
 //! to one office is open to the world again. That is said in so many words, with the way to keep it.
 
 use std::fmt;
@@ -62,11 +62,11 @@ fn public(rule: &SecurityGroupRule) -> Option<&str> {
     (rule.direction == Direction::In && !private).then_some(cidr)
 }
 
-fn now(drift: &Plan, group: &str, wanted: &SecurityGroupRule) -> Vec<String> {
+fn now(drift: &Plan, group: &str, desired: &SecurityGroupRule) -> Vec<String> {
     let own = Reference::Id(group.to_owned());
     let same = |rule: &SecurityGroupRule| {
         (&rule.group, rule.direction, &rule.protocol, rule.ports)
-            == (&own, wanted.direction, &wanted.protocol, wanted.ports)
+            == (&own, desired.direction, &desired.protocol, desired.ports)
     };
     let unwanted = drift.steps.iter().filter_map(|step| match &step.action {
         Action::Delete { found } => match &found.spec {
@@ -75,11 +75,11 @@ fn now(drift: &Plan, group: &str, wanted: &SecurityGroupRule) -> Vec<String> {
         },
         _ => None,
     });
-    let told = |peer: &Peer| match peer {
+    let reported = |peer: &Peer| match peer {
         Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
         Peer::Group(group) => group.to_string(),
     };
-    unwanted.map(told).collect()
+    unwanted.map(reported).collect()
 }
 
 fn packets(rule: &SecurityGroupRule) -> String {
@@ -108,15 +108,15 @@ impl fmt::Display for Opening {
 mod tests {
     use super::*;
     use crate::network::Draft;
-    use crate::plan::tests::wanted;
+    use crate::plan::tests::desired;
     use crate::plan::tests::world::World;
     use crate::resource::Kind;
 
     #[test]
     fn a_load_balancer_narrowed_by_hand_is_said_to_be_opened() {
-        let wanted = wanted(Draft::default());
-        let mut world = World::of(&wanted);
-        let first = Plan::between(&wanted, &World::empty().observed);
+        let desired = desired(Draft::default());
+        let mut world = World::of(&desired);
+        let first = Plan::between(&desired, &World::empty().observed);
         assert_eq!(first.openings(&first), [], "a new group was never shut");
         let clients = world.ids(|one| {
             matches!(&one.spec, Spec::SecurityGroupRule(rule)
@@ -126,7 +126,7 @@ mod tests {
         let Spec::SecurityGroupRule(open) = world.get_mut(*kind, id).spec.clone() else { panic!("a rule") };
         world.remove(*kind, id);
         let said = |world: &World| {
-            let plan = Plan::between(&wanted, &world.observed);
+            let plan = Plan::between(&desired, &world.observed);
             plan.openings(&plan).iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let nobody = "security group lb will let in 0.0.0.0/0 (tcp 8080), as cluster.yaml says; now it lets in nobody. To \
@@ -136,7 +136,7 @@ mod tests {
         let _id = world.push_untagged(Spec::SecurityGroupRule(office));
         assert_eq!(said(&world), [nobody.replace("nobody", "198.51.100.0/24")]);
         // What only the network reaches is no opening.
-        let mut world = World::of(&wanted);
+        let mut world = World::of(&desired);
         let inside = world.ids(|one| {
             matches!(&one.spec, Spec::SecurityGroupRule(rule)
             if rule.direction == Direction::In && rule.peer == Peer::Cidr("10.0.0.0/16".to_owned()))

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
 use super::decide::{Decisions, Fate};
-use super::matching::{Standing, WantedAt};
+use super::matching::{DesiredAt, Standing};
 use super::survey::FoundAt;
 use crate::resource::{Identity, Key, Kind, Reference, Spec};
 
@@ -20,8 +20,8 @@ pub(super) type NodeAt = usize;
 /// What a step is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Node {
-    /// Create, update or await of a wanted resource.
-    Make(WantedAt),
+    /// Create, update or await of a desired resource.
+    Make(DesiredAt),
     /// Delete of a found one.
     Delete(FoundAt),
 }
@@ -38,7 +38,7 @@ pub(super) struct Graph<'d, 'a> {
     softly: Vec<BTreeSet<NodeAt>>,
     makes: Vec<Option<NodeAt>>,
     deletes: Vec<Option<NodeAt>>,
-    wanted_at: HashMap<&'a Key, WantedAt>,
+    desired_at: HashMap<&'a Key, DesiredAt>,
 }
 
 impl<'d, 'a> Graph<'d, 'a> {
@@ -48,12 +48,12 @@ impl<'d, 'a> Graph<'d, 'a> {
             nodes: Vec::new(),
             after: Vec::new(),
             softly: Vec::new(),
-            makes: vec![None; decisions.wanted.len()],
+            makes: vec![None; decisions.desired.len()],
             deletes: vec![None; decisions.survey.found.len()],
-            wanted_at: decisions.wanted.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
+            desired_at: decisions.desired.iter().enumerate().map(|(at, resource)| (&resource.key, at)).collect(),
         };
         graph.add_nodes();
-        for at in 0..decisions.wanted.len() {
+        for at in 0..decisions.desired.len() {
             graph.wait_for_named(at);
         }
         for at in 0..decisions.survey.found.len() {
@@ -92,20 +92,20 @@ impl<'d, 'a> Graph<'d, 'a> {
         self.deletes[at]
     }
 
-    fn is_made_anew(&self, at: WantedAt) -> bool {
+    fn is_made_anew(&self, at: DesiredAt) -> bool {
         matches!(self.decisions.fates[at], Fate::Create(_) | Fate::Replace(_))
     }
 
     /// Whether it is an internet gateway that exists and is to be attached.
-    fn is_attached_anew(&self, at: WantedAt) -> bool {
-        self.decisions.wanted[at].key.kind == Kind::InternetGateway
+    fn is_attached_anew(&self, at: DesiredAt) -> bool {
+        self.decisions.desired[at].key.kind == Kind::InternetGateway
             && matches!(self.decisions.fates[at], Fate::Update(_))
     }
 
-    /// The wanted resource that a doomed one is replaced by.
-    fn successor(&self, at: FoundAt) -> Option<WantedAt> {
+    /// The desired resource that a doomed one is replaced by.
+    fn successor(&self, at: FoundAt) -> Option<DesiredAt> {
         match self.decisions.matching.standing[at] {
-            Standing::Kept(wanted) => Some(wanted),
+            Standing::Kept(desired) => Some(desired),
             _ => None,
         }
     }
@@ -119,14 +119,14 @@ impl<'d, 'a> Graph<'d, 'a> {
     }
 
     /// What is named exists first; a new one also waits for what it needs without naming it, and for its old self.
-    fn wait_for_named(&mut self, at: WantedAt) {
+    fn wait_for_named(&mut self, at: DesiredAt) {
         let Some(step) = self.makes[at] else { return };
-        let resource = &self.decisions.wanted[at];
+        let resource = &self.decisions.desired[at];
         let anew = self.is_made_anew(at);
         let named = resource.spec.references().into_iter().filter_map(|reference| reference.key().cloned());
         let needed = resource.needs.iter().filter(|_| anew).cloned();
         for key in named.chain(needed) {
-            let first = self.wanted_at.get(&key).and_then(|at| self.makes[*at]);
+            let first = self.desired_at.get(&key).and_then(|at| self.makes[*at]);
             self.wait(Some(step), first);
         }
         if let Some(old) = self.decisions.matching.kept[at].filter(|_| anew && !lives_beside(resource.key.kind)) {
@@ -139,17 +139,17 @@ impl<'d, 'a> Graph<'d, 'a> {
         let Some(step) = self.gone_by(at) else { return };
         let survey = self.decisions.survey;
         let kind = survey.found[at].kind();
-        let replaced = self.successor(at).is_some_and(|wanted| self.is_made_anew(wanted));
+        let replaced = self.successor(at).is_some_and(|desired| self.is_made_anew(desired));
         for user in &survey.users[at] {
             if self.decisions.doomed[*user].is_some() {
                 self.wait(Some(step), self.gone_by(*user));
                 continue;
             }
-            let Standing::Kept(wanted) = self.decisions.matching.standing[*user] else { continue };
-            if !matches!(self.decisions.fates[wanted], Fate::Update(_)) {
+            let Standing::Kept(desired) = self.decisions.matching.standing[*user] else { continue };
+            if !matches!(self.decisions.fates[desired], Fate::Update(_)) {
                 continue;
             }
-            let update = self.makes[wanted];
+            let update = self.makes[desired];
             match survey.found[*user].kind() {
                 // A route may point to nothing for a while, but need not if its new target is there already.
                 Kind::Route if replaced && !lives_beside(kind) => {}
@@ -201,9 +201,10 @@ impl<'d, 'a> Graph<'d, 'a> {
                 subnets.push((subnet.cidr, step));
             }
         }
-        let takers = (0..self.decisions.wanted.len()).filter(|at| self.is_made_anew(*at) || self.is_attached_anew(*at));
-        for at in takers.collect::<Vec<WantedAt>>() {
-            let resource = &self.decisions.wanted[at];
+        let takers =
+            (0..self.decisions.desired.len()).filter(|at| self.is_made_anew(*at) || self.is_attached_anew(*at));
+        for at in takers.collect::<Vec<DesiredAt>>() {
+            let resource = &self.decisions.desired[at];
             let mut first: Vec<NodeAt> = Vec::new();
             for place in self.places_taken(at) {
                 first.extend(leaving.get(&place).into_iter().flatten());
@@ -235,28 +236,28 @@ impl<'d, 'a> Graph<'d, 'a> {
             Spec::GatewayEndpoint(endpoint) => vec![Place::Service(&endpoint.service)],
             Spec::FlowLog(log) => key_of(Kind::Vpc, &log.vpc).map(Place::FlowLog).into_iter().collect(),
             Spec::VolumeAttachment(attachment) => key_of(Kind::Instance, &attachment.instance)
-                .map(|machine| Place::Device(machine, &attachment.device))
+                .map(|instance| Place::Device(instance, &attachment.device))
                 .into_iter()
                 .collect(),
             _ => Vec::new(),
         }
     }
 
-    fn places_taken(&self, at: WantedAt) -> Vec<Place<'a>> {
-        let resource = &self.decisions.wanted[at];
-        let wanted = |reference: &Reference| reference.key().and_then(|key| self.wanted_at.get(key)).copied();
+    fn places_taken(&self, at: DesiredAt) -> Vec<Place<'a>> {
+        let resource = &self.decisions.desired[at];
+        let desired = |reference: &Reference| reference.key().and_then(|key| self.desired_at.get(key)).copied();
         let mut places = Vec::new();
         match &resource.spec {
             _ if has_unique_name(resource.key.kind) => places.push(Place::Name(resource.key.kind, &resource.name)),
             Spec::InternetGateway(gateway) => {
-                places.extend(gateway.vpc.as_ref().and_then(wanted).map(Place::Gateway));
+                places.extend(gateway.vpc.as_ref().and_then(desired).map(Place::Gateway));
             }
-            Spec::NatGateway(gateway) => places.extend(wanted(&gateway.address).map(Place::PublicAddress)),
+            Spec::NatGateway(gateway) => places.extend(desired(&gateway.address).map(Place::PublicAddress)),
             Spec::Instance(instance) => places.push(Place::Address(instance.address)),
             Spec::GatewayEndpoint(endpoint) => places.push(Place::Service(&endpoint.service)),
-            Spec::FlowLog(log) => places.extend(wanted(&log.vpc).map(Place::FlowLog)),
+            Spec::FlowLog(log) => places.extend(desired(&log.vpc).map(Place::FlowLog)),
             Spec::VolumeAttachment(attachment) => {
-                places.extend(wanted(&attachment.instance).map(|at| Place::Device(at, &attachment.device)));
+                places.extend(desired(&attachment.instance).map(|at| Place::Device(at, &attachment.device)));
             }
             _ => {}
         }
@@ -264,12 +265,12 @@ impl<'d, 'a> Graph<'d, 'a> {
     }
 
     /// Of one group, table or list: what is missing is added before what is too many goes, so that traffic that is
-    /// wanted before and after is never refused in between.
+    /// desired before and after is never refused in between.
     fn add_rules_first(&mut self) {
-        let mut made: BTreeMap<WantedAt, Vec<NodeAt>> = BTreeMap::new();
-        for (at, resource) in self.decisions.wanted.iter().enumerate().filter(|(at, _)| self.is_made_anew(*at)) {
+        let mut made: BTreeMap<DesiredAt, Vec<NodeAt>> = BTreeMap::new();
+        for (at, resource) in self.decisions.desired.iter().enumerate().filter(|(at, _)| self.is_made_anew(*at)) {
             if let (Some(parent), Some(step)) = (filter_of(&resource.spec), self.makes[at])
-                && let Some(parent) = parent.key().and_then(|key| self.wanted_at.get(key))
+                && let Some(parent) = parent.key().and_then(|key| self.desired_at.get(key))
             {
                 made.entry(*parent).or_default().push(step);
             }
@@ -293,12 +294,12 @@ impl<'d, 'a> Graph<'d, 'a> {
 enum Place<'a> {
     Name(Kind, &'a str),
     /// Of a network.
-    Gateway(WantedAt),
-    PublicAddress(WantedAt),
+    Gateway(DesiredAt),
+    PublicAddress(DesiredAt),
     Address(Ipv4Addr),
     Service(&'a str),
-    FlowLog(WantedAt),
-    Device(WantedAt, &'a str),
+    FlowLog(DesiredAt),
+    Device(DesiredAt, &'a str),
 }
 
 /// Whether a new one can be made while the old one still exists, so that those who use it never lack one.

@@ -24,7 +24,7 @@ impl Plan {
         }
         let summary = self.summary();
         if self.steps.is_empty() {
-            return format!("NO CHANGES  {cluster}: {} resources are as wanted", self.ids.len());
+            return format!("NO CHANGES  {cluster}: {} resources are as desired", self.ids.len());
         }
         let counts = [
             (summary.create, "create"),

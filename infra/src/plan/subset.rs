@@ -54,15 +54,15 @@ impl Plan {
 mod tests {
     use super::*;
     use crate::network::Draft;
-    use crate::plan::tests::wanted;
+    use crate::plan::tests::desired;
     use crate::plan::tests::world::World;
     use crate::resource::Kind;
 
     #[test]
     fn a_part_takes_along_what_it_waits_for_and_can_be_carried_out() {
-        let wanted = wanted(Draft::default());
+        let desired = desired(Draft::default());
         let world = World::empty();
-        let plan = Plan::between(&wanted, &world.observed);
+        let plan = Plan::between(&desired, &world.observed);
         for at in 0..plan.steps.len() {
             let part = plan.only(&BTreeSet::from([at]));
             let mut world = world.clone();
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn makings_come_before_deletions() {
-        let wanted = wanted(Draft::default());
-        let mut world = World::of(&wanted);
+        let desired = desired(Draft::default());
+        let mut world = World::of(&desired);
         // A rule too many, and one that is missing.
         let rules = world.ids(|one| one.kind() == Kind::SecurityGroupRule);
         let (kind, id) = rules[0].clone();
@@ -84,7 +84,7 @@ mod tests {
         let crate::resource::Spec::SecurityGroupRule(mut extra) = missing else { panic!("a rule") };
         extra.ports = Some(crate::resource::PortRange { from: 22, to: 22 });
         let _id = world.push_untagged(crate::resource::Spec::SecurityGroupRule(extra));
-        let plan = Plan::between(&wanted, &world.observed);
+        let plan = Plan::between(&desired, &world.observed);
         let all: BTreeSet<StepId> = (0..plan.steps.len()).collect();
         let actions: Vec<bool> =
             plan.only(&all).steps.iter().map(|step| matches!(step.action, Action::Delete { .. })).collect();

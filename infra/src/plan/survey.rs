@@ -2,7 +2,7 @@
 //!
 //! Ownership is a tag, or a parent that is ours; of a group without the tag in our own network also its name, which
 //! nobody else can have there. What is not ours is not in a survey at all, except
-//! what stands in the way of a wanted name. A survey decides nothing.
+//! what stands in the way of a desired name. A survey decides nothing.
 
 use std::collections::{BTreeSet, HashMap};
 

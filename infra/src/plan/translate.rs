@@ -37,7 +37,7 @@ pub(crate) fn translate(spec: &Spec, change: Change<'_>) -> Spec {
         | Spec::ListenerRule(_)
         | Spec::TargetRegistration(_) => balancer(spec, change),
         Spec::InstanceProfile(_) | Spec::Object(_) | Spec::Instance(_) | Spec::VolumeAttachment(_) => {
-            machine(spec, change)
+            instance(spec, change)
         }
         Spec::Vpc(_)
         | Spec::ElasticIp(_)
@@ -143,7 +143,7 @@ fn balancer(spec: &Spec, change: Change<'_>) -> Spec {
     }
 }
 
-fn machine(spec: &Spec, change: Change<'_>) -> Spec {
+fn instance(spec: &Spec, change: Change<'_>) -> Spec {
     match spec {
         Spec::InstanceProfile(profile) => {
             Spec::InstanceProfile(InstanceProfile { role: profile.role.as_ref().map(|role| change(Kind::Role, role)) })
@@ -178,7 +178,7 @@ pub(super) fn references(spec: &Spec) -> Vec<(Kind, Reference)> {
     all
 }
 
-/// What it goes away with, without a step of its own: a route with its table, a disk's attachment with the machine.
+/// What it goes away with, without a step of its own: a route with its table, a disk's attachment with the instance.
 ///
 /// Not the same as [`Spec::parent`], which says whose it is: a volume outlives its attachment.
 pub(super) const fn carrier(spec: &Spec) -> Option<(Kind, &Reference)> {

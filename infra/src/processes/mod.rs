@@ -2,7 +2,7 @@
 //!
 //! [`Plan::between`] is pure and complete: every decision is in the plan, with its reason, and carrying it out takes
 //! none. What could not be seen is never taken for absent: it blocks the plan.
-//! Who is in the ring is not decided here: a process that is new is started, and one that is no longer wanted is none of
+//! Who is in the ring is not decided here: a process that is new is started, and one that is no longer desired is none of
 //! this plan's nodes.
 
 mod render;
@@ -55,7 +55,7 @@ pub enum Observed {
         age: Duration,
         /// What it says of itself.
         health: Health,
-        /// Settings it was started with that are no longer wanted, in words, for example `api port 8080, wanted 9080`.
+        /// Settings it was started with that are no longer desired, in words, for example `api port 8080, desired 9080`.
         drift: Vec<String>,
     },
     /// A daemon works in its data folder, but no pid file says so.
@@ -92,7 +92,7 @@ pub enum Health {
 /// What is to be done about one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Nothing; it is as wanted.
+    /// Nothing; it is as desired.
     Keep,
     /// Nothing but wait until it is ready.
     Await,
@@ -171,7 +171,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Compares what is wanted with what was seen.
+    /// Compares what is desired with what was seen.
     #[must_use]
     pub fn between(desired: &Topology, observation: &Observation) -> Self {
         let mut steps = Vec::new();

@@ -8,9 +8,9 @@ use super::{Action, Plan, Risk};
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = |wanted: fn(&Action) -> bool| self.steps.iter().filter(|step| wanted(&step.action)).count();
+        let count = |desired: fn(&Action) -> bool| self.steps.iter().filter(|step| desired(&step.action)).count();
         if self.is_empty() {
-            return write!(f, "NO CHANGES  {} nodes are as wanted", self.steps.len());
+            return write!(f, "NO CHANGES  {} nodes are as desired", self.steps.len());
         }
         if self.blockers.is_empty() {
             let counts = [

@@ -61,7 +61,7 @@ fn a_ring_that_is_still_to_be_formed_is_a_change_of_its_own() {
 }
 
 #[test]
-fn what_is_not_seen_or_not_wanted_blocks() {
+fn what_is_not_seen_or_not_desired_blocks() {
     let mut observation = seen(true, [Observed::Absent, Observed::Stopped, Observed::Stopped]);
     observation.nodes.insert(name("d1"), Observed::Stopped);
     observation.nodes.remove(&name("c1"));
@@ -75,7 +75,7 @@ fn what_is_not_seen_or_not_wanted_blocks() {
 }
 
 #[test]
-fn one_lost_folder_is_filled_again_and_the_loss_of_all_is_told() {
+fn one_lost_folder_is_filled_again_and_the_loss_of_all_is_reported() {
     let started = |nodes| Plan::between(&desired(), &seen(true, nodes)).steps.len();
     assert_eq!(started([Observed::Absent, Observed::Absent, Observed::Stopped]), 3);
     insta::assert_snapshot!(Plan::between(&desired(), &seen(true, [Observed::Absent, Observed::Absent, Observed::Absent])), @r"

@@ -82,9 +82,9 @@ pub struct Holder {
 /// A cloud, as the engine drives it. Each method is one attempt and may be cancelled; none repeats a call that
 /// changes anything. Reads may be repeated inside for pagination only.
 pub trait Cloud: Sync {
-    /// Everything that concerns the cluster `cluster`; `wanted` names the resources whose names are to be looked up.
+    /// Everything that concerns the cluster `cluster`; `desired` names the resources whose names are to be looked up.
     /// Calls that are refused become [`Observed::unseen`]; other failures end it.
-    fn observe(&self, cluster: &str, wanted: &[Resource]) -> impl Future<Output = Result<Observed, Failure>> + Send;
+    fn observe(&self, cluster: &str, desired: &[Resource]) -> impl Future<Output = Result<Observed, Failure>> + Send;
 
     /// Makes it, with all its tags at once where the cloud can, and gives its id as in
     /// [`Found::id`](crate::observed::Found::id). `token` is the same for every attempt at this step of this plan and
@@ -100,8 +100,8 @@ pub trait Cloud: Sync {
     /// Looks for what `create` may have made: by tags, name or content. Empty: nothing is visible (yet).
     fn find(&self, resource: &Resource, ids: &Ids) -> impl Future<Output = Result<Vec<String>, Failure>> + Send;
 
-    /// Brings everything that can differ in place to what is wanted, tags included. Idempotent. `changes` are the
-    /// differences to mend. None after a create or when something was found in its place: then everything that
+    /// Brings everything that can differ in place to what is desired, tags included. Idempotent. `changes` are the
+    /// differences to repair. None after a create or when something was found in its place: then everything that
     /// `create` could not say is set, and of kinds that are made at once ([`Kind::is_made_at_once`]), which are
     /// configured only when they were found, everything.
     fn configure(

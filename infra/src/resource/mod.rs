@@ -1,7 +1,7 @@
 //! What a network is made of: kinds of resources, their keys, tags and typed specifications.
 //!
-//! The same types describe what is wanted (`desired`) and what was seen (`observed`), so that a plan is a comparison
-//! of like with like. References between resources are keys where something is wanted and cloud ids where something
+//! The same types describe what is desired (`desired`) and what was seen (`observed`), so that a plan is a comparison
+//! of like with like. References between resources are keys where something is desired and cloud ids where something
 //! was seen; the planner translates. Nothing here knows a cloud's API, and nothing compares or orders.
 
 mod field;
@@ -90,7 +90,7 @@ impl fmt::Display for Reference {
     }
 }
 
-/// A wanted resource.
+/// A desired resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
     /// Which it is.

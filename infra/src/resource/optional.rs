@@ -4,7 +4,7 @@
 //! is the cluster's, even when somebody took its tags away. No other could be made beside it.
 //!
 //! A cluster in one zone has no load balancer. One that had more zones before still has its old one, which holds
-//! addresses in the subnets that are to go: it is looked for by name whether or not it is wanted.
+//! addresses in the subnets that are to go: it is looked for by name whether or not it is desired.
 
 use super::Kind;
 

@@ -24,7 +24,7 @@ pub struct Vpc {
     pub dns_support: bool,
     /// Whether instances get DNS names.
     pub dns_hostnames: bool,
-    /// Blocks of addresses that somebody added, also of IPv6; never wanted.
+    /// Blocks of addresses that somebody added, also of IPv6; never desired.
     #[serde(default)]
     pub other_blocks: BTreeSet<String>,
 }
@@ -45,7 +45,7 @@ pub struct Subnet {
     pub cidr: Ipv4Net,
     /// The availability zone by name, for example `us-east-1a`.
     pub zone: String,
-    /// Whether instances get a public address by themselves; never wanted here, public subnets hold gateways only.
+    /// Whether instances get a public address by themselves; never desired here, public subnets hold gateways only.
     pub public_addresses: bool,
 }
 
@@ -266,7 +266,7 @@ pub struct FlowLog {
 pub struct Certificate {
     /// The host name it is for.
     pub domain: String,
-    /// Whether it is to be imported again because it ends soon. Wanted: never; observed: when less than 30 days are left.
+    /// Whether it is to be imported again because it ends soon. Desired: never; observed: when less than 30 days are left.
     pub ends_soon: bool,
 }
 
@@ -387,7 +387,7 @@ pub struct Volume {
     pub kms_key: Option<String>,
 }
 
-/// A machine.
+/// An instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// Its subnet.
@@ -411,7 +411,7 @@ pub struct Instance {
     pub started_with: Option<StartedWith>,
     /// Whether the metadata service wants session tokens.
     pub metadata_tokens_required: bool,
-    /// Whether it has a public address; never wanted.
+    /// Whether it has a public address; never desired.
     pub public_address: bool,
     /// Whether it shall run; observed: whether it does.
     pub running: bool,
@@ -420,23 +420,23 @@ pub struct Instance {
     pub kms_key: Option<String>,
 }
 
-/// A disk in a machine.
+/// A disk in an instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeAttachment {
     /// The disk.
     pub volume: Reference,
-    /// The machine.
+    /// The instance.
     pub instance: Reference,
     /// The device name asked for, for example `/dev/sdf`.
     pub device: String,
 }
 
-/// A machine in a target group.
+/// An instance in a target group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetRegistration {
     /// The group.
     pub target_group: Reference,
-    /// The machine.
+    /// The instance.
     pub instance: Reference,
     /// Its port.
     pub port: u16,

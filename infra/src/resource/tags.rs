@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 pub const CLUSTER_TAG: &str = "kvstore:cluster";
 /// Names the role it plays in it; with the kind this is its [`Key`](super::Key).
 pub const ROLE_TAG: &str = "kvstore:role";
-/// On the key of a node: the private address of the machine that alone may read it.
+/// On the key of a node: the private address of the instance that alone may read it.
 pub const ADDRESS_TAG: &str = "kvstore:address";
-/// The one writer of the cluster: `kvctl` or `terraform`.
+/// The one manager of the cluster: `kvctl` or `terraform`.
 pub const MANAGED_BY: &str = "ManagedBy";
 
 /// Tags of a resource, by key.

@@ -46,7 +46,7 @@ fn zones_may_be_short_or_long() {
 }
 
 #[test]
-fn all_mistakes_are_told_at_once_with_their_lines() {
+fn all_mistakes_are_reported_at_once_with_their_lines() {
     let text = "\
 cluster: dev
 replica: 3
@@ -135,7 +135,7 @@ domain: kv.example.com
 }
 
 #[test]
-fn mistakes_about_a_network_are_told_at_once_with_their_lines() {
+fn mistakes_about_a_network_are_reported_at_once_with_their_lines() {
     insta::assert_snapshot!(problems("\
 provider: aws
 cluster: mine
@@ -219,7 +219,7 @@ waivers:
 }
 
 #[test]
-fn mistakes_about_what_is_denied_or_waived_are_told_at_once() {
+fn mistakes_about_what_is_denied_or_waived_are_reported_at_once() {
     insta::assert_snapshot!(problems("\
 provider: aws
 denied:
@@ -294,8 +294,9 @@ ssh:
 client_cidrs: [10.0.0.0/8]
 ",
     );
-    let told = |host: &hosts::Host| format!("{} {}@{}:{}", host.node.name, host.ssh_user, host.ssh_host, host.ssh_port);
-    insta::assert_snapshot!(hosts.hosts().iter().map(told).collect::<Vec<_>>().join("\n"), @r"
+    let reported =
+        |host: &hosts::Host| format!("{} {}@{}:{}", host.node.name, host.ssh_user, host.ssh_host, host.ssh_port);
+    insta::assert_snapshot!(hosts.hosts().iter().map(reported).collect::<Vec<_>>().join("\n"), @r"
     a1 admin@10.0.1.11:22
     spare admin@spare.example.com:2222
     b1 admin@10.0.2.11:22
@@ -305,7 +306,7 @@ client_cidrs: [10.0.0.0/8]
 }
 
 #[test]
-fn mistakes_about_hosts_are_told_at_once_with_their_lines() {
+fn mistakes_about_hosts_are_reported_at_once_with_their_lines() {
     insta::assert_snapshot!(problems("\
 provider: hosts
 region: us-east-1

@@ -8,20 +8,20 @@ use super::Problem;
 
 /// What a text is that the library cannot read; `line` and `reason` are its own.
 pub(super) fn unreadable(text: &str, line: usize, reason: &str) -> Problem {
-    let told =
+    let reported =
         |line: usize, reason: String, fix: &str| Problem { line, path: String::new(), reason, fix: fix.to_owned() };
     let first = |wrong: fn(&str) -> bool| text.lines().position(wrong).map(|at| at + 1);
     if let Some((key, lines)) = twice(text, reason) {
         let [earlier, later] = lines;
-        return told(later, format!("{key} is there already, in line {earlier}"), "leave one of them out");
+        return reported(later, format!("{key} is there already, in line {earlier}"), "leave one of them out");
     }
     if let Some(line) = first(|line| line.chars().take_while(|one| one.is_whitespace()).any(|one| one == '\t')) {
-        return told(line, "the line begins with a tab, which YAML does not take".to_owned(), "indent with spaces");
+        return reported(line, "the line begins with a tab, which YAML does not take".to_owned(), "indent with spaces");
     }
     if let Some(line) = first(|line| line.contains(odd_space)) {
-        return told(line, ODD_SPACE.to_owned(), ORDINARY);
+        return reported(line, ODD_SPACE.to_owned(), ORDINARY);
     }
-    told(line, reason.to_owned(), "")
+    reported(line, reason.to_owned(), "")
 }
 
 /// What is said of a space that YAML takes for a letter; it comes out of word processors and web pages.
@@ -72,13 +72,13 @@ pub(super) fn no_number(text: &str) -> (String, String) {
 mod tests {
     use crate::spec::parse;
 
-    fn told(text: &str) -> String {
+    fn reported(text: &str) -> String {
         parse(text).expect_err("it is wrong").to_string().lines().skip(1).collect::<Vec<_>>().join("\n")
     }
 
     #[test]
-    fn mistakes_are_told_in_the_words_of_whoever_made_them() {
-        let aws = |lines: &str| told(&format!("provider: aws\n{lines}\n"));
+    fn mistakes_are_reported_in_the_words_of_whoever_made_them() {
+        let aws = |lines: &str| reported(&format!("provider: aws\n{lines}\n"));
         for (lines, expected) in [
             (
                 "volume_gib: \"200\"",

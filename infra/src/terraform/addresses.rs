@@ -54,7 +54,7 @@ enum Import {
     ListAssociation,
     /// `role:policy`.
     Policy(String),
-    /// `device:volume:machine`.
+    /// `device:volume:instance`.
     Attachment,
     /// Nothing: it is made anew.
     Never,
@@ -104,7 +104,7 @@ impl Place {
     }
 }
 
-/// Everything that stands for a wanted resource in terraform/: itself first, then its parts.
+/// Everything that stands for a desired resource in terraform/: itself first, then its parts.
 #[must_use]
 pub fn places(resource: &Resource) -> Vec<Place> {
     let (address, import) = place(&resource.key.role, &resource.spec);
@@ -253,7 +253,7 @@ fn quoted(text: &str) -> String {
     literal
 }
 
-/// Every resource that exists and is wanted, as it is imported; sorted by address.
+/// Every resource that exists and is desired, as it is imported; sorted by address.
 #[must_use]
 pub fn imports(compared: &Comparison<'_>, lists: &ListAssociations) -> Vec<Imported> {
     let mut all: Vec<Imported> = Vec::new();

@@ -1,9 +1,9 @@
-//! How a cluster goes from one writer to the other: from what was seen to the steps that are left.
+//! How a cluster goes from one manager to the other: from what was seen to the steps that are left.
 //!
-//! Calling it again after any end gives what is left to do; nothing to do is done. The writer is told by the tag
+//! Calling it again after any end gives what is left to do; nothing to do is done. The manager is told by the tag
 //! ManagedBy. To Terraform: its state learns of everything first, by the very apply that changes the tags. To kvctl:
 //! tags first, the network's own last, and only then does the state forget; the other way round Terraform would find
-//! itself the writer of a cluster of which it knows nothing, and make it a second time.
+//! itself the manager of a cluster of which it knows nothing, and make it a second time.
 
 use std::collections::BTreeSet;
 
@@ -18,15 +18,15 @@ pub const KVCTL: &str = "kvctl";
 /// Terraform, as the tag names it.
 pub const TERRAFORM: &str = "terraform";
 /// The difference that an adoption is about.
-const WRITER_FIELD: &str = "tag ManagedBy";
+const MANAGER_FIELD: &str = "tag ManagedBy";
 /// Most differences that a refusal tells one by one.
-const MOST_TOLD: usize = 8;
+const MOST_REPORTED: usize = 8;
 
 /// Everything that decides.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen<'a> {
     /// What the cluster shall be, as kvctl's own engine wants it.
-    pub wanted: &'a [Resource],
+    pub desired: &'a [Resource],
     /// What there is.
     pub observed: &'a Observed,
     /// Ids that the observation does not hold.
@@ -37,7 +37,7 @@ pub struct Seen<'a> {
     pub lock: Option<&'a LockInfo>,
 }
 
-/// Something to be done until kvctl's own engine is the writer.
+/// Something to be done until kvctl's own engine is the manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// kvctl writes its name into the tags.
@@ -52,7 +52,7 @@ pub enum Step {
     },
 }
 
-/// Why a cluster does not change its writer.
+/// Why a cluster does not change its manager.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// There is none.
@@ -65,15 +65,15 @@ pub enum Refusal {
     #[error("Terraform's state is locked by {}", .0.holder())]
     Locked(Box<LockInfo>),
     /// Somebody else writes it.
-    #[error("{id} is managed by {writer}")]
-    ThirdWriter {
+    #[error("{id} is managed by {manager}")]
+    ThirdManager {
         /// What says so.
         id: String,
         /// Its tag `ManagedBy`.
-        writer: String,
+        manager: String,
     },
-    /// It is not as wanted: who takes it over would have to change more than the tag.
-    #[error("the cluster is not as wanted: {}", .0.join("; "))]
+    /// It is not as desired: who takes it over would have to change more than the tag.
+    #[error("the cluster is not as desired: {}", .0.join("; "))]
     NotWhole(Vec<String>),
 }
 
@@ -84,11 +84,11 @@ pub enum Refusal {
 /// See [`Refusal`].
 pub fn to_terraform(seen: &Seen<'_>) -> Result<Vec<Imported>, Refusal> {
     let _tags = whole(seen)?;
-    let all = imports(&Comparison::of(seen.wanted, seen.observed), seen.lists);
+    let all = imports(&Comparison::of(seen.desired, seen.observed), seen.lists);
     Ok(all.into_iter().filter(|one| !seen.known.contains(&one.address)).collect())
 }
 
-/// What is left to do until kvctl's own engine is the writer.
+/// What is left to do until kvctl's own engine is the manager.
 ///
 /// # Errors
 /// See [`Refusal`].
@@ -104,30 +104,30 @@ pub fn to_kvctl(seen: &Seen<'_>) -> Result<Vec<Step>, Refusal> {
     Ok(steps)
 }
 
-/// The plan that makes kvctl the writer, if nothing else differs.
+/// The plan that makes kvctl the manager, if nothing else differs.
 fn whole(seen: &Seen<'_>) -> Result<Plan, Refusal> {
     if let Some(lock) = seen.lock {
         return Err(Refusal::Locked(Box::new(lock.clone())));
     }
-    let mut plan = Plan::between(seen.wanted, seen.observed);
+    let mut plan = Plan::between(seen.desired, seen.observed);
     let mut odd = Vec::new();
     for blocker in std::mem::take(&mut plan.blockers) {
         match blocker {
             Blocker::Unseen(unseen) => return Err(Refusal::Unseen(unseen)),
-            Blocker::OtherWriter { writer, .. } if writer == TERRAFORM => {}
-            Blocker::OtherWriter { id, writer } => return Err(Refusal::ThirdWriter { id, writer }),
+            Blocker::OtherManager { manager, .. } if manager == TERRAFORM => {}
+            Blocker::OtherManager { id, manager } => return Err(Refusal::ThirdManager { id, manager }),
             Blocker::Foreign { .. } | Blocker::Fixed { .. } => odd.push(blocker.to_string()),
         }
     }
     if plan.ids.iter().all(|(key, _)| is_data(key)) {
         return Err(Refusal::Absent);
     }
-    odd.extend(plan.steps.iter().filter(|step| !is_about_the_writer(step)).map(sentence));
+    odd.extend(plan.steps.iter().filter(|step| !is_about_the_manager(step)).map(sentence));
     if odd.is_empty() {
         return Ok(plan);
     }
-    let more = odd.len().saturating_sub(MOST_TOLD);
-    odd.truncate(MOST_TOLD);
+    let more = odd.len().saturating_sub(MOST_REPORTED);
+    odd.truncate(MOST_REPORTED);
     odd.extend((more > 0).then(|| format!("and {more} more")));
     Err(Refusal::NotWhole(odd))
 }
@@ -137,9 +137,9 @@ const fn is_data(key: &Key) -> bool {
     matches!(key.kind, Kind::Volume | Kind::Parameter)
 }
 
-fn is_about_the_writer(step: &Planned) -> bool {
+fn is_about_the_manager(step: &Planned) -> bool {
     match &step.action {
-        Action::Update { changes, .. } => changes.iter().all(|change| change.field == WRITER_FIELD),
+        Action::Update { changes, .. } => changes.iter().all(|change| change.field == MANAGER_FIELD),
         Action::Create { .. } | Action::Await { .. } | Action::Delete { .. } => false,
     }
 }
@@ -150,14 +150,14 @@ fn sentence(step: &Planned) -> String {
         Action::Await { .. } => "is in the making".to_owned(),
         Action::Delete { found } => format!("({}) is not part of it", found.id),
         Action::Update { changes, .. } => {
-            let fields = changes.iter().filter(|change| change.field != WRITER_FIELD);
+            let fields = changes.iter().filter(|change| change.field != MANAGER_FIELD);
             format!("differs in {}", fields.map(|change| change.field.as_str()).collect::<Vec<_>>().join(", "))
         }
     };
     format!("{} {what}", step.key)
 }
 
-/// The network names its writer last: until then Terraform is the writer for all who look there.
+/// The network names its manager last: until then Terraform is the manager for all who look there.
 fn network_last(mut plan: Plan) -> Plan {
     let (mut last, mut steps): (Vec<Planned>, Vec<Planned>) =
         plan.steps.into_iter().partition(|step| step.key.kind == Kind::Vpc);

@@ -1,7 +1,7 @@
 //! What a plan of Terraform would do, from `terraform show -json`: resources by address, with their names.
 //!
 //! Reading is not a change, and neither is nothing. What cannot be undone is told apart: data that would be lost. How
-//! what would be there compares with what is wanted is `verify`'s matter.
+//! what would be there compares with what is desired is `verify`'s matter.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use super::events::Counts;
 const MAX_BYTES: usize = 256 * 1024 * 1024;
 /// What holds data that is nowhere else.
 const DATA: [&str; 1] = ["aws_ebs_volume"];
-/// What clients or machines notice when it goes or is made anew.
+/// What clients or instances notice when it goes or is made anew.
 const SERVING: [&str; 8] = [
     "aws_instance",
     "aws_lb",
@@ -82,7 +82,7 @@ pub struct Change {
     pub deed: Deed,
     /// Whether data is lost.
     pub destructive: bool,
-    /// Whether clients or machines notice.
+    /// Whether clients or instances notice.
     pub disruptive: bool,
     /// Why it is made anew: the arguments that cannot be changed in place.
     pub because: Vec<String>,
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_told_by_address_and_what_loses_data_stands_out() {
+    fn a_plan_is_reported_by_address_and_what_loses_data_stands_out() {
         let plan = json!({ "resource_changes": [
             resource("aws_vpc.main", &json!({ "actions": ["create"], "after": { "tags": { "Name": "kvstore-dev-vpc" } } })),
             resource("aws_subnet.kept", &json!({ "actions": ["no-op"], "before": { "id": "subnet-1" } })),

@@ -201,8 +201,9 @@ mod tests {
 
     #[test]
     fn what_terraform_writes_is_understood() {
-        let told: Vec<String> = LINES.lines().map(|line| serde_json::to_string(&parse(line)).expect("plain")).collect();
-        insta::assert_snapshot!(told.join("\n"), @r#"
+        let reported: Vec<String> =
+            LINES.lines().map(|line| serde_json::to_string(&parse(line)).expect("plain")).collect();
+        insta::assert_snapshot!(reported.join("\n"), @r#"
         {"event":"version","terraform":"1.11.4","ui":"1.2"}
         {"event":"other","kind":"init_output","message":"Initializing the backend..."}
         {"event":"planned_change","address":"terraform_data.a[0]","action":"create"}
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_told_as_such() {
+    fn what_is_not_known_is_reported_as_such() {
         let check = |line: &str, expected: &str| {
             assert_eq!(serde_json::to_string(&parse(line)).expect("plain"), expected, "{line}");
         };

@@ -5,7 +5,7 @@
 //! lines that Terraform writes with `-json`, `changes` reads a saved plan as `terraform show -json` shows it, `lock`
 //! reads who holds a state. Whether a plan is as intended is judged by `verify`, not here.
 //!
-//! How a cluster goes from one writer to the other: `addresses` says where in terraform/ each resource stands and by
+//! How a cluster goes from one manager to the other: `addresses` says where in terraform/ each resource stands and by
 //! what it is imported, `adoption` what is to be done, `takeover` whether a plan takes over and does nothing else, `orphans`
 //! what the next plan has to take up, `replacements` what it has to make anew.
 

@@ -15,7 +15,7 @@ use crate::resource::Spec;
 #[must_use]
 pub fn orphans(compared: &Comparison<'_>, state: &[String]) -> Vec<(String, String)> {
     let known: BTreeSet<&str> = state.iter().map(String::as_str).collect();
-    // Which list a subnet has is asked for nowhere here: Terraform gives it the wanted one again.
+    // Which list a subnet has is asked for nowhere here: Terraform gives it the desired one again.
     let lists = ListAssociations::new();
     let mut all = Vec::new();
     for kept in compared.kept.values() {
@@ -52,15 +52,15 @@ fn exists(address: &str, spec: &Spec) -> bool {
 mod tests {
     use super::*;
     use crate::network::Draft;
-    use crate::plan::tests::wanted;
+    use crate::plan::tests::desired;
     use crate::plan::tests::world::World;
     use crate::resource::Kind;
 
     #[test]
     fn what_the_state_does_not_hold_is_taken_up() {
-        let wanted = wanted(Draft::default());
-        let mut world = World::of(&wanted);
-        let compared = Comparison::of(&wanted, &world.observed);
+        let desired = desired(Draft::default());
+        let mut world = World::of(&desired);
+        let compared = Comparison::of(&desired, &world.observed);
         let all = orphans(&compared, &[]);
         let addresses: Vec<String> = all.iter().map(|(address, _)| address.clone()).collect();
         assert!(addresses.len() > 70, "{}", addresses.len());
@@ -71,13 +71,13 @@ mod tests {
         assert_eq!(orphans(&compared, &rest), [(vpc.clone(), id.clone())]);
         // What goes away is not taken up.
         world.get_mut(Kind::Vpc, &id).condition = Condition::Deleting { state: "deleting".to_owned() };
-        assert_eq!(orphans(&Comparison::of(&wanted, &world.observed), &rest), []);
+        assert_eq!(orphans(&Comparison::of(&desired, &world.observed), &rest), []);
     }
 
     #[test]
     fn parts_that_are_not_there_are_made() {
-        let wanted = wanted(Draft::default());
-        let mut world = World::of(&wanted);
+        let desired = desired(Draft::default());
+        let mut world = World::of(&desired);
         let id = world.ids(|one| one.kind() == Kind::Bucket).remove(0).1;
         let Spec::Bucket(bucket) = &mut world.get_mut(Kind::Bucket, &id).spec else { panic!("a bucket") };
         bucket.versioned = false;
@@ -85,7 +85,7 @@ mod tests {
             let Spec::Role(role) = &mut world.get_mut(Kind::Role, &id).spec else { panic!("a role") };
             role.policies.clear();
         }
-        let compared = Comparison::of(&wanted, &world.observed);
+        let compared = Comparison::of(&desired, &world.observed);
         let all = orphans(&compared, &[]);
         let of = |kind: &str| all.iter().filter(|(address, _)| address.contains(kind)).count();
         assert_eq!(of("aws_s3_bucket_versioning"), 0);

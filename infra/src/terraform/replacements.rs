@@ -1,6 +1,6 @@
-//! Machines that Terraform has to be told to make anew: their scripts changed in what only a first start takes up.
+//! Instances that Terraform has to be told to make anew: their scripts changed in what only a first start takes up.
 //!
-//! terraform/ leaves the script of a running machine alone, so that a new program or node restarts nobody. A machine
+//! terraform/ leaves the script of a running instance alone, so that a new program or node restarts nobody. An instance
 //! that listens on other ports than its groups let pass would be cut off by that.
 
 use super::addresses::places;
@@ -8,14 +8,14 @@ use crate::plan::Comparison;
 use crate::resource::Kind;
 use crate::topology::NodeName;
 
-/// The field of a machine that tells it.
+/// The field of an instance that tells it.
 const PORTS: &str = "ports";
 
 /// Addresses of what is to be made anew, with the instances of `outdated`; only what the state holds can be.
 #[must_use]
 pub fn replacements(compared: &Comparison<'_>, state: &[String], outdated: &[NodeName]) -> Vec<String> {
-    let machines = compared.kept.values().filter(|kept| kept.resource.key.kind == Kind::Instance);
-    let outdated = machines.filter(|kept| {
+    let instances = compared.kept.values().filter(|kept| kept.resource.key.kind == Kind::Instance);
+    let outdated = instances.filter(|kept| {
         outdated.iter().any(|node| node.as_str() == kept.resource.key.role)
             || kept.differences.iter().any(|difference| difference.field == PORTS)
     });
@@ -27,19 +27,19 @@ pub fn replacements(compared: &Comparison<'_>, state: &[String], outdated: &[Nod
 mod tests {
     use super::*;
     use crate::network::Draft;
-    use crate::plan::tests::wanted;
+    use crate::plan::tests::desired;
     use crate::plan::tests::world::World;
 
     #[test]
-    fn machines_on_other_ports_are_made_anew() {
-        let world = World::of(&wanted(Draft::default()));
+    fn instances_on_other_ports_are_made_anew() {
+        let world = World::of(&desired(Draft::default()));
         let state = ["a1", "b1"].map(|node| format!("module.nodes.aws_instance.node[\"{node}\"]"));
-        let told = |change: fn(&mut Draft)| {
+        let reported = |change: fn(&mut Draft)| {
             let mut draft = Draft::default();
             change(&mut draft);
-            replacements(&Comparison::of(&wanted(draft), &world.observed), &state, &[])
+            replacements(&Comparison::of(&desired(draft), &world.observed), &state, &[])
         };
-        assert_eq!(told(|draft| draft.ports.peer = 7956), state);
-        assert_eq!(told(|draft| draft.image = "ami-0123456789abcdef0".to_owned()), [""; 0]);
+        assert_eq!(reported(|draft| draft.ports.peer = 7956), state);
+        assert_eq!(reported(|draft| draft.image = "ami-0123456789abcdef0".to_owned()), [""; 0]);
     }
 }

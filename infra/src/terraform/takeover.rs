@@ -106,11 +106,11 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// Judges a plan; `writer` is the new value of the tag ManagedBy.
+    /// Judges a plan; `manager` is the new value of the tag ManagedBy.
     ///
     /// # Errors
     /// See [`TakeoverError`].
-    pub fn judge(plan: &str, writer: &str) -> Result<Self, TakeoverError> {
+    pub fn judge(plan: &str, manager: &str) -> Result<Self, TakeoverError> {
         if plan.len() > MAX_BYTES {
             return Err(TakeoverError::TooLarge { bytes: plan.len() });
         }
@@ -127,7 +127,7 @@ impl Takeover {
         }
         let mut takeover = Self::default();
         for change in changes.into_iter().flatten() {
-            takeover.add(change, writer);
+            takeover.add(change, manager);
         }
         Ok(takeover)
     }
@@ -138,7 +138,7 @@ impl Takeover {
         self.imported == 0 && self.changed.is_empty() && self.made.is_empty() && self.offences.is_empty()
     }
 
-    fn add(&mut self, change: &Value, writer: &str) {
+    fn add(&mut self, change: &Value, manager: &str) {
         let text = |name: &str| change.get(name).and_then(Value::as_str).unwrap_or_default();
         let (address, kind) = (text("address"), text("type"));
         if text("mode") == "data" {
@@ -157,7 +157,7 @@ impl Takeover {
             ["create"] => Some("would be made, though nothing is missing".to_owned()),
             ["update"] => {
                 self.changed.push(address.to_owned());
-                harm(change, kind, writer)
+                harm(change, kind, manager)
             }
             ["delete"] => Some("would be destroyed".to_owned()),
             ["delete", "create"] | ["create", "delete"] => Some(format!("would be made anew{}", because(change))),
@@ -176,19 +176,19 @@ fn because(change: &Value) -> String {
 }
 
 /// What a change in place does beyond what is harmless.
-fn harm(change: &Value, kind: &str, writer: &str) -> Option<String> {
+fn harm(change: &Value, kind: &str, manager: &str) -> Option<String> {
     let side = |name: &str| change.pointer(&format!("/change/{name}")).unwrap_or(&Value::Null);
     let mut differences = BTreeSet::new();
     let sides = Sides { before: side("before"), after: side("after"), unknown: side("after_unknown") };
-    sides.differences(kind, writer, &mut Vec::new(), &mut differences);
+    sides.differences(kind, manager, &mut Vec::new(), &mut differences);
     if differences.is_empty() { None } else { Some(format!("would change in {}", list(&differences))) }
 }
 
 fn list(names: &BTreeSet<String>) -> String {
-    let told: Vec<&str> = names.iter().take(MOST_NAMED).map(String::as_str).collect();
+    let reported: Vec<&str> = names.iter().take(MOST_NAMED).map(String::as_str).collect();
     match names.len().saturating_sub(MOST_NAMED) {
-        0 => told.join(", "),
-        more => format!("{} and {more} more", told.join(", ")),
+        0 => reported.join(", "),
+        more => format!("{} and {more} more", reported.join(", ")),
     }
 }
 
@@ -202,11 +202,11 @@ struct Sides<'a> {
 
 impl<'a> Sides<'a> {
     /// Paths of all that differs and is not harmless.
-    fn differences(self, kind: &str, writer: &str, path: &mut Vec<&'a str>, found: &mut BTreeSet<String>) {
+    fn differences(self, kind: &str, manager: &str, path: &mut Vec<&'a str>, found: &mut BTreeSet<String>) {
         if self.unknown != &Value::Bool(true) && self.before == self.after && is_hollow(self.unknown) {
             return;
         }
-        if self.is_harmless(kind, writer, path) {
+        if self.is_harmless(kind, manager, path) {
             return;
         }
         let nested = [self.before, self.after].map(|side| side.is_object() || side.is_array());
@@ -222,14 +222,14 @@ impl<'a> Sides<'a> {
                 after: inside(self.after),
                 unknown: if self.unknown == &Value::Bool(true) { self.unknown } else { inside(self.unknown) },
             };
-            sides.differences(kind, writer, path, found);
+            sides.differences(kind, manager, path, found);
             let _key = path.pop();
         }
     }
 
-    fn is_harmless(self, kind: &str, writer: &str, path: &[&str]) -> bool {
+    fn is_harmless(self, kind: &str, manager: &str, path: &[&str]) -> bool {
         if let [.., "tags" | "tags_all", MANAGED_BY] = path {
-            return self.after.as_str() == Some(writer) && is_hollow(self.unknown);
+            return self.after.as_str() == Some(manager) && is_hollow(self.unknown);
         }
         let [attribute] = path else { return false };
         HARMLESS.iter().any(|(known, when, attributes)| {

@@ -121,7 +121,7 @@ mod tests {
     use crate::network::{Draft, RuleDraft, ZoneDraft};
 
     /// Variables of terraform/variables.tf that are not written, and why.
-    const LEFT_OUT: [(&str, &str); 1] = [("snapshot_on_destroy", "the default is what is wanted")];
+    const LEFT_OUT: [(&str, &str); 1] = [("snapshot_on_destroy", "the default is what is desired")];
 
     fn files(network: &Network) -> Files {
         Files {

@@ -77,9 +77,9 @@ mod tests {
         assert!(parts.len() > 20 && parts.iter().all(|part| part.len() <= MAX_PARAMETER_BYTES), "{}", parts.len());
         let lines = parts.iter().flat_map(|part| part.lines()).filter(|line| !line.starts_with(NEXT));
         assert_eq!(lines.map(|line| format!("{line}\n")).collect::<String>(), all);
-        let told = parts[0].lines().last().and_then(|line| line.strip_prefix(NEXT)).expect("there is more");
+        let reported = parts[0].lines().last().and_then(|line| line.strip_prefix(NEXT)).expect("there is more");
         let digest = format!("{:x}", Sha256::digest(parts[1].as_bytes()));
-        assert_eq!(told, format!("tokens-2 {}", &digest[..2 * DIGEST_BYTES]));
+        assert_eq!(reported, format!("tokens-2 {}", &digest[..2 * DIGEST_BYTES]));
     }
 
     #[test]

@@ -115,11 +115,11 @@ pub fn compare(report: Report, baseline: &Baseline) -> Compared {
             compared.known += 1;
         }
     }
-    let told = |fingerprint: &&String| {
+    let reported = |fingerprint: &&String| {
         let check = fingerprint.split('/').next().unwrap_or_default();
         compared.report.could_tell(check)
     };
-    compared.stale = baseline.fingerprints.difference(&found).filter(told).cloned().collect();
+    compared.stale = baseline.fingerprints.difference(&found).filter(reported).cloned().collect();
     compared.report.judge();
     compared
 }
@@ -151,9 +151,9 @@ mod tests {
         let more = compare(report(false, false), &baseline);
         assert_eq!((more.report.verdict, more.known, more.stale.len()), (Verdict::Fail, 1, 0));
 
-        let mended = compare(report(true, true), &baseline);
-        assert_eq!((mended.report.verdict, mended.known), (Verdict::Pass, 0));
-        assert_eq!(mended.stale, ["KV-S3-001/bucket/artifacts/versioned"]);
+        let repaired = compare(report(true, true), &baseline);
+        assert_eq!((repaired.report.verdict, repaired.known), (Verdict::Pass, 0));
+        assert_eq!(repaired.stale, ["KV-S3-001/bucket/artifacts/versioned"]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::explanation::Explanation;
 use super::finding::{Finding, Severity, Subject};
-use super::snapshot::{Look, Snapshot};
+use super::snapshot::{Query, Snapshot};
 use crate::network::Network;
 use crate::plan::{Comparison, Plan};
 use crate::resource::{Kind, Resource};
@@ -27,7 +27,7 @@ pub enum Topic {
     Network,
     /// The intended flows end to end.
     Reachability,
-    /// Tags, names, the one writer; duplicates and orphans.
+    /// Tags, names, the one manager; duplicates and orphans.
     Tags,
     /// Flow logs, their group and role.
     FlowLogs,
@@ -85,21 +85,21 @@ pub struct Context<'a> {
     /// The intent.
     pub network: &'a Network,
     /// The resources that express it.
-    pub wanted: &'a [Resource],
+    pub desired: &'a [Resource],
     /// What was seen.
     pub snapshot: &'a Snapshot,
-    /// What would have to be done to make it as wanted, whoever the writer is.
+    /// What would have to be done to make it as desired, whoever the manager is.
     pub drift: &'a Plan,
-    /// How each found resource stands to each wanted one: the causes of the drift, before they spread.
+    /// How each found resource stands to each desired one: the causes of the drift, before they spread.
     pub compared: &'a Comparison<'a>,
     /// What several checks ask, worked out once.
     pub(super) memo: Memo,
 }
 
 impl<'a> Context<'a> {
-    /// The wanted resource of this kind and role.
+    /// The desired resource of this kind and role.
     pub(super) fn resource(&self, kind: Kind, role: &str) -> Option<&'a Resource> {
-        self.wanted.iter().find(|resource| resource.key.kind == kind && resource.key.role == role)
+        self.desired.iter().find(|resource| resource.key.kind == kind && resource.key.role == role)
     }
 }
 
@@ -141,14 +141,14 @@ pub struct Check {
     pub title: &'static str,
     /// Why it matters.
     pub rationale: &'static str,
-    /// How to mend what it finds.
+    /// How to repair what it finds.
     pub fix: &'static str,
     /// A finding of it as it may look.
     pub example: &'static str,
     /// Kinds that must have been seen.
     pub kinds: &'static [Kind],
     /// Looks that must have been taken.
-    pub looks: &'static [Look],
+    pub queries: &'static [Query],
     /// Finds.
     pub run: Run,
 }
@@ -157,7 +157,7 @@ impl Check {
     /// What the rows of a table have in common. Each says the rest of itself; a test notices if one does not.
     pub(super) const fn base(topic: Topic, kinds: &'static [Kind], run: Run) -> Self {
         let (id, title, rationale, fix, example) = ("", "", "", "", "");
-        Self { id, topic, severity: Severity::Medium, title, rationale, fix, example, kinds, looks: &[], run }
+        Self { id, topic, severity: Severity::Medium, title, rationale, fix, example, kinds, queries: &[], run }
     }
 
     /// A finding of it, see [`Explanation::finding`].

@@ -1,4 +1,4 @@
-//! What every check asks, why it matters, how to mend it and how a finding of it looks: `kvctl explain`.
+//! What every check asks, why it matters, how to repair it and how a finding of it looks: `kvctl explain`.
 //!
 //! All ids that verification can ever tell stand here, those of clusters in AWS and of clusters of one machine. It
 //! knows no words of the command line and judges nothing.
@@ -27,7 +27,7 @@ pub struct Explanation {
     pub title: &'static str,
     /// Why it matters.
     pub rationale: &'static str,
-    /// How to mend what it finds.
+    /// How to repair what it finds.
     pub fix: &'static str,
     /// A finding of it as it may look.
     pub example: &'static str,
@@ -55,7 +55,7 @@ impl Explanation {
             because: Vec::new(),
             intended: self.title.to_owned(),
             fix: self.fix.to_owned(),
-            wanted: Vec::new(),
+            desired: Vec::new(),
             fingerprint: format!("{}/{}", self.id, things.join("+")),
             things,
             accepted: None,

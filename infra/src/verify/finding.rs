@@ -61,13 +61,13 @@ impl Subject {
         Self { name: name.to_owned(), ..Self::of(found) }
     }
 
-    /// Something wanted that exists.
+    /// Something desired that exists.
     #[must_use]
     pub fn kept(kept: &Kept<'_>) -> Self {
         Self::named(kept.found, &kept.resource.name)
     }
 
-    /// Something wanted that does not exist.
+    /// Something desired that does not exist.
     #[must_use]
     pub fn missing(resource: &Resource) -> Self {
         Self { kind: Some(resource.key.kind), id: "(missing)".to_owned(), name: resource.name.clone() }
@@ -144,11 +144,12 @@ pub struct Finding {
     pub because: Vec<String>,
     /// What was intended.
     pub intended: String,
-    /// What mends it, in words.
+    /// What repairs it, in words.
     pub fix: String,
-    /// Wanted resources whose making or changing mends it; with `because`, what `--fix` works from. Empty with an
-    /// empty `because` that names nothing of ours: it cannot be mended by kvctl.
-    pub wanted: Vec<Key>,
+    /// Desired resources whose making or changing repairs it; with `because`, what `--fix` works from. Empty with an
+    /// empty `because` that names nothing of ours: it cannot be repaired by kvctl.
+    #[serde(rename = "wanted")]
+    pub desired: Vec<Key>,
     /// Equal for the same finding at another time, whatever ids the cloud gave: what baselines and waivers name.
     pub fingerprint: String,
     /// What it is about, one by one: a finding about fewer of them than before tells nothing new. The fingerprint joins
@@ -243,7 +244,7 @@ impl Report {
 
     /// Whether a check ran and could tell: what it does not find is not there.
     pub(super) fn could_tell(&self, check: &str) -> bool {
-        let told = |one: &Checked| one.id == check && matches!(one.outcome, Outcome::Pass | Outcome::Fail);
-        self.checks.iter().any(told)
+        let reported = |one: &Checked| one.id == check && matches!(one.outcome, Outcome::Pass | Outcome::Fail);
+        self.checks.iter().any(reported)
     }
 }

@@ -1,6 +1,6 @@
-//! What mends findings: steps of the planner, chosen by what the findings name.
+//! What repairs findings: steps of the planner, chosen by what the findings name.
 //!
-//! Nothing is invented here: a finding names found things that decide and wanted things that are missing, and the
+//! Nothing is invented here: a finding names found things that decide and desired things that are missing, and the
 //! planner knows the steps that concern them. What is missing is made before what is too many goes, also when nobody
 //! misses it yet because something too wide stands in for it. What is not ours, or written by another engine, is
 //! refused. Carrying out, looking again after each step and asking are the caller's.
@@ -13,7 +13,7 @@ use super::finding::{Finding, Severity, Status};
 use crate::plan::{Action, Blocker, Plan, Risk, Step, StepId};
 use crate::resource::{Key, Kind, Reference, Spec};
 
-/// Something that is not mended, and why.
+/// Something that is not repaired, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Left {
     /// The check.
@@ -33,7 +33,7 @@ pub struct Repair {
     pub left: Vec<Left>,
 }
 
-/// Chooses the steps of `drift` that mend these findings; `most` is the greatest risk that is consented to.
+/// Chooses the steps of `drift` that repair these findings; `most` is the greatest risk that is consented to.
 #[must_use]
 pub fn repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Finding>, most: Risk) -> Repair {
     let mut chosen = BTreeSet::new();
@@ -53,7 +53,7 @@ pub fn repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Finding>,
 /// Packets that must not pass and do: the check and the thing, one entry for each thing that a finding is about, so that a
 /// finding about fewer things than before tells nothing new.
 #[must_use]
-pub fn open_ways<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> BTreeSet<String> {
+pub fn open_paths<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> BTreeSet<String> {
     let passes = |one: &&Finding| one.witness.as_ref().is_some_and(|witness| witness.passes);
     let things = |one: &'f Finding| one.things.iter().map(|thing| format!("{}/{thing}", one.id));
     findings.into_iter().filter(passes).flat_map(things).collect()
@@ -65,12 +65,12 @@ fn steps_for(drift: &Plan, finding: &Finding, most: Risk) -> Result<BTreeSet<Ste
     }
     let named = |step: &Step| match &step.action {
         Action::Delete { found } => finding.because.contains(&found.id),
-        Action::Update { id, .. } => finding.wanted.contains(&step.key) || finding.because.contains(id),
-        Action::Create { .. } | Action::Await { .. } => finding.wanted.contains(&step.key),
+        Action::Update { id, .. } => finding.desired.contains(&step.key) || finding.because.contains(id),
+        Action::Create { .. } | Action::Await { .. } => finding.desired.contains(&step.key),
     };
     let mut chosen: BTreeSet<StepId> = (0..drift.steps.len()).filter(|at| named(&drift.steps[*at])).collect();
     if chosen.is_empty() {
-        return Err("nothing of this cluster's own would mend it; see its fix".to_owned());
+        return Err("nothing of this cluster's own would repair it; see its fix".to_owned());
     }
     chosen.extend(stand_ins(drift, &chosen));
     follow(drift, &mut chosen);
@@ -139,7 +139,7 @@ mod tests {
     use crate::verify::tests::fixture::Bed;
     use packets::PacketSet;
 
-    fn finding(because: &[&str], wanted: &[Key]) -> Finding {
+    fn finding(because: &[&str], desired: &[Key]) -> Finding {
         Finding {
             id: "KV-SG-002".to_owned(),
             severity: Severity::Medium,
@@ -150,7 +150,7 @@ mod tests {
             because: because.iter().map(|id| (*id).to_owned()).collect(),
             intended: String::new(),
             fix: String::new(),
-            wanted: wanted.to_vec(),
+            desired: desired.to_vec(),
             fingerprint: "one".to_owned(),
             things: vec!["one".to_owned()],
             accepted: None,
@@ -172,7 +172,7 @@ mod tests {
             ..rule
         };
         bed.add("sgr-wide", Spec::SecurityGroupRule(wide));
-        let drift = Plan::between(&bed.wanted, &bed.snapshot.observed);
+        let drift = Plan::between(&bed.desired, &bed.snapshot.observed);
         (bed, drift)
     }
 
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_mend_is_told() {
+    fn what_nobody_can_repair_is_reported() {
         let (_, drift) = widened();
         let check = |finding: Finding, most: Risk, expected: &str| {
             let repair = repair(&drift, [&finding], most);
@@ -205,12 +205,12 @@ mod tests {
     fn a_finding_about_fewer_things_opens_nothing() {
         let check = |one: &[(&[&str], bool)], other: &[(&[&str], bool)], expected: &[&str]| {
             let ways = |all: &[(&[&str], bool)]| {
-                let told = |(things, passes): &(&[&str], bool)| Finding {
+                let reported = |(things, passes): &(&[&str], bool)| Finding {
                     things: things.iter().map(|thing| (*thing).to_owned()).collect(),
                     witness: Some(Witness::of(PacketSet::all().witness().expect("a packet"), *passes)),
                     ..finding(&[], &[])
                 };
-                open_ways(&all.iter().map(told).collect::<Vec<_>>())
+                open_paths(&all.iter().map(reported).collect::<Vec<_>>())
             };
             let new: Vec<String> = ways(other).difference(&ways(one)).cloned().collect();
             assert_eq!(new, expected);

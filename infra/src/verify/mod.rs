@@ -1,8 +1,8 @@
-//! Verification: whether what exists lets exactly the intended packets pass, and is otherwise as wanted.
+//! Verification: whether what exists lets exactly the intended packets pass, and is otherwise as desired.
 //!
 //! [`verify`] is pure: intent (`Network`), what expresses it (`desired`), and a [`Snapshot`] of what exists go in, a
 //! [`Report`] with evidence comes out. Rules are compared as sets of packets, never as rows; everything else by the
-//! planner's differences. What was not seen is unknown, never a pass. Nothing here looks at a cloud or mends anything.
+//! planner's differences. What was not seen is unknown, never a pass. Nothing here looks at a cloud or repairs anything.
 
 pub mod baseline;
 pub mod check;
@@ -39,10 +39,10 @@ pub fn checks() -> impl Iterator<Item = &'static Check> {
     checks::all()
 }
 
-/// What would have to be done to make it as wanted, whoever writes it: what repairs choose from.
+/// What would have to be done to make it as desired, whoever writes it: what repairs choose from.
 #[must_use]
-pub fn drift(wanted: &[Resource], snapshot: &Snapshot) -> Plan {
-    Plan::between(&as_written_by(wanted, &snapshot.observed), &snapshot.observed)
+pub fn drift(desired: &[Resource], snapshot: &Snapshot) -> Plan {
+    Plan::between(&as_written_by(desired, &snapshot.observed), &snapshot.observed)
 }
 
 /// Every check there is, and what else a report may name: what can be explained.
@@ -52,12 +52,12 @@ pub fn explained() -> impl Iterator<Item = &'static Check> {
 
 /// Runs every check of the topics.
 #[must_use]
-pub fn verify(network: &Network, wanted: &[Resource], snapshot: &Snapshot, topics: &BTreeSet<Topic>) -> Report {
-    let wanted = as_written_by(wanted, &snapshot.observed);
-    let drift = Plan::between(&wanted, &snapshot.observed);
-    let compared = Comparison::of(&wanted, &snapshot.observed);
+pub fn verify(network: &Network, desired: &[Resource], snapshot: &Snapshot, topics: &BTreeSet<Topic>) -> Report {
+    let desired = as_written_by(desired, &snapshot.observed);
+    let drift = Plan::between(&desired, &snapshot.observed);
+    let compared = Comparison::of(&desired, &snapshot.observed);
     let context =
-        Context { network, wanted: &wanted, snapshot, drift: &drift, compared: &compared, memo: Memo::default() };
+        Context { network, desired: &desired, snapshot, drift: &drift, compared: &compared, memo: Memo::default() };
     let mut findings = Vec::new();
     let mut checked = Vec::new();
     let absent = checks::is_absent(&context);
@@ -91,16 +91,16 @@ fn follow(context: &Context<'_>, findings: &mut [Finding]) {
     }
 }
 
-/// A cluster has one writer; whichever it is, its tag is right as long as all say the same. The check of tags tells.
-fn as_written_by(wanted: &[Resource], observed: &Observed) -> Vec<Resource> {
-    let writers: BTreeSet<&String> = observed.found.iter().filter_map(|found| found.tags.get(MANAGED_BY)).collect();
-    let mut wanted = wanted.to_vec();
-    if let (1, Some(writer)) = (writers.len(), writers.first()) {
-        for tag in wanted.iter_mut().filter_map(|resource| resource.tags.get_mut(MANAGED_BY)) {
-            tag.clone_from(writer);
+/// A cluster has one manager; whichever it is, its tag is right as long as all say the same. The check of tags tells.
+fn as_written_by(desired: &[Resource], observed: &Observed) -> Vec<Resource> {
+    let managers: BTreeSet<&String> = observed.found.iter().filter_map(|found| found.tags.get(MANAGED_BY)).collect();
+    let mut desired = desired.to_vec();
+    if let (1, Some(manager)) = (managers.len(), managers.first()) {
+        for tag in desired.iter_mut().filter_map(|resource| resource.tags.get_mut(MANAGED_BY)) {
+            tag.clone_from(manager);
         }
     }
-    wanted
+    desired
 }
 
 fn run(check: &Check, context: &Context<'_>) -> (Outcome, Vec<Finding>) {
@@ -109,7 +109,7 @@ fn run(check: &Check, context: &Context<'_>) -> (Outcome, Vec<Finding>) {
         return (Outcome::Unknown, hidden);
     }
     let surroundings = &context.snapshot.surroundings;
-    let untold = check.looks.iter().any(|look| !surroundings.was_taken(*look));
+    let untold = check.queries.iter().any(|query| !surroundings.was_taken(*query));
     if untold {
         return (Outcome::Skipped, Vec::new());
     }
@@ -129,8 +129,8 @@ fn unseen(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let observed = &context.snapshot.observed;
     let kinds = observed.unseen.iter().filter(|one| one.kinds.iter().any(|kind| check.kinds.contains(kind)));
     let kinds = kinds.map(|one| (one.action.as_str(), one.reason.as_str(), one.permission));
-    let looks = context.snapshot.surroundings.unseen.iter().filter(|one| check.looks.contains(&one.look));
-    let looks = looks.map(|one| (one.action.as_str(), one.reason.as_str(), true));
+    let queries = context.snapshot.surroundings.unseen.iter().filter(|one| check.queries.contains(&one.query));
+    let queries = queries.map(|one| (one.action.as_str(), one.reason.as_str(), true));
     let finding = |(action, reason, refused): (&str, &str, bool)| {
         let (summary, fix) = if refused {
             (format!("{action} was refused ({reason})"), format!("allow {action}, then verify again"))
@@ -141,5 +141,5 @@ fn unseen(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         let summary = format!("could not be determined: {summary}");
         Finding { status: Status::Unknown, fix, ..check.finding(resource, &[format!("unseen/{action}")], summary) }
     };
-    kinds.chain(looks).map(finding).collect()
+    kinds.chain(queries).map(finding).collect()
 }

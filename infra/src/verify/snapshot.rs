@@ -53,10 +53,10 @@ pub struct Snapshot {
     pub surroundings: Surroundings,
 }
 
-/// A look that only verification takes.
+/// A query that only verification takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Look {
+pub enum Query {
     /// `DescribeNetworkInterfaces` of the network.
     Interfaces,
     /// Entries of the prefix lists that rules name.
@@ -69,7 +69,7 @@ pub enum Look {
     TargetHealth,
 }
 
-/// What is around the cluster's resources. A look is `None` where the source cannot tell (a file of Terraform).
+/// What is around the cluster's resources. A query is `None` where the source cannot tell (a file of Terraform).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Surroundings {
     /// Network interfaces in the cluster's network.
@@ -87,14 +87,15 @@ pub struct Surroundings {
     /// IPv6 blocks of the network.
     pub vpc_ipv6: Vec<IpNet>,
     /// What could not be seen.
-    pub unseen: Vec<UnseenLook>,
+    pub unseen: Vec<UnseenQuery>,
 }
 
-/// A look that was refused.
+/// A query that was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnseenLook {
+pub struct UnseenQuery {
     /// Which.
-    pub look: Look,
+    #[serde(rename = "look")]
+    pub query: Query,
     /// The call.
     pub action: String,
     /// Why, in the cloud's words.
@@ -114,7 +115,7 @@ pub struct Interface {
     pub public: Option<IpAddr>,
     /// The groups that guard it.
     pub groups: Vec<String>,
-    /// The machine it is attached to.
+    /// The instance it is attached to.
     pub instance: Option<String>,
     /// What it says of itself, for example `ELB app/kvstore-dev-alb/1`.
     pub description: String,
@@ -171,20 +172,20 @@ pub struct ListEntry {
 impl Surroundings {
     /// Whether the source could tell.
     #[must_use]
-    pub const fn was_taken(&self, look: Look) -> bool {
-        match look {
-            Look::Interfaces => self.interfaces.is_some(),
-            Look::PrefixLists => self.prefix_lists.is_some(),
-            Look::Groups => self.groups.is_some(),
-            Look::Neighbours => self.neighbours.is_some(),
-            Look::TargetHealth => self.target_health.is_some(),
+    pub const fn was_taken(&self, query: Query) -> bool {
+        match query {
+            Query::Interfaces => self.interfaces.is_some(),
+            Query::PrefixLists => self.prefix_lists.is_some(),
+            Query::Groups => self.groups.is_some(),
+            Query::Neighbours => self.neighbours.is_some(),
+            Query::TargetHealth => self.target_health.is_some(),
         }
     }
 
-    /// Whether a look was refused.
+    /// Whether a query was refused.
     #[must_use]
-    pub fn refused(&self, look: Look) -> Option<&UnseenLook> {
-        self.unseen.iter().find(|unseen| unseen.look == look)
+    pub fn refused(&self, query: Query) -> Option<&UnseenQuery> {
+        self.unseen.iter().find(|unseen| unseen.query == query)
     }
 
     /// The addresses that a peer of a rule stands for, if it is addresses.

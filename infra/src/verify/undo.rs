@@ -201,7 +201,7 @@ mod tests {
     use super::*;
     use crate::network::Draft;
     use crate::observed::Condition;
-    use crate::plan::tests::wanted;
+    use crate::plan::tests::desired;
     use crate::plan::tests::world::World;
     use crate::resource::{Kind, Spec};
 
@@ -212,11 +212,11 @@ mod tests {
 
     /// Carries a plan out step by step, with a record of each, and takes it back.
     fn check(spoil: impl FnOnce(&mut World)) {
-        let wanted = wanted(Draft::default());
-        let mut world = World::of(&wanted);
+        let desired = desired(Draft::default());
+        let mut world = World::of(&desired);
         spoil(&mut world);
         let before = contents(&world);
-        let plan = Plan::between(&wanted, &world.observed);
+        let plan = Plan::between(&desired, &world.observed);
         assert!(!plan.steps.is_empty());
         let mut undo = Undo::new(world.observed.cluster.clone(), "123456789012".to_owned());
         undo.records.extend(plan.steps.iter().filter_map(|step| Record::of(step, &world.observed)));
@@ -224,10 +224,10 @@ mod tests {
         assert_ne!(contents(&world), before);
         let text = undo.to_json().expect("written");
         let undo = Undo::from_json(&text).expect("read again");
-        let known = Plan::between(&wanted, &world.observed).ids;
+        let known = Plan::between(&desired, &world.observed).ids;
         world.apply(&undo.plan(&world.observed, &known));
         assert_eq!(contents(&world), before);
-        let known = Plan::between(&wanted, &world.observed).ids;
+        let known = Plan::between(&desired, &world.observed).ids;
         assert_eq!(undo.plan(&world.observed, &known).steps.len(), 0, "a second time there is nothing to take back");
     }
 

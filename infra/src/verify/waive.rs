@@ -13,12 +13,12 @@ pub const EXPIRED: Check = Check {
     topic: Topic::Cluster,
     severity: Severity::Medium,
     title: "no waiver has ended",
-    rationale: "A waiver says until when something was to be mended. When that day is over, somebody has to look again: \
-        mend it, or say anew why not.",
-    fix: "Mend what it waives and delete it from waivers in cluster.yaml, or give it a later day there.",
+    rationale: "A waiver says until when something was to be repaired. When that day is over, somebody has to look again: \
+        repair it, or say anew why not.",
+    fix: "Repair what it waives and delete it from waivers in cluster.yaml, or give it a later day there.",
     example: "the waiver of KV-EC2-005 for instance/a1 ended on 2026-12-31: larger until the migration is over",
     kinds: &[],
-    looks: &[],
+    queries: &[],
     run: |_, _| Vec::new(),
 };
 
@@ -135,7 +135,7 @@ mod tests {
         Waiver { check, resource, reason: "a trial".to_owned(), until: Day::parse(until).expect("a day") }
     }
 
-    fn told(waivers: &[Waiver], today: &str) -> String {
+    fn reported(waivers: &[Waiver], today: &str) -> String {
         let all = apply(report(), waivers, today).expect("can be taken into account");
         let ids: Vec<String> = all
             .report
@@ -152,8 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn accepted_findings_are_told_and_do_not_count() {
-        insta::assert_snapshot!(told(&[waiver("KV-EC2-005", None, "2026-12-31")], "2026-12-31"), @r"
+    fn accepted_findings_are_reported_and_do_not_count() {
+        insta::assert_snapshot!(reported(&[waiver("KV-EC2-005", None, "2026-12-31")], "2026-12-31"), @r"
         Pass, 3 waived, 0 expired, 0 unused
         KV-EC2-005/instance/a1/type accepted
         KV-EC2-005/instance/b1/type accepted
@@ -165,7 +165,7 @@ mod tests {
             waiver("KV-EC2-005", Some("instance/c"), "2026-12-31"),
             waiver("KV-S3-003", None, "2026-12-31"),
         ];
-        insta::assert_snapshot!(told(&some, "2026-06-01T12:00:00Z"), @r"
+        insta::assert_snapshot!(reported(&some, "2026-06-01T12:00:00Z"), @r"
         Fail, 2 waived, 0 expired, 2 unused
         KV-EC2-005/instance/a1/type accepted
         KV-EC2-005/instance/b1/type accepted
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn an_ended_waiver_is_a_finding() {
-        insta::assert_snapshot!(told(&[waiver("KV-S3-003", None, "2026-12-31")], "2027-01-01"), @r"
+        insta::assert_snapshot!(reported(&[waiver("KV-S3-003", None, "2026-12-31")], "2027-01-01"), @r"
         Fail, 0 waived, 1 expired, 0 unused
         KV-EC2-005/instance/a1/type
         KV-EC2-005/instance/b1/type

@@ -196,12 +196,12 @@ mod tests {
     #[test]
     fn advice_repeats_the_options_of_the_call() {
         let (_folder, here) = caller(None, &[("state-dir", "/s")]);
-        let told = here.complete_for(Some("local"), "kvctl cluster up, or kvctl explain");
-        assert_eq!(told, "kvctl --state-dir /s cluster up, or kvctl --state-dir /s explain");
+        let reported = here.complete_for(Some("local"), "kvctl cluster up, or kvctl explain");
+        assert_eq!(reported, "kvctl --state-dir /s cluster up, or kvctl --state-dir /s explain");
         let (_folder, there) = caller(Some("local"), &[("endpoint", "https://h:1"), ("ca-file", "ca.pem")]);
-        let told = there.complete_for(None, "see: kvctl node list, kvctl context list, kvctl doctor");
+        let reported = there.complete_for(None, "see: kvctl node list, kvctl context list, kvctl doctor");
         let way = "--endpoint https://h:1 --ca-file ca.pem";
-        assert_eq!(told, format!("see: kvctl {way} node list, kvctl context list, kvctl {way} doctor"));
+        assert_eq!(reported, format!("see: kvctl {way} node list, kvctl context list, kvctl {way} doctor"));
         let added = "added prod; see it: kvctl --context prod cluster status";
         assert_eq!(there.complete_for(None, added), added);
     }

@@ -27,12 +27,12 @@ impl Snapshot {
     /// Looks at the processes now; those that do not run are left out.
     #[must_use]
     pub fn take(records: &[(String, Record)]) -> Self {
-        let look = |(name, record): &(String, Record)| {
+        let observe = |(name, record): &(String, Record)| {
             let runs = matches!(record.presence(), Presence::Runs { .. });
             let stat = Stat::of(record.pid).filter(|_| runs)?;
             Some((name.clone(), record.clone(), stat))
         };
-        Self { nodes: records.iter().filter_map(look).collect() }
+        Self { nodes: records.iter().filter_map(observe).collect() }
     }
 
     /// What was spent since; a node that ended or was started in between is left out.

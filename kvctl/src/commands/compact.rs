@@ -18,7 +18,7 @@ use crate::units;
 
 /// Longest time for one answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// Between two observations.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// What `kvctl compact` takes.
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_told_in_a_line_each() {
+    fn results_are_reported_in_a_line_each() {
         for (tombstones_before, tombstones, expected) in [
             (0, 0, "a1 had no deletes to forget"),
             (3, 5, "a1 had no deletes to forget"),

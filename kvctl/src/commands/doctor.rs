@@ -16,7 +16,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use serde::Serialize;
 
 use super::certs;
-use super::cluster::{Layout, check_hosts, check_remote, check_told, resolve_hosts};
+use super::cluster::{Layout, check_hosts, check_remote, check_reported, resolve_hosts};
 use super::ring::change_in_words;
 use crate::advice::Caller;
 use crate::context::{Context, Contexts, REMOTE};
@@ -201,7 +201,7 @@ fn time() -> Check {
     if Path::new("/run/systemd/timesync/synchronized").exists() {
         return Check::new("clock", Grade::Ok, "is synchronised");
     }
-    Check::new("clock", Grade::Unknown, "plausible; whether it is synchronised cannot be told")
+    Check::new("clock", Grade::Unknown, "plausible; whether it is synchronised cannot be determined")
         .fix("only expiry and display depend on it, never correctness; chrony or systemd-timesyncd keep it right")
 }
 
@@ -290,14 +290,14 @@ async fn nodes(folder: &Folder) -> Vec<Check> {
     }
     let Ok(clients) = Clients::new(folder, &topology) else { return Vec::new() };
     let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
-    let checks = check_told(&join_all(views).await);
+    let checks = check_reported(&join_all(views).await);
     let rings = join_all(clients.all().map(|(_, client)| async move { client.ring().await.ok() })).await;
     checks.into_iter().chain(ring(rings.into_iter().flatten())).collect()
 }
 
 /// Whether the ring is at rest, as the node with the newest one tells it. Only what nobody carries on is doubtful.
-fn ring(told: impl Iterator<Item = RingDocument>) -> Option<Check> {
-    let ring = told.max_by_key(|ring| ring.epoch)?;
+fn ring(reported: impl Iterator<Item = RingDocument>) -> Option<Check> {
+    let ring = reported.max_by_key(|ring| ring.epoch)?;
     let Some(change) = &ring.change else {
         return Some(Check::new("ring", Grade::Ok, format!("epoch {}, nothing moves", ring.epoch)));
     };

@@ -1,4 +1,4 @@
-//! `kvctl explain`: what a finding means, why it matters and how it is mended. Without an id, all there are.
+//! `kvctl explain`: what a finding means, why it matters and how it is repaired. Without an id, all there are.
 //!
 //! The texts are `infra`'s, written beside each check; nothing is looked at.
 
@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::ui::Output;
 use crate::ui::table::table_by;
 
-/// Tell what a finding means and how to mend it.
+/// Tell what a finding means and how to repair it.
 #[derive(Debug, clap::Args)]
 pub struct Explain {
     /// Id of a check, for example KV-SG-003 [default: list all]
@@ -32,7 +32,7 @@ pub fn run(session: &Session, explain: &Explain) -> Result<Exit, CommandError> {
 }
 
 fn one(session: &Session, id: &str) -> Result<(), CommandError> {
-    let told = explain(id).map_err(|near| {
+    let reported = explain(id).map_err(|near| {
         let error = CommandError::usage(format!("there is no check {id}"));
         match near.is_empty() {
             true => error.hint("see all: kvctl explain"),
@@ -40,9 +40,9 @@ fn one(session: &Session, id: &str) -> Result<(), CommandError> {
         }
     })?;
     match session.settings.output {
-        Output::Table => session.ui.advise(page(&told)),
-        Output::Json => session.ui.json(&told),
-        Output::Jsonl => session.ui.json_line(&told),
+        Output::Table => session.ui.advise(page(&reported)),
+        Output::Json => session.ui.json(&reported),
+        Output::Jsonl => session.ui.json_line(&reported),
     }
 }
 
@@ -62,8 +62,8 @@ fn all(session: &Session, known: &[Explanation]) -> Result<(), CommandError> {
     }
 }
 
-fn page(told: &Explanation) -> String {
-    let Explanation { id, topic, severity, title, rationale, fix, example } = told;
+fn page(reported: &Explanation) -> String {
+    let Explanation { id, topic, severity, title, rationale, fix, example } = reported;
     let severity = severity_name(*severity);
     format!(
         "{id}  {title}\n  severity  {severity}, verified by: kvctl verify {topic}\n  why       {rationale}\n  fix       \
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn a_page_tells_everything() {
-        let told = explain("KV-LOCAL-004").expect("a check");
-        insta::assert_snapshot!(page(&told), @r"
+        let reported = explain("KV-LOCAL-004").expect("a check");
+        insta::assert_snapshot!(page(&reported), @r"
         KV-LOCAL-004  nothing listens on all addresses at the nodes' ports
           severity  high, verified by: kvctl verify reachability
           why       A socket on 0.0.0.0 or :: takes what comes from any network and what is meant for the nodes.

@@ -87,7 +87,7 @@ fn variables(value: &Value) -> Map<String, Value> {
 /// Calls this kvctl, for this cluster, with whatever Ansible asks.
 fn script(session: &Session, cluster: &str) -> Result<String, CommandError> {
     let program = std::env::current_exe()
-        .map_err(|error| CommandError::failed("where this kvctl is cannot be told").because(&error))?;
+        .map_err(|error| CommandError::failed("where this kvctl is cannot be determined").because(&error))?;
     let words = [
         program.to_string_lossy().into_owned(),
         "--state-dir".to_owned(),

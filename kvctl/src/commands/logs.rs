@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::cluster::{Layout, Provider, existing, of_ssh, provider, resolve_hosts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::ssh::{Errand, Ssh};
+use crate::provider::hosts::ssh::{RemoteCommand, Ssh};
 use crate::session::Session;
 
 /// How much of each file's end is read at first: some ten thousand lines.
@@ -79,7 +79,7 @@ pub async fn run(session: &Session, logs: &Logs) -> Result<Exit, CommandError> {
         Provider::Local => {}
     }
     let (folder, _, topology) = existing(session, logs.name.as_deref())?;
-    let nodes = wanted(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
+    let nodes = desired(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
     let mut sources: Vec<Source> = nodes.iter().map(|name| Source::new(name, folder.log_file(name))).collect();
     let mut lines = read_all(&mut sources);
     lines.drain(..lines.len().saturating_sub(logs.tail));
@@ -99,7 +99,7 @@ pub async fn run(session: &Session, logs: &Logs) -> Result<Exit, CommandError> {
 }
 
 /// The nodes that are asked for.
-fn wanted<'a>(
+fn desired<'a>(
     logs: &Logs,
     nodes: impl Iterator<Item = &'a NodeName>,
     cluster: &ClusterName,
@@ -120,15 +120,20 @@ async fn of_hosts(session: &Session, logs: &Logs) -> Result<Exit, CommandError> 
     }
     let target = resolve_hosts(session, logs.name.as_deref(), &Layout::default())?;
     let topology = target.hosts.topology();
-    let nodes = wanted(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
+    let nodes = desired(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
     let ssh = Ssh::find(&session.settings.search_path, &target.hosts, &target.folder);
     let ssh = &ssh.map_err(|error| of_ssh(error, "nothing was changed"))?;
     let count = logs.tail.to_string();
     let arguments = [count.as_str()];
-    let errand =
-        &Errand { what: "show its journal", script: JOURNAL, arguments: &arguments, input: None, limit: JOURNAL_LIMIT };
+    let remote_command = &RemoteCommand {
+        what: "show its journal",
+        script: JOURNAL,
+        arguments: &arguments,
+        input: None,
+        limit: JOURNAL_LIMIT,
+    };
     let hosts = target.hosts.hosts().iter().filter(|host| nodes.contains(&host.node.name));
-    let asked = hosts.map(|host| async move { (host.node.name.as_str(), ssh.run(host, errand).await) });
+    let asked = hosts.map(|host| async move { (host.node.name.as_str(), ssh.run(host, remote_command).await) });
     let mut lines = Vec::new();
     for (node, text) in join_all(asked).await {
         let text = text.map_err(|error| of_ssh(error, "of one node alone: --node NODE"))?;
@@ -146,9 +151,9 @@ async fn of_aws(session: &Session, logs: &Logs) -> Result<Exit, CommandError> {
             .hint("on the machine itself: kvctl node shell NODE, then journalctl --follow --unit kvnode"));
     }
     let target = super::cluster::resolve_network(session, logs.name.as_deref(), &Layout::default())?;
-    let nodes = wanted(logs, target.network.nodes().iter().map(|node| &node.name), &target.name)?;
-    let (told, silent) = super::cluster::journals(session, &target, &nodes, logs.tail).await?;
-    let lines = told.iter().flat_map(|(node, text)| of_journal(node.as_str(), text)).collect();
+    let nodes = desired(logs, target.network.nodes().iter().map(|node| &node.name), &target.name)?;
+    let (reported, silent) = super::cluster::journals(session, &target, &nodes, logs.tail).await?;
+    let lines = reported.iter().flat_map(|(node, text)| of_journal(node.as_str(), text)).collect();
     show_last(session, lines, logs.tail)?;
     silent.map_or(Ok(Exit::Ok), Err)
 }
@@ -222,8 +227,8 @@ impl Source {
 /// A line in its place in time; `at` is that of the line before it.
 fn place(node: &str, at: &mut String, text: &str) -> Line {
     let parsed: Option<Value> = serde_json::from_str(text).ok();
-    if let Some(told) = parsed.as_ref().and_then(|value| value.get("timestamp")?.as_str()) {
-        told.clone_into(at);
+    if let Some(reported) = parsed.as_ref().and_then(|value| value.get("timestamp")?.as_str()) {
+        reported.clone_into(at);
     }
     Line { at: at.clone(), node: node.to_owned(), text: text.to_owned() }
 }

@@ -77,7 +77,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
 
 /// Whether a command changes nothing, here or elsewhere: when it is interrupted there is nothing to say.
 #[must_use]
-pub fn only_looks(command: &Command) -> bool {
+pub fn only_reads(command: &Command) -> bool {
     match command {
         Command::Cluster(command) => {
             matches!(command, cluster::Command::Plan(_) | cluster::Command::Status(_) | cluster::Command::List(_))

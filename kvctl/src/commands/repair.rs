@@ -18,7 +18,7 @@ use crate::units;
 
 /// Longest time for one answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// Between two observations.
 const PERIOD: Duration = Duration::from_millis(250);
 
 /// What `kvctl repair` takes.
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_told_in_a_line_each() {
+    fn results_are_reported_in_a_line_each() {
         let words = |taken| in_words("a1", &RepairDocument { taken, ..RepairDocument::default() });
         assert_eq!(words(0), "a1 lacked nothing");
         assert_eq!(words(1), "a1 lacked 1 record and has it now");

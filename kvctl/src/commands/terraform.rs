@@ -155,7 +155,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
 
 #[cfg(feature = "aws")]
 async fn drive(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    use cluster::terraform::{self, Wish};
+    use cluster::terraform::{self, Options};
 
     let (Command::Vars(Vars { name, which, .. })
     | Command::Bootstrap(Bootstrap { name, which, .. })
@@ -165,23 +165,23 @@ async fn drive(session: &Session, command: &Command) -> Result<Exit, CommandErro
     | Command::Unlock(Unlock { name, which, .. })) = command;
     let layout = cluster::Layout { file: which.file.clone(), ..Default::default() };
     let target = &cluster::resolve_network(session, name.as_deref(), &layout)?;
-    let base = Wish { terraform: which.terraform.as_deref(), ..Default::default() };
+    let base = Options { terraform: which.terraform.as_deref(), ..Default::default() };
     match *command {
         Command::Vars(ref vars) => {
             terraform::variables(session, target, vars.kvnode.as_deref(), vars.out.as_deref()).await
         }
         Command::Bootstrap(Bootstrap { dry_run, .. }) => {
-            terraform::bootstrap(session, target, &Wish { dry_run, ..base }).await
+            terraform::bootstrap(session, target, &Options { dry_run, ..base }).await
         }
         Command::Plan(Plan { ref kvnode, ref out, .. }) => {
-            terraform::plan(session, target, &Wish { kvnode: kvnode.as_deref(), plan: out.as_deref(), ..base }).await
+            terraform::plan(session, target, &Options { kvnode: kvnode.as_deref(), plan: out.as_deref(), ..base }).await
         }
         Command::Apply(Apply { ref kvnode, ref plan, timeout, accept_outage, .. }) => {
             let (kvnode, plan) = (kvnode.as_deref(), plan.as_deref());
-            terraform::up(session, target, &Wish { kvnode, plan, timeout, accept_outage, ..base }).await
+            terraform::up(session, target, &Options { kvnode, plan, timeout, accept_outage, ..base }).await
         }
         Command::Destroy(Destroy { delete_data, dry_run, timeout, .. }) => {
-            terraform::down(session, target, &Wish { delete_data, dry_run, timeout, ..base }).await
+            terraform::down(session, target, &Options { delete_data, dry_run, timeout, ..base }).await
         }
         Command::Unlock(ref unlock) => terraform::unlock(session, target, &base, &unlock.id).await,
     }

@@ -155,7 +155,7 @@ async fn create(session: &Session, kept: &Kept, create: &Create) -> Result<(), C
     let change = kept.change(session, &Changed::Tokens).await?;
     secrets::write_tokens(folder, &entries)?;
     show(session, name, role, &token)?;
-    session.ui.note(format!("this is the only time it is shown; {}", told(&change.take_up(session).await?)));
+    session.ui.note(format!("this is the only time it is shown; {}", reported(&change.take_up(session).await?)));
     Ok(())
 }
 
@@ -204,11 +204,11 @@ async fn revoke(session: &Session, kept: &Kept, revoke: &Revoke) -> Result<(), C
     }
     let change = kept.change(session, &Changed::Tokens).await?;
     secrets::write_tokens(folder, &entries)?;
-    session.ui.note(format!("revoked; {}", told(&change.take_up(session).await?)));
+    session.ui.note(format!("revoked; {}", reported(&change.take_up(session).await?)));
     Ok(())
 }
 
-fn told(nodes: &[String]) -> String {
+fn reported(nodes: &[String]) -> String {
     match nodes {
         [] => "no node runs; they read it when they start".to_owned(),
         nodes => format!("{} read it again now", nodes.join(", ")),

@@ -17,10 +17,10 @@ pub enum Fault {
     Cut,
 }
 
-/// A provider's way to break nodes and to mend them.
+/// A provider's way to break nodes and to repair them.
 pub trait Breaking: Driver {
-    /// Breaks nodes, all at once; says in words what was done to them. They are to be mended after `lasts`: a provider
-    /// whose nodes are elsewhere has them mend themselves some time later, should nobody come.
+    /// Breaks nodes, all at once; says in words what was done to them. They are to be repaired after `lasts`: a provider
+    /// whose nodes are elsewhere has them repair themselves some time later, should nobody come.
     fn break_nodes(
         &self,
         fault: Fault,
@@ -28,7 +28,7 @@ pub trait Breaking: Driver {
         lasts: Duration,
     ) -> impl Future<Output = Result<String, Failed>>;
 
-    /// Mends what was broken, wholly or in part. May be repeated. A driver that is dropped with broken nodes mends them
+    /// Repairs what was broken, wholly or in part. May be repeated. A driver that is dropped with broken nodes repairs them
     /// as well as it can without waiting.
-    fn mend(&self) -> impl Future<Output = Result<(), Failed>>;
+    fn repair(&self) -> impl Future<Output = Result<(), Failed>>;
 }

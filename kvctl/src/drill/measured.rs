@@ -25,10 +25,10 @@ pub struct Sample {
 pub struct Moments {
     /// Right before the nodes were broken.
     pub broken: Duration,
-    /// Right before they were mended.
-    pub mended: Duration,
-    /// When the cluster was level again; none if it was not in time.
-    pub level: Option<Duration>,
+    /// Right before they were repaired.
+    pub repaired: Duration,
+    /// When the cluster was in sync again; none if it was not in time.
+    pub in_sync: Option<Duration>,
     /// When the load ended.
     pub ended: Duration,
 }
@@ -63,7 +63,7 @@ pub struct Phases {
     pub before: Phase,
     /// While nodes were broken.
     pub during: Phase,
-    /// From the mending on.
+    /// From the repairing on.
     pub after: Phase,
 }
 
@@ -79,8 +79,8 @@ impl Phases {
         };
         Self {
             before: cut(Duration::ZERO, moments.broken),
-            during: cut(moments.broken, moments.mended),
-            after: cut(moments.mended, moments.ended),
+            during: cut(moments.broken, moments.repaired),
+            after: cut(moments.repaired, moments.ended),
         }
     }
 }
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn requests_count_where_they_end() {
         let millis = Duration::from_millis;
-        let moments = Moments { broken: millis(100), mended: millis(200), level: None, ended: millis(300) };
+        let moments = Moments { broken: millis(100), repaired: millis(200), in_sync: None, ended: millis(300) };
         let samples = vec![
             sample(150, 80, true, Some("broken")),
             sample(50, 5, false, None),

@@ -15,11 +15,11 @@ const LONGEST_SILENCE: f64 = 2000.0;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Clients of the other nodes noticed nothing, and the cluster is level again.
+    /// Clients of the other nodes noticed nothing, and the cluster is in sync again.
     Survived,
     /// Clients of the other nodes noticed it.
     Noticed,
-    /// The cluster was not level again in time.
+    /// The cluster was not in sync again in time.
     Behind,
     /// Something that was acknowledged is gone.
     Lost,
@@ -48,8 +48,8 @@ pub fn judge(phases: &Phases, moments: &Moments, lost_writes: usize, clients: us
     if lost_writes > 0 {
         found.push((Verdict::Lost, format!("{lost_writes} keys do not hold what was acknowledged")));
     }
-    if moments.level.is_none() {
-        found.push((Verdict::Behind, "the cluster is not level again yet".to_owned()));
+    if moments.in_sync.is_none() {
+        found.push((Verdict::Behind, "the cluster is not in sync again yet".to_owned()));
     }
     for (when, phase, in_hand) in [("during the fault", &phases.during, clients), ("after it", &phases.after, 0)] {
         let in_hand = |kind: &str, count: usize| kind == UNCONFIRMED && count <= in_hand;
@@ -76,25 +76,25 @@ mod tests {
 
     #[test]
     fn only_what_others_notice_is_a_finding() {
-        let level = Moments { level: Some(Duration::ZERO), ..Moments::default() };
+        let in_sync = Moments { in_sync: Some(Duration::ZERO), ..Moments::default() };
         let failed = |kind: &str| [(kind.to_owned(), 2)].into();
         let during = |phase: Phase| Phases { during: phase, ..Phases::default() };
         let check = |phases: &Phases, moments: &Moments, lost, expected: Verdict, reasons: usize| {
-            let (verdict, told) = judge(phases, moments, lost, 2);
-            assert_eq!((verdict, told.len()), (expected, reasons), "{told:?}");
+            let (verdict, reported) = judge(phases, moments, lost, 2);
+            assert_eq!((verdict, reported.len()), (expected, reasons), "{reported:?}");
         };
         let forgiven = during(Phase { failed_at_hit: failed("broken"), silence_millis: 900.0, ..Phase::default() });
-        check(&forgiven, &level, 0, Verdict::Survived, 0);
+        check(&forgiven, &in_sync, 0, Verdict::Survived, 0);
         check(&forgiven, &Moments::default(), 0, Verdict::Behind, 1);
         let noticed = during(Phase { failed_elsewhere: failed("status 503"), silence_millis: 3e3, ..Phase::default() });
-        check(&noticed, &level, 0, Verdict::Noticed, 2);
+        check(&noticed, &in_sync, 0, Verdict::Noticed, 2);
         let passed_on =
             |count| Phase { failed_elsewhere: [(UNCONFIRMED.to_owned(), count)].into(), ..Phase::default() };
-        check(&during(passed_on(2)), &level, 0, Verdict::Survived, 0);
-        check(&during(passed_on(3)), &level, 0, Verdict::Noticed, 1);
+        check(&during(passed_on(2)), &in_sync, 0, Verdict::Survived, 0);
+        check(&during(passed_on(3)), &in_sync, 0, Verdict::Noticed, 1);
         let read = Phase { failed_elsewhere: failed("status 504"), ..Phase::default() };
-        check(&during(read), &level, 0, Verdict::Noticed, 1);
-        check(&Phases { after: passed_on(1), ..Phases::default() }, &level, 0, Verdict::Noticed, 1);
-        check(&noticed, &level, 1, Verdict::Lost, 3);
+        check(&during(read), &in_sync, 0, Verdict::Noticed, 1);
+        check(&Phases { after: passed_on(1), ..Phases::default() }, &in_sync, 0, Verdict::Noticed, 1);
+        check(&noticed, &in_sync, 1, Verdict::Lost, 3);
     }
 }

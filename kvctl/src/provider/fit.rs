@@ -81,28 +81,28 @@ mod tests {
     const ARM: Machine = Machine { processor: Some(Processor::Aarch64), glibc: Some(Glibc(2, 41)) };
     const MUTE: Machine = Machine { processor: None, glibc: None };
 
-    fn told(bytes: &[u8]) -> String {
+    fn reported(bytes: &[u8]) -> String {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), bytes).expect("written");
         let machines = [("old", &OLD), ("arm", &ARM), ("mute", &MUTE)].map(|(name, it)| (name.to_owned(), it));
-        let told = check(file.path(), machines).map_or_else(|error| error.to_string(), |()| "fits".to_owned());
-        told.replace(&*file.path().to_string_lossy(), "PROGRAM")
+        let reported = check(file.path(), machines).map_or_else(|error| error.to_string(), |()| "fits".to_owned());
+        reported.replace(&*file.path().to_string_lossy(), "PROGRAM")
     }
 
     #[test]
     fn every_machine_that_cannot_run_it_is_named() {
-        assert_eq!(told(b"#!/bin/sh\n"), "fits");
-        assert_eq!(told(b"no program"), "PROGRAM runs nowhere");
-        insta::assert_snapshot!(told(&program(62, &[("GLIBC_2.38", 0)])), @r"
+        assert_eq!(reported(b"#!/bin/sh\n"), "fits");
+        assert_eq!(reported(b"no program"), "PROGRAM runs nowhere");
+        insta::assert_snapshot!(reported(&program(62, &[("GLIBC_2.38", 0)])), @r"
         PROGRAM does not run everywhere:
         old: the program needs glibc 2.38, the machine has 2.34
         arm: the program is for x86_64, the machine is aarch64
         ");
-        insta::assert_snapshot!(told(&program(183, &[("GLIBC_2.34", 0)])), @r"
+        insta::assert_snapshot!(reported(&program(183, &[("GLIBC_2.34", 0)])), @r"
         PROGRAM does not run everywhere:
         old: the program is for aarch64, the machine is x86_64
         ");
-        insta::assert_snapshot!(told(&program(62, &[])), @r"
+        insta::assert_snapshot!(reported(&program(62, &[])), @r"
         PROGRAM does not run everywhere:
         arm: the program is for x86_64, the machine is aarch64
         ");

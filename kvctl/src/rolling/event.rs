@@ -126,7 +126,7 @@ impl std::fmt::Display for End {
             Self::Done => f.write_str("every node is done"),
             Self::Refused { reasons } | Self::Unsafe { reasons } => f.write_str(&list(reasons)),
             Self::NoLease { why } | Self::Failed { what: why } => f.write_str(why),
-            Self::TimedOut { nodes, gate: Gate::Calm, awaited } => {
+            Self::TimedOut { nodes, gate: Gate::Soak, awaited } => {
                 write!(f, "the cluster did not calm down after {}: {awaited}", join(nodes))
             }
             Self::TimedOut { nodes, gate, awaited } => {

@@ -1,7 +1,7 @@
 //! What a restarted node must pass before the next one is touched, and what is still awaited of it.
 //!
 //! A port that answers is not enough: every other node must see it, at a newer incarnation and with the same ring, and
-//! nobody may keep anything that it lacks. Pure over one look; patience is the machine's.
+//! nobody may keep anything that it lacks. Pure over one observation; patience is the machine's.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,13 +22,15 @@ pub enum Gate {
     /// All others see it.
     Seen,
     /// It lacks nothing.
-    Level,
+    #[serde(rename = "level")]
+    InSync,
     /// It takes clients again.
     Service,
     /// A write and a read through each zone succeed.
     Probe,
     /// It stays so for a while, and clients notice nothing.
-    Calm,
+    #[serde(rename = "calm")]
+    Soak,
 }
 
 impl Gate {
@@ -40,10 +42,10 @@ impl Gate {
             Self::Restart => "restart",
             Self::Ready => "ready",
             Self::Seen => "seen by all",
-            Self::Level => "level",
+            Self::InSync => "in sync",
             Self::Service => "in service",
             Self::Probe => "write-read",
-            Self::Calm => "calm",
+            Self::Soak => "soak",
         }
     }
 
@@ -53,7 +55,7 @@ impl Gate {
         match self {
             Self::Restart => Some(Self::Ready),
             Self::Ready => Some(Self::Seen),
-            Self::Seen => Some(Self::Level),
+            Self::Seen => Some(Self::InSync),
             _ => None,
         }
     }
@@ -72,9 +74,9 @@ pub(super) enum Busy {
 
 /// What keeps the nodes of a batch from being stopped; none if nothing does. Those that were restarted already may be in
 /// service again.
-pub(super) fn busy(batch: &Batch, look: &Observation) -> Option<Busy> {
-    let left = batch.nodes.iter().filter(|held| !batch.restarted(held, look.report(&held.node)));
-    let reports = left.filter_map(|held| look.report(&held.node));
+pub(super) fn busy(batch: &Batch, observation: &Observation) -> Option<Busy> {
+    let left = batch.nodes.iter().filter(|held| !batch.restarted(held, observation.report(&held.node)));
+    let reports = left.filter_map(|held| observation.report(&held.node));
     let busy = |report: &Report| match (&report.balancer, report.in_flight) {
         (Some(Balanced::InService), _) => Some(Busy::Balanced),
         (Some(Balanced::Draining), None) => Some(Busy::Leaving),
@@ -86,26 +88,26 @@ pub(super) fn busy(batch: &Batch, look: &Observation) -> Option<Busy> {
 
 /// What is still awaited of a batch at a gate that is passed by looking; none if it is passed.
 #[must_use]
-pub fn awaited(gate: Gate, batch: &Batch, look: &Observation, limits: &Limits) -> Option<String> {
+pub fn awaited(gate: Gate, batch: &Batch, observation: &Observation, limits: &Limits) -> Option<String> {
     batch.nodes.iter().find_map(|held| {
-        let Some(report) = look.report(&held.node) else { return Some("no answer yet".to_owned()) };
+        let Some(report) = observation.report(&held.node) else { return Some("no answer yet".to_owned()) };
         match gate {
             Gate::Restart => (!batch.restarted(held, Some(report))).then(|| "it still runs as before".to_owned()),
             Gate::Ready => report.not_ready.clone(),
             Gate::Seen if limits.leaves_out(Rule::Seen) => None,
-            Gate::Seen => unseen(held, report, look),
-            Gate::Level if limits.leaves_out(Rule::Level) => None,
-            Gate::Level => outstanding(held, report, look),
+            Gate::Seen => unseen(held, report, observation),
+            Gate::InSync if limits.leaves_out(Rule::InSync) => None,
+            Gate::InSync => outstanding(held, report, observation),
             Gate::Service => out_of_service(report),
-            Gate::Drain | Gate::Probe | Gate::Calm => None,
+            Gate::Drain | Gate::Probe | Gate::Soak => None,
         }
     })
 }
 
 /// Who does not see the node as it is now, or is not seen by it.
-fn unseen(held: &Held, report: &Report, look: &Observation) -> Option<String> {
-    for (other, told) in look.told_of(&held.node) {
-        let why = match told {
+fn unseen(held: &Held, report: &Report, observation: &Observation) -> Option<String> {
+    for (other, reported) in observation.reported_about(&held.node) {
+        let why = match reported {
             None => "does not know it".to_owned(),
             Some(member) if !member.alive => format!("sees it as {}", member.state),
             Some(member) if member.incarnation <= held.incarnation => "has not heard of its restart".to_owned(),
@@ -115,7 +117,7 @@ fn unseen(held: &Held, report: &Report, look: &Observation) -> Option<String> {
         };
         return Some(format!("{other} {why}"));
     }
-    for (other, its) in look.answering().filter(|(other, _)| **other != held.node) {
+    for (other, its) in observation.answering().filter(|(other, _)| **other != held.node) {
         if its.epoch != report.epoch {
             return Some(format!("its ring is at epoch {}, that of {other} at {}", report.epoch.0, its.epoch.0));
         }
@@ -127,8 +129,8 @@ fn unseen(held: &Held, report: &Report, look: &Observation) -> Option<String> {
 }
 
 /// What others keep for the node, or it for others that are there to take it.
-fn outstanding(held: &Held, report: &Report, look: &Observation) -> Option<String> {
-    for (other, its) in look.answering().filter(|(other, _)| **other != held.node) {
+fn outstanding(held: &Held, report: &Report, observation: &Observation) -> Option<String> {
+    for (other, its) in observation.answering().filter(|(other, _)| **other != held.node) {
         let (to, from) = (its.hints.get(&held.node), report.hints.get(other));
         if let Some(writes) = to.filter(|writes| **writes > 0) {
             return Some(format!("{other} has {writes} writes for it"));

@@ -22,7 +22,7 @@ pub struct Impact {
     pub endangered: usize,
     /// The partition that is left with the least.
     pub worst: Option<usize>,
-    /// Who is left of it, live and level.
+    /// Who is left of it, live and in sync.
     pub left: Vec<NodeName>,
     /// Its replicas, all of them.
     pub of: usize,
@@ -36,17 +36,17 @@ pub struct Impact {
 
 /// Counts what is left without `taken`.
 #[must_use]
-pub fn impact(look: &Observation, taken: &[NodeName], health: &Health, consent: Consent) -> Impact {
+pub fn impact(observation: &Observation, taken: &[NodeName], health: &Health, consent: Consent) -> Impact {
     let mut found = Impact { nodes: taken.to_vec(), ..Impact::default() };
     let mut least = None;
-    for (number, replicas) in look.ring.iter().flat_map(|ring| ring.partitions.iter().enumerate()) {
+    for (number, replicas) in observation.ring.iter().flat_map(|ring| ring.partitions.iter().enumerate()) {
         if !replicas.iter().any(|node| taken.contains(node)) {
             continue;
         }
         found.partitions += 1;
         let (left, missing): (Vec<&NodeName>, Vec<&NodeName>) =
-            replicas.iter().filter(|node| !taken.contains(node)).partition(|node| health.level.contains(*node));
-        let zones: BTreeSet<&ZoneName> = left.iter().filter_map(|node| look.zone(node)).collect();
+            replicas.iter().filter(|node| !taken.contains(node)).partition(|node| health.in_sync.contains(*node));
+        let zones: BTreeSet<&ZoneName> = left.iter().filter_map(|node| observation.zone(node)).collect();
         let needed = needed(replicas.len(), consent);
         let lost = replicas.iter().any(|node| taken.contains(node) && health.serving.contains(node));
         let endangered = lost && left.len() < needed;

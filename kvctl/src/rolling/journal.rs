@@ -27,7 +27,8 @@ pub struct Journal {
     /// What nodes are restarted for.
     pub change: Change,
     /// How the operator wants it done.
-    pub wish: Wish,
+    #[serde(rename = "wish")]
+    pub options: Options,
     /// Nodes not done, in order; those in hand among them.
     pub left: Vec<NodeName>,
     /// Nodes that are being restarted.
@@ -41,7 +42,7 @@ pub struct Journal {
 /// How the operator wants it done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Wish {
+pub struct Options {
     /// How many at once.
     pub budget: Budget,
     /// Consent to keys without a quorum.
@@ -95,9 +96,9 @@ pub enum Stage {
 impl Journal {
     /// A roll that has not begun.
     #[must_use]
-    pub fn new(id: String, begun: String, change: Change, wish: Wish, nodes: Vec<NodeName>) -> Self {
+    pub fn new(id: String, begun: String, change: Change, options: Options, nodes: Vec<NodeName>) -> Self {
         let (batch, done, before) = (None, Vec::new(), None);
-        Self { version: VERSION, id, begun, change, wish, left: nodes, batch, done, before }
+        Self { version: VERSION, id, begun, change, options, left: nodes, batch, done, before }
     }
 
     /// Reads a journal.
@@ -128,8 +129,8 @@ impl Journal {
 impl Batch {
     /// Nodes that are about to be taken.
     #[must_use]
-    pub fn new(nodes: &[NodeName], canary: bool, bad: bool, look: &Observation) -> Self {
-        let nodes = nodes.iter().map(|node| Held::of(node, look)).collect();
+    pub fn new(nodes: &[NodeName], canary: bool, bad: bool, observation: &Observation) -> Self {
+        let nodes = nodes.iter().map(|node| Held::of(node, observation)).collect();
         Self { nodes, stage: Stage::Drain, side: Side::New, canary, bad, fault: None }
     }
 
@@ -153,15 +154,15 @@ impl Batch {
 }
 
 impl Held {
-    fn of(node: &NodeName, look: &Observation) -> Self {
-        let process = look.report(node).map(|report| report.process.clone());
-        let incarnations = look.told_of(node).filter_map(|(_, told)| Some(told?.incarnation));
+    fn of(node: &NodeName, observation: &Observation) -> Self {
+        let process = observation.report(node).map(|report| report.process.clone());
+        let incarnations = observation.reported_about(node).filter_map(|(_, reported)| Some(reported?.incarnation));
         Self { node: node.clone(), process, incarnation: incarnations.max().unwrap_or(0) }
     }
 
     /// Takes down how it is now, right before its restart. What cannot be seen stays as it was.
-    pub(super) fn refresh(&mut self, look: &Observation) {
-        let now = Self::of(&self.node, look);
+    pub(super) fn refresh(&mut self, observation: &Observation) {
+        let now = Self::of(&self.node, observation);
         self.process = now.process.or(self.process.take());
         self.incarnation = self.incarnation.max(now.incarnation);
     }

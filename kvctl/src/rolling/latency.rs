@@ -1,6 +1,6 @@
-//! What clients notice: how long their requests take and how many fail, between two looks.
+//! What clients notice: how long their requests take and how many fail, between two observations.
 //!
-//! Nodes count since their start, so two looks give what happened between them, and a restarted node counts from zero.
+//! Nodes count since their start, so two observations give what happened between them, and a restarted node counts from zero.
 //! Too few requests tell nothing, and that is said instead of a number.
 
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 use super::limits::Limits;
 use super::observation::{Latencies, Observation};
 
-/// What every node had counted at one look, with the process that counted.
+/// What every node had counted at one observation, with the process that counted.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Counted(BTreeMap<NodeName, (String, Latencies)>);
 
-/// Requests of clients between two looks, of all nodes together.
+/// Requests of clients between two observations, of all nodes together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Traffic {
@@ -41,11 +41,12 @@ pub enum Judgement {
 }
 
 impl Counted {
-    /// What the nodes say at this look.
+    /// What the nodes say at this observation.
     #[must_use]
-    pub fn of(look: &Observation) -> Self {
-        let counts =
-            look.answering().map(|(node, report)| (node.clone(), (report.process.clone(), report.latencies.clone())));
+    pub fn of(observation: &Observation) -> Self {
+        let counts = observation
+            .answering()
+            .map(|(node, report)| (node.clone(), (report.process.clone(), report.latencies.clone())));
         Self(counts.collect())
     }
 

@@ -1,13 +1,13 @@
 //! Every bound of a roll with its reason: how long each thing is awaited, how often one looks, what counts as calm.
 //!
-//! Two of them are the operator's to set (`back`, `dwell`). Nothing is decided here.
+//! Two of them are the operator's to set (`back`, `soak`). Nothing is decided here.
 
 use std::time::Duration;
 
 /// How long, how often, how much.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Limits {
-    /// Between two looks while something is awaited: soon enough for a person, far longer than a look takes.
+    /// Between two observations while something is awaited: soon enough for a person, far longer than an observation takes.
     pub interval: Duration,
     /// How long trouble that passes by itself (writes on their way, news of gossip) is waited for before a node is taken
     /// down: gossip and deliveries take seconds.
@@ -24,10 +24,10 @@ pub struct Limits {
     /// How long any one thing may take after a restart: a start, the news of it, what is to be made up for.
     pub back: Duration,
     /// How long a node must serve without a fault before the next one is touched.
-    pub dwell: Duration,
+    pub soak: Duration,
     /// Looks within that time.
-    pub looks: u32,
-    /// How often an action is tried: the second mends a lost connection, more would mend nothing.
+    pub observations: u32,
+    /// How often an action is tried: the second repairs a lost connection, more would repair nothing.
     pub attempts: u32,
     /// Time of the lease: renewed every third of it, so two renewals may fail; a killed operator keeps others out for
     /// no longer.
@@ -68,11 +68,11 @@ pub(crate) enum Rule {
     /// Each partition keeps a quorum.
     Quorum,
     /// It looks again between drain and restart.
-    SecondLook,
+    SecondObservation,
     /// Every other node must see a restarted one.
     Seen,
-    /// A restarted node must be level before the next.
-    Level,
+    /// A restarted node must be in sync before the next.
+    InSync,
     /// Nothing is done without the lease.
     Lease,
     /// Nodes that are bad already come first.
@@ -93,8 +93,8 @@ impl Default for Limits {
             requests: Duration::from_secs(10),
             deregistration: Duration::from_secs(330),
             back: Duration::from_secs(300),
-            dwell: Duration::from_secs(3),
-            looks: 3,
+            soak: Duration::from_secs(3),
+            observations: 3,
             attempts: 3,
             lease: Duration::from_secs(60),
             clocks: Duration::from_millis(500),

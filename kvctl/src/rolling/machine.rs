@@ -1,4 +1,4 @@
-//! A roll from its first look to its end, without a clock, a socket or a file.
+//! A roll from its first observation to its end, without a clock, a socket or a file.
 //!
 //! It is shown the cluster and says what to do next, one step at a time, and is shown the cluster again before the step
 //! after. Write the journal down before each [`Decision::Act`]: whoever was killed goes on from there. The same machine
@@ -52,7 +52,7 @@ enum Step {
     Gate(Gate),
     Undrain,
     Probe,
-    Calm,
+    Soak,
     /// Taking marks back before the end.
     Undo,
     Over,
@@ -62,7 +62,7 @@ enum Step {
 #[derive(Debug)]
 struct Window {
     since: Duration,
-    looks: u32,
+    observations: u32,
     counted: Counted,
 }
 
@@ -87,7 +87,7 @@ pub struct Machine {
     pause: Duration,
     attempts: u32,
     hold: Hold,
-    /// Since when and at how many looks it has been unsafe.
+    /// Since when and at how many observations it has been unsafe.
     doubt: Option<(Duration, u32)>,
     window: Option<Window>,
     /// The batch was begun by a run that is gone.
@@ -163,7 +163,7 @@ impl Machine {
     }
 
     /// What to do now, by what was just seen.
-    pub fn next(&mut self, now: Duration, look: &Observation) -> Decision {
+    pub fn next(&mut self, now: Duration, observation: &Observation) -> Decision {
         if self.step == Step::Over {
             return Decision::End(self.end.clone());
         }
@@ -178,7 +178,7 @@ impl Machine {
             return Decision::Lease;
         }
         loop {
-            if let Some(decision) = self.advance(now, look) {
+            if let Some(decision) = self.advance(now, observation) {
                 return decision;
             }
         }
@@ -234,28 +234,28 @@ impl Machine {
             Step::Undrain => self.go(Step::Gate(Gate::Service), now),
             Step::Probe => {
                 self.passed(Gate::Probe, now, "write-read in each zone".to_owned());
-                self.go(Step::Calm, now);
+                self.go(Step::Soak, now);
             }
             Step::Undo => self.step = Step::Over,
             _ => {}
         }
     }
 
-    fn advance(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    fn advance(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         match self.step {
-            Step::Choose => self.choose(now, look),
-            Step::Measure => self.measure(now, look),
-            Step::Drain => self.drain(now, look),
-            Step::Empty => self.empty(now, look),
-            Step::Restart => self.restart(now, look),
+            Step::Choose => self.choose(now, observation),
+            Step::Measure => self.measure(now, observation),
+            Step::Drain => self.drain(now, observation),
+            Step::Empty => self.empty(now, observation),
+            Step::Restart => self.restart(now, observation),
             Step::Blame => {
-                self.blame(now, look);
+                self.blame(now, observation);
                 None
             }
-            Step::Gate(gate) => self.pass(gate, now, look),
+            Step::Gate(gate) => self.pass(gate, now, observation),
             Step::Undrain => Some(self.undrain()),
-            Step::Probe => Some(Decision::Act(vec![Action::Probe { through: self.one_of_each_zone(look) }])),
-            Step::Calm => self.calm(now, look),
+            Step::Probe => Some(Decision::Act(vec![Action::Probe { through: self.one_of_each_zone(observation) }])),
+            Step::Soak => self.soak(now, observation),
             Step::Undo => Some(self.undo(now)),
             Step::Over => Some(Decision::End(self.end.clone())),
         }

@@ -39,7 +39,10 @@ impl Observation {
     }
 
     /// What every other node that answered says of a node; none if it says nothing.
-    pub fn told_of<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = (&'a NodeName, Option<&'a Member>)> {
+    pub fn reported_about<'a>(
+        &'a self,
+        node: &'a NodeName,
+    ) -> impl Iterator<Item = (&'a NodeName, Option<&'a Member>)> {
         let others = self.answering().filter(move |(other, _)| *other != node);
         others.map(move |(other, report)| (other, report.members.get(node)))
     }

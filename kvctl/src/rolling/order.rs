@@ -8,7 +8,7 @@ use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::impact::{Impact, impact};
-use super::journal::{Journal, Wish};
+use super::journal::{Journal, Options};
 use super::limits::{Limits, Rule};
 use super::observation::Observation;
 use super::reason::UnsafeReason;
@@ -53,8 +53,8 @@ impl Budget {
 
 /// The chosen nodes zone by zone, each zone by number: a2 before a10.
 #[must_use]
-pub fn arrange(look: &Observation, mut chosen: Vec<NodeName>) -> Vec<NodeName> {
-    chosen.sort_by_cached_key(|node| (look.zone(node).cloned(), node.as_str().len(), node.clone()));
+pub fn arrange(observation: &Observation, mut chosen: Vec<NodeName>) -> Vec<NodeName> {
+    chosen.sort_by_cached_key(|node| (observation.zone(node).cloned(), node.as_str().len(), node.clone()));
     chosen.dedup();
     chosen
 }
@@ -63,7 +63,7 @@ pub fn arrange(look: &Observation, mut chosen: Vec<NodeName>) -> Vec<NodeName> {
 #[must_use]
 pub fn next(
     left: &[NodeName],
-    look: &Observation,
+    observation: &Observation,
     health: &Health,
     budget: Budget,
     alone: bool,
@@ -73,7 +73,7 @@ pub fn next(
     // Those that serve nobody cost nothing, so they come before those that are merely unwell.
     let first = left.iter().find(|node| bad(node) && !health.serving.contains(*node));
     let Some(first) = first.or_else(|| left.iter().find(bad)).or_else(|| left.first()) else { return Vec::new() };
-    let alike = |node: &&NodeName| look.zone(node) == look.zone(first) && bad(node) == bad(&first);
+    let alike = |node: &&NodeName| observation.zone(node) == observation.zone(first) && bad(node) == bad(&first);
     let most = if alone { 1 } else { budget.most() };
     let rest = left.iter().filter(|node| *node != first && alike(node));
     std::iter::once(first).chain(rest).take(most).cloned().collect()
@@ -82,19 +82,19 @@ pub fn next(
 /// What is to come: each batch with what is left without it, if all before it came back; and everything that forbids to
 /// begin, now or with a later batch.
 #[must_use]
-pub fn foresee(look: &Observation, journal: &Journal, limits: &Limits) -> (Vec<Impact>, Vec<UnsafeReason>) {
-    let Wish { budget, accept_outage: outage, start_stopped } = journal.wish;
+pub fn foresee(observation: &Observation, journal: &Journal, limits: &Limits) -> (Vec<Impact>, Vec<UnsafeReason>) {
+    let Options { budget, accept_outage: outage, start_stopped } = journal.options;
     let consent = Consent { outage, start_stopped };
-    let mut health = Health::of(look);
+    let mut health = Health::of(observation);
     let mut left = journal.left.clone();
     let (mut batches, mut reasons) = (Vec::new(), Vec::new());
     while !left.is_empty() {
         let first = batches.is_empty();
-        let batch = next(&left, look, &health, budget, first && journal.tries(), limits);
-        let impact = impact(look, &batch, &health, consent);
+        let batch = next(&left, observation, &health, budget, first && journal.tries(), limits);
+        let impact = impact(observation, &batch, &health, consent);
         if first {
             let bad = batch.iter().all(|node| health.unwell.contains(node));
-            reasons = safety::forbids(look, &batch, bad, consent, limits);
+            reasons = safety::forbids(observation, &batch, bad, consent, limits);
         } else {
             reasons.extend(safety::costs(&impact, limits));
         }
@@ -124,12 +124,12 @@ mod tests {
 
     /// All batches, with these nodes bad.
     fn batches(names: &[&str], bad: &[&str], budget: Budget, trial: bool) -> Vec<String> {
-        let look = cluster(names);
+        let observation = cluster(names);
         let health = Health { unwell: named(bad), serving: named(names), ..Health::default() };
-        let mut left = arrange(&look, named(names));
+        let mut left = arrange(&observation, named(names));
         let mut batches = Vec::new();
         while !left.is_empty() {
-            let batch = next(&left, &look, &health, budget, trial && batches.is_empty(), &Limits::default());
+            let batch = next(&left, &observation, &health, budget, trial && batches.is_empty(), &Limits::default());
             left.retain(|node| !batch.contains(node));
             batches.push(batch.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "));
         }

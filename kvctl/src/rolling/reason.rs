@@ -152,7 +152,7 @@ impl UnsafeReason {
             Self::RingChange { .. } => "wait until all nodes have the same ring: kvctl ring show".to_owned(),
             Self::Clock { node, .. } => format!("set the clock of {node}: its time service does not do its work"),
             Self::Views { node, observer, .. } => {
-                format!("mend the network between {observer} and {node}: kvctl node list")
+                format!("repair the network between {observer} and {node}: kvctl node list")
             }
             Self::Quorum { missing, .. } if !missing.is_empty() => {
                 format!("bring {} back first: kvctl cluster up", join(missing))
@@ -195,6 +195,6 @@ fn absent(missing: &[NodeName]) -> String {
 }
 
 fn rings(epochs: &[(u64, Vec<NodeName>)]) -> String {
-    let told = epochs.iter().map(|(epoch, nodes)| format!("{} at epoch {epoch}", join(nodes)));
-    told.collect::<Vec<_>>().join(", ")
+    let reported = epochs.iter().map(|(epoch, nodes)| format!("{} at epoch {epoch}", join(nodes)));
+    reported.collect::<Vec<_>>().join(", ")
 }

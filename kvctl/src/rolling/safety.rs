@@ -27,7 +27,7 @@ pub struct Health {
     /// Nodes that do not answer, are not ready, or are taken for dead by most others: bad already.
     pub unwell: BTreeSet<NodeName>,
     /// Nodes that surely hold everything and answer for it.
-    pub level: BTreeSet<NodeName>,
+    pub in_sync: BTreeSet<NodeName>,
     /// Nodes that may be answering for their partitions, whether or not we could see it.
     pub serving: BTreeSet<NodeName>,
 }
@@ -35,23 +35,24 @@ pub struct Health {
 impl Health {
     /// Judges every node.
     #[must_use]
-    pub fn of(look: &Observation) -> Self {
+    pub fn of(observation: &Observation) -> Self {
         let mut health = Self::default();
-        for node in look.nodes.keys() {
-            let views: Vec<bool> = look.told_of(node).map(|(_, told)| told.is_some_and(|one| one.alive)).collect();
+        for node in observation.nodes.keys() {
+            let views: Vec<bool> =
+                observation.reported_about(node).map(|(_, reported)| reported.is_some_and(|one| one.alive)).collect();
             let against = views.iter().filter(|alive| !**alive).count();
-            let report = look.report(node);
+            let report = observation.report(node);
             if report.is_none_or(|report| not_ready(report).is_some()) || 2 * against > views.len() {
                 health.unwell.insert(node.clone());
             }
-            if report.is_some_and(|report| usable(report) && in_ring(look, report))
+            if report.is_some_and(|report| usable(report) && in_ring(observation, report))
                 && against == 0
-                && is_level(look, node)
+                && is_in_sync(observation, node)
             {
-                health.level.insert(node.clone());
+                health.in_sync.insert(node.clone());
             }
             // Nobody else to ask: a single node that is silent is down, one of several may only be out of our reach.
-            let unseen = if views.is_empty() { look.nodes.len() > 1 } else { against < views.len() };
+            let unseen = if views.is_empty() { observation.nodes.len() > 1 } else { against < views.len() };
             if report.is_some() || unseen {
                 health.serving.insert(node.clone());
             }
@@ -64,7 +65,7 @@ impl Health {
     pub fn healed(mut self, nodes: &[NodeName]) -> Self {
         for node in nodes {
             self.unwell.remove(node);
-            self.level.insert(node.clone());
+            self.in_sync.insert(node.clone());
             self.serving.insert(node.clone());
         }
         self
@@ -84,13 +85,14 @@ fn usable(report: &Report) -> bool {
     report.not_ready.is_none() || report.draining
 }
 
-fn in_ring(look: &Observation, report: &Report) -> bool {
-    look.ring.as_ref().is_some_and(|ring| ring.epoch == report.epoch.0)
+fn in_ring(observation: &Observation, report: &Report) -> bool {
+    observation.ring.as_ref().is_some_and(|ring| ring.epoch == report.epoch.0)
 }
 
 /// Whether nobody keeps anything that the node lacks.
-fn is_level(look: &Observation, node: &NodeName) -> bool {
-    look.answering()
+fn is_in_sync(observation: &Observation, node: &NodeName) -> bool {
+    observation
+        .answering()
         .all(|(_, report)| report.hints.get(node).is_none_or(|count| *count == 0) && !report.dirty.contains(node))
 }
 
@@ -98,34 +100,34 @@ fn is_level(look: &Observation, node: &NodeName) -> bool {
 /// bad before anybody touched them.
 #[must_use]
 pub fn forbids(
-    look: &Observation,
+    observation: &Observation,
     taken: &[NodeName],
     bad: bool,
     consent: Consent,
     limits: &Limits,
 ) -> Vec<UnsafeReason> {
-    let health = Health::of(look);
+    let health = Health::of(observation);
     let taken: BTreeSet<&NodeName> = taken.iter().collect();
     let mut reasons = Vec::new();
     // What a silent node keeps for others nobody can tell, so none that serves is taken meanwhile, not even a bad one.
     let loses = taken.iter().any(|node| health.serving.contains(*node));
     if !bad || !consent.start_stopped || loses {
         let may_start = |node: &NodeName| bad && consent.start_stopped && taken.contains(node);
-        reasons.extend(silent(look, limits).into_iter().filter(|reason| !reason.node().is_some_and(may_start)));
+        reasons.extend(silent(observation, limits).into_iter().filter(|reason| !reason.node().is_some_and(may_start)));
     }
-    if look.ring.is_none() && loses {
+    if observation.ring.is_none() && loses {
         reasons.push(UnsafeReason::NoRing);
     }
     if !bad {
-        reasons.extend(not_ready_ones(look, limits));
-        reasons.extend(behind(look, limits));
-        reasons.extend(views(look, limits));
+        reasons.extend(not_ready_ones(observation, limits));
+        reasons.extend(behind(observation, limits));
+        reasons.extend(views(observation, limits));
     }
     let excused = if bad { taken.clone() } else { BTreeSet::new() };
-    reasons.extend(ring_change(look, &excused, limits));
-    reasons.extend(clocks(look, limits));
+    reasons.extend(ring_change(observation, &excused, limits));
+    reasons.extend(clocks(observation, limits));
     let taken: Vec<NodeName> = taken.into_iter().cloned().collect();
-    reasons.extend(costs(&impact(look, &taken, &health, consent), limits));
+    reasons.extend(costs(&impact(observation, &taken, &health, consent), limits));
     reasons
 }
 
@@ -141,7 +143,7 @@ pub(super) fn costs(impact: &Impact, limits: &Limits) -> Option<UnsafeReason> {
     })
 }
 
-fn silent(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
+fn silent(observation: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
     if limits.leaves_out(Rule::Silent) {
         return Vec::new();
     }
@@ -149,30 +151,34 @@ fn silent(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
         Seen::Silent { why } => Some(UnsafeReason::Silent { node: node.clone(), why: why.clone() }),
         Seen::Answers(_) => None,
     };
-    look.nodes.iter().filter_map(silent).collect()
+    observation.nodes.iter().filter_map(silent).collect()
 }
 
-fn not_ready_ones(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
+fn not_ready_ones(observation: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
     if limits.leaves_out(Rule::Ready) {
         return Vec::new();
     }
     let waits = |(node, report): (&NodeName, &Report)| {
         Some(UnsafeReason::NotReady { node: node.clone(), why: not_ready(report)? })
     };
-    look.answering().filter_map(waits).collect()
+    observation.answering().filter_map(waits).collect()
 }
 
 /// Nodes that answer and lack something that others keep for them. Of one that is silent that goes without saying.
-fn behind(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
+fn behind(observation: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
     let mut reasons = Vec::new();
-    for (node, _) in look.answering() {
+    for (node, _) in observation.answering() {
         let keep = |report: &Report| report.hints.get(node).copied().unwrap_or(0);
-        let writes: u64 = look.answering().map(|(_, report)| keep(report)).sum();
+        let writes: u64 = observation.answering().map(|(_, report)| keep(report)).sum();
         if writes > 0 && !limits.leaves_out(Rule::Hints) {
-            let at = look.answering().filter(|(_, report)| keep(report) > 0).map(|(other, _)| other.clone()).collect();
+            let at = observation
+                .answering()
+                .filter(|(_, report)| keep(report) > 0)
+                .map(|(other, _)| other.clone())
+                .collect();
             reasons.push(UnsafeReason::Hints { node: node.clone(), writes, at });
         }
-        let dirty = look.answering().filter(|(_, report)| report.dirty.contains(node));
+        let dirty = observation.answering().filter(|(_, report)| report.dirty.contains(node));
         let at: Vec<NodeName> = dirty.map(|(other, _)| other.clone()).collect();
         if !at.is_empty() && !limits.leaves_out(Rule::Dirty) {
             reasons.push(UnsafeReason::Dirty { node: node.clone(), at });
@@ -182,14 +188,14 @@ fn behind(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
 }
 
 /// Nodes that answer us, and that others take for gone or have no connection to.
-fn views(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
+fn views(observation: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
     if limits.leaves_out(Rule::Views) {
         return Vec::new();
     }
     let mut reasons = Vec::new();
-    for (node, _) in look.answering() {
-        for (observer, told) in look.told_of(node) {
-            let state = match told {
+    for (node, _) in observation.answering() {
+        for (observer, reported) in observation.reported_about(node) {
+            let state = match reported {
                 None => "unknown".to_owned(),
                 Some(member) if !member.alive => member.state.clone(),
                 Some(member) if !member.connected => "not connected".to_owned(),
@@ -203,29 +209,30 @@ fn views(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
 
 /// Whether partitions move, the nodes have different rings, or one knows of another's that is older or newer. While a
 /// copy moves it counts only where two nodes are there, and a restart makes what moves to a node wait for it.
-fn ring_change(look: &Observation, excused: &BTreeSet<&NodeName>, limits: &Limits) -> Option<UnsafeReason> {
+fn ring_change(observation: &Observation, excused: &BTreeSet<&NodeName>, limits: &Limits) -> Option<UnsafeReason> {
     if limits.leaves_out(Rule::RingChange) {
         return None;
     }
-    let moving = look.ring.as_ref().map_or(0, |ring| ring.moving);
+    let moving = observation.ring.as_ref().map_or(0, |ring| ring.moving);
     // One that is bad already may be what the others wait for.
     if let (true, partitions @ 1..) = (excused.is_empty(), moving) {
         return Some(UnsafeReason::Moving { partitions });
     }
-    let mut told: BTreeMap<&(u64, String), Vec<NodeName>> = BTreeMap::new();
-    for (node, report) in look.answering().filter(|(node, _)| !excused.contains(node)) {
-        told.entry(&report.epoch).or_default().push(node.clone());
+    let mut reported: BTreeMap<&(u64, String), Vec<NodeName>> = BTreeMap::new();
+    for (node, report) in observation.answering().filter(|(node, _)| !excused.contains(node)) {
+        reported.entry(&report.epoch).or_default().push(node.clone());
     }
-    if told.len() <= 1 {
+    if reported.len() <= 1 {
         return None;
     }
-    let epochs = told.into_iter().map(|((epoch, _), nodes)| (*epoch, nodes)).collect();
+    let epochs = reported.into_iter().map(|((epoch, _), nodes)| (*epoch, nodes)).collect();
     Some(UnsafeReason::RingChange { epochs })
 }
 
 /// Clocks that are surely further from the middle one than allowed.
-fn clocks(look: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
-    let mut offsets: Vec<_> = look.answering().filter_map(|(node, report)| Some((node, report.clock?))).collect();
+fn clocks(observation: &Observation, limits: &Limits) -> Vec<UnsafeReason> {
+    let mut offsets: Vec<_> =
+        observation.answering().filter_map(|(node, report)| Some((node, report.clock?))).collect();
     offsets.sort_by_key(|(_, clock)| clock.micros);
     let Some((_, middle)) = offsets.get(offsets.len() / 2).copied() else { return Vec::new() };
     if limits.leaves_out(Rule::Clocks) {

@@ -27,17 +27,17 @@ fn six() -> Observation {
     Observation { nodes: names.iter().map(node).collect(), ring: Some(Ring { epoch: 7, partitions, moving: 0 }) }
 }
 
-fn report<'a>(look: &'a mut Observation, node: &str) -> &'a mut Report {
-    match look.nodes.get_mut(&name(node)) {
+fn report<'a>(observation: &'a mut Observation, node: &str) -> &'a mut Report {
+    match observation.nodes.get_mut(&name(node)) {
         Some((_, Seen::Answers(report))) => report,
         other => panic!("{node}: {other:?}"),
     }
 }
 
-fn silence(look: &mut Observation, node: &str) {
-    let seen = look.nodes.get_mut(&name(node)).expect("a node");
+fn silence(observation: &mut Observation, node: &str) {
+    let seen = observation.nodes.get_mut(&name(node)).expect("a node");
     seen.1 = Seen::Silent { why: "connection refused".to_owned() };
-    for (_, seen) in look.nodes.values_mut() {
+    for (_, seen) in observation.nodes.values_mut() {
         if let Seen::Answers(report) = seen
             && let Some(member) = report.members.get_mut(&name(node))
         {
@@ -46,23 +46,23 @@ fn silence(look: &mut Observation, node: &str) {
     }
 }
 
-fn reasons(look: &Observation, taken: &[&str]) -> Vec<String> {
+fn reasons(observation: &Observation, taken: &[&str]) -> Vec<String> {
     let taken: Vec<NodeName> = taken.iter().map(|node| name(node)).collect();
-    let health = Health::of(look);
+    let health = Health::of(observation);
     let bad = taken.iter().all(|node| health.unwell.contains(node));
-    let reasons = forbids(look, &taken, bad, Consent::default(), &Limits::default());
+    let reasons = forbids(observation, &taken, bad, Consent::default(), &Limits::default());
     reasons.iter().map(|reason| format!("{reason}. {}", reason.way_out())).collect()
 }
 
 #[test]
 fn while_partitions_move_only_a_bad_node_may_go() {
-    let mut look = six();
-    look.ring.as_mut().expect("a ring").moving = 2;
-    let told =
+    let mut observation = six();
+    observation.ring.as_mut().expect("a ring").moving = 2;
+    let reported =
         "2 copies of partitions are on their way to another node. wait until nothing moves any more: kvctl ring show";
-    assert_eq!(reasons(&look, &["a1"]), [told]);
-    silence(&mut look, "a1");
-    assert!(!reasons(&look, &["a1"]).contains(&told.to_owned()));
+    assert_eq!(reasons(&observation, &["a1"]), [reported]);
+    silence(&mut observation, "a1");
+    assert!(!reasons(&observation, &["a1"]).contains(&reported.to_owned()));
 }
 
 #[test]
@@ -78,11 +78,11 @@ fn a_sound_cluster_lets_any_zone_go_and_no_two() {
 }
 
 #[test]
-fn a_missing_replica_is_told_with_what_it_costs() {
-    let mut look = six();
-    silence(&mut look, "a2");
+fn a_missing_replica_is_reported_with_what_it_costs() {
+    let mut observation = six();
+    silence(&mut observation, "a2");
     assert_eq!(
-        reasons(&look, &["b1"]),
+        reasons(&observation, &["b1"]),
         [
             "a2 does not answer: connection refused. bring a2 back: kvctl cluster up, or kvctl rolling-restart --node a2",
             "1 partition would have 1 of 3 replicas without b1 and needs 2 (a2 is not there already). \
@@ -90,58 +90,62 @@ fn a_missing_replica_is_told_with_what_it_costs() {
         ]
     );
     let consent = Consent { start_stopped: true, ..Consent::default() };
-    assert_eq!(forbids(&look, &[name("a2")], true, consent, &Limits::default()), [], "it may be started itself");
+    assert_eq!(forbids(&observation, &[name("a2")], true, consent, &Limits::default()), [], "it may be started itself");
 }
 
 #[test]
 fn everything_else_that_forbids_has_its_words() {
     let check = |spoil: fn(&mut Observation), expected: &str| {
-        let mut look = six();
-        spoil(&mut look);
-        let found = reasons(&look, &["c1"]);
+        let mut observation = six();
+        spoil(&mut observation);
+        let found = reasons(&observation, &["c1"]);
         assert_eq!(found.first().map(String::as_str), Some(expected), "{found:?}");
     };
     check(
-        |look| report(look, "a1").not_ready = Some("the disk is full".to_owned()),
+        |observation| report(observation, "a1").not_ready = Some("the disk is full".to_owned()),
         "a1 is not ready: the disk is full. \
          see what a1 says: kvctl logs; restart it alone: kvctl rolling-restart --node a1",
     );
     check(
-        |look| report(look, "a1").hints = BTreeMap::from([(name("b1"), 41)]),
+        |observation| report(observation, "a1").hints = BTreeMap::from([(name("b1"), 41)]),
         "b1 lacks 41 writes that a1 keeps for it. wait until it has them: kvctl cluster status",
     );
     check(
-        |look| report(look, "a1").dirty.extend([name("b1")]),
+        |observation| report(observation, "a1").dirty.extend([name("b1")]),
         "b1 lacks more than hints can hold; a1 keeps whole partitions for it. \
          wait until it has them: kvctl cluster status",
     );
     check(
-        |look| report(look, "a1").epoch = (8, "other".to_owned()),
+        |observation| report(observation, "a1").epoch = (8, "other".to_owned()),
         "the ring is changing: a2, b1 and 3 more at epoch 7, a1 at epoch 8. \
          wait until all nodes have the same ring: kvctl ring show",
     );
     check(
-        |look| {
+        |observation| {
             for node in ["a1", "a2", "b1"] {
                 let micros = if node == "a1" { -3_200_000 } else { 0 };
                 let uncertainty = std::time::Duration::from_millis(2);
-                report(look, node).clock = Some(crate::rolling::observation::ClockOffset { micros, uncertainty });
+                report(observation, node).clock =
+                    Some(crate::rolling::observation::ClockOffset { micros, uncertainty });
             }
         },
         "the clock of a1 is 3200 ms behind those of the others (± 4 ms), more than 500 ms. \
          set the clock of a1: its time service does not do its work",
     );
     check(
-        |look| report(look, "a1").members.get_mut(&name("b1")).expect("a member").connected = false,
-        "b1 answers, and to a1 it is not connected. mend the network between a1 and b1: kvctl node list",
+        |observation| report(observation, "a1").members.get_mut(&name("b1")).expect("a member").connected = false,
+        "b1 answers, and to a1 it is not connected. repair the network between a1 and b1: kvctl node list",
     );
-    check(|look| look.ring = None, "no node tells who holds which partition. form the ring: kvctl cluster up");
+    check(
+        |observation| observation.ring = None,
+        "no node tells who holds which partition. form the ring: kvctl cluster up",
+    );
 }
 
 #[test]
-fn the_worst_partition_is_told() {
-    let look = six();
-    let found = impact(&look, &[name("a1")], &Health::of(&look), Consent::default());
+fn the_worst_partition_is_reported() {
+    let observation = six();
+    let found = impact(&observation, &[name("a1")], &Health::of(&observation), Consent::default());
     assert_eq!((found.partitions, found.endangered, found.of, found.needed, found.zones), (2, 0, 3, 2, 2));
     assert_eq!((found.worst, found.left), (Some(0), vec![name("b1"), name("c2")]));
 }

@@ -50,7 +50,7 @@ pub enum Error {
         /// Its mode.
         mode: u32,
         /// The mode it should have.
-        wanted: u32,
+        desired: u32,
     },
     /// It is another user's.
     #[error("{} belongs to user {owner}, and this is user {user}", path.display())]
@@ -225,9 +225,9 @@ impl Folder {
     pub fn prepare(&self) -> Result<Lock, Error> {
         Self::ensure_dir(&self.root)?;
         // Not even a lock is put beside what is somebody else's.
-        self.refuse_strangers(false)?;
+        self.refuse_unmanaged(false)?;
         let lock = self.lock()?;
-        self.refuse_strangers(true)?;
+        self.refuse_unmanaged(true)?;
         let trial = self.root.join(TRIAL);
         let written = write_private(&trial, b"");
         drop(fs::remove_file(&trial));
@@ -237,7 +237,7 @@ impl Folder {
 
     /// A folder without `cluster.json` is ours only if it holds nothing but what a first start leaves that did not
     /// come so far. Until the lock is held, one that has a lock file may be in the making and is not judged.
-    fn refuse_strangers(&self, locked: bool) -> Result<(), Error> {
+    fn refuse_unmanaged(&self, locked: bool) -> Result<(), Error> {
         if self.cluster_file().exists() {
             return Ok(());
         }
@@ -362,7 +362,7 @@ pub fn read_bounded(path: &Path, most: u64) -> Result<Option<Vec<u8>>, Error> {
 ///
 /// # Errors
 /// It is another user's or open to others.
-pub fn check_private(path: &Path, wanted: u32) -> Result<(), Error> {
+pub fn check_private(path: &Path, desired: u32) -> Result<(), Error> {
     let metadata = match fs::metadata(path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -374,7 +374,7 @@ pub fn check_private(path: &Path, wanted: u32) -> Result<(), Error> {
     }
     let mode = metadata.mode() & 0o777;
     if mode & 0o077 != 0 {
-        return Err(Error::Open { path: path.to_owned(), mode, wanted });
+        return Err(Error::Open { path: path.to_owned(), mode, desired });
     }
     Ok(())
 }
@@ -418,11 +418,11 @@ mod tests {
         fs::write(folder.cluster_file(), "{").expect("written");
         assert!(matches!(folder.load(), Err(Error::HalfWritten { .. })));
         fs::set_permissions(folder.root(), fs::Permissions::from_mode(0o755)).expect("changed");
-        assert!(matches!(folder.prepare(), Err(Error::Open { mode: 0o755, wanted: 0o700, .. })));
+        assert!(matches!(folder.prepare(), Err(Error::Open { mode: 0o755, desired: 0o700, .. })));
     }
 
     #[test]
-    fn the_second_kvctl_is_told_of_the_first() {
+    fn the_second_kvctl_is_reported_of_the_first() {
         let temporary = tempfile::tempdir().expect("a folder");
         let folder = folder(&temporary);
         let lock = folder.prepare().expect("free");

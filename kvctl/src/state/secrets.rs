@@ -361,7 +361,7 @@ mod tests {
         std::fs::set_permissions(folder.admin_token_file(), open).expect("changed");
         assert!(matches!(
             ensure(&folder, &topology, true),
-            Err(Error::State(state::Error::Open { mode: 0o644, wanted: 0o600, .. }))
+            Err(Error::State(state::Error::Open { mode: 0o644, desired: 0o600, .. }))
         ));
     }
 }

@@ -177,7 +177,7 @@ impl Ui {
         say(&self.caller.complete(text.as_ref()));
     }
 
-    /// A word in a colour, if colours are wanted.
+    /// A word in a colour, if colours are desired.
     #[must_use]
     pub fn paint(&self, tone: Tone, text: &str) -> String {
         if !self.color {

@@ -29,8 +29,8 @@ impl Census {
     /// Looks at everything.
     pub(crate) fn take(client: Client) -> Self {
         let mut census = Self::default();
-        network::look(client, &mut census);
-        services::look(client, &mut census);
+        network::observe(client, &mut census);
+        services::observe(client, &mut census);
         census.lines.sort();
         census.tags.sort();
         census
@@ -43,12 +43,12 @@ impl Census {
 
     /// Asserts that this is exactly what is there, and says what is missing and what is too much.
     #[track_caller]
-    pub(crate) fn is(&self, wanted: &[String], context: &dyn std::fmt::Display) {
-        let missing: Vec<&String> = wanted.iter().filter(|line| !self.lines.contains(line)).collect();
-        let mut left = wanted.to_vec();
+    pub(crate) fn is(&self, desired: &[String], context: &dyn std::fmt::Display) {
+        let missing: Vec<&String> = desired.iter().filter(|line| !self.lines.contains(line)).collect();
+        let mut left = desired.to_vec();
         let mut extra = Vec::new();
         for line in &self.lines {
-            match left.iter().position(|wanted| wanted == line) {
+            match left.iter().position(|desired| desired == line) {
                 Some(index) => drop(left.swap_remove(index)),
                 None => extra.push(line),
             }

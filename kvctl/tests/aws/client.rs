@@ -90,11 +90,11 @@ impl Client {
         self.send("POST", "/", service, &headers, document.to_string().as_bytes())
     }
 
-    /// The answer to `GetParameter` for one of the machines, as its role allows it.
-    pub(crate) fn parameter_for(&self, machine: &str, name: &str) -> Reply {
+    /// The answer to `GetParameter` for one of the instances, as its role allows it.
+    pub(crate) fn parameter_for(&self, instance: &str, name: &str) -> Reply {
         let headers = [("Content-Type", "application/x-amz-json-1.1"), ("X-Amz-Target", "AmazonSSM.GetParameter")];
         let document = serde_json::json!({ "Name": name, "WithDecryption": true });
-        self.send_as(machine, "POST", "/", "ssm", &headers, document.to_string().as_bytes())
+        self.send_as(instance, "POST", "/", "ssm", &headers, document.to_string().as_bytes())
     }
 
     /// A request to S3.

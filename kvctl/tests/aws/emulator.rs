@@ -84,10 +84,10 @@ fn start(python: &Path) -> Emulator {
         .spawn()
         .expect("python starts");
     let mut line = String::new();
-    let told = process.stdout.take().map(|stdout| BufReader::new(stdout).read_line(&mut line));
+    let reported = process.stdout.take().map(|stdout| BufReader::new(stdout).read_line(&mut line));
     let port = line.trim().parse();
     let Ok(port) = port else {
-        panic!("the emulator told {line:?} ({told:?}) and not its port; try: {} {launcher} 5000", python.display());
+        panic!("the emulator told {line:?} ({reported:?}) and not its port; try: {} {launcher} 5000", python.display());
     };
     Emulator { process, client: Client { address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)) } }
 }
@@ -136,7 +136,7 @@ fn leaving_interfaces(ipv4: &str, ipv6: &str) -> Vec<String> {
 }
 
 #[test]
-fn routes_that_leave_the_machine_are_seen() {
+fn routes_that_leave_the_instance_are_seen() {
     let ipv4 = "Iface\tDestination\tGateway\neth0\t00000000\t0100000A\nlo\t0000007F\t00000000\n";
     let ipv6 = "00000000000000000000000000000001 80 00 00 00 00 00 00 lo\nfe80 40 00 00 00 00 00 00 eth1\n";
     assert_eq!(leaving_interfaces(ipv4, ipv6), ["eth0", "eth1"]);

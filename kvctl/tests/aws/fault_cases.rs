@@ -64,8 +64,8 @@ fn check(bed: &Bed, fault: &Fault) {
     match fault.expect {
         Expect::Converges => {
             run.exits(0);
-            let told = format!("{}{}", run.stdout, run.stderr).to_lowercase();
-            assert!(!told.contains("not allowed") && !told.contains("permission to"), "{run}");
+            let reported = format!("{}{}", run.stdout, run.stderr).to_lowercase();
+            assert!(!reported.contains("not allowed") && !reported.contains("permission to"), "{run}");
         }
         Expect::Exits { code, says } | Expect::Refuses { code, says } => {
             run.exits(code);
@@ -79,8 +79,8 @@ fn check(bed: &Bed, fault: &Fault) {
             bed.kvctl_with(line, Vec::new(), 0).exits(0);
         }
     }
-    let wanted = if fault.during == During::Up { reference() } else { Vec::new() };
-    bed.census().is(&wanted, &run);
+    let desired = if fault.during == During::Up { reference() } else { Vec::new() };
+    bed.census().is(&desired, &run);
     if fault.during == During::Up {
         let quiet = bed.kvctl_with(UP, Vec::new(), 0);
         quiet.exits(0);
@@ -155,21 +155,21 @@ struct Figures {
 
 fn mixed(bed: &Bed, seed: u64, figures: &Figures) {
     bed.clear();
-    for (line, wanted, salt) in [(UP, reference(), 0), (DOWN, Vec::new(), 1_000_000)] {
+    for (line, desired, salt) in [(UP, reference(), 0), (DOWN, Vec::new(), 1_000_000)] {
         let (rules, settings) = mixture(seed + salt);
         bed.proxy.begin(rules, seed);
         bed.client().set(&settings);
         let run = bed.kvctl(line);
         assert!(run.exit.is_some_and(|code| HONEST.contains(&code)), "seed {seed}: {run}");
-        let told = run.exit == Some(0) || run.stderr.contains("again");
-        assert!(told, "seed {seed}: it does not say how to go on: {run}");
+        let reported = run.exit == Some(0) || run.stderr.contains("again");
+        assert!(reported, "seed {seed}: it does not say how to go on: {run}");
         figures.faults.fetch_add(bed.proxy.hits().iter().sum(), Ordering::Relaxed);
         let ended = if run.exit == Some(0) { &figures.converged } else { &figures.ended };
         ended.fetch_add(1, Ordering::Relaxed);
         bed.client().set(&normal());
         let again = bed.kvctl_with(line, Vec::new(), 0);
         assert_eq!(again.exit, Some(0), "seed {seed}: first {run}\nthen {again}");
-        bed.census().is(&wanted, &format!("seed {seed}: first {run}\nthen {again}"));
+        bed.census().is(&desired, &format!("seed {seed}: first {run}\nthen {again}"));
     }
 }
 

@@ -53,8 +53,9 @@ pub(crate) struct Run {
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The plan and what went well fill pages; what matters is told at the end.
-        let told = |line: &&str| !line.starts_with("  create") && !line.starts_with("  delete") && !line.contains('✔');
-        let stderr: Vec<&str> = self.stderr.lines().filter(told).collect();
+        let reported =
+            |line: &&str| !line.starts_with("  create") && !line.starts_with("  delete") && !line.contains('✔');
+        let stderr: Vec<&str> = self.stderr.lines().filter(reported).collect();
         write!(f, "{}{}\nexit {:?} after {:.1?}", self.stdout, stderr.join("\n"), self.exit, self.took)
     }
 }
@@ -92,7 +93,7 @@ impl Bed {
         self.proxy.begin(Vec::new(), 0);
     }
 
-    /// Removes what kvctl remembers, as another machine of the same operator would not have it.
+    /// Removes what kvctl remembers, as another instance of the same operator would not have it.
     pub(crate) fn forget_state(&self) {
         let state = self.home.path().join("state");
         if state.exists() {
@@ -170,7 +171,7 @@ impl Bed {
     }
 }
 
-/// Times of the emulator that a machine does not notice, but a wrong order does.
+/// Times of the emulator that an instance does not notice, but a wrong order does.
 pub(crate) fn fast() -> Value {
     json!({
         "nat_pending": 0.05,

@@ -3,7 +3,7 @@
 //! `emulator` is moto with guards (`emulator/strict`), `conformance` proves each guard, `proxy` stands between kvctl
 //! and the emulator and makes the faults of `faults`, `harness` runs the kvctl program, `census` looks at what there
 //! is by Describes of its own. Nothing here can reach the real AWS: without KVCTL_TEST_ALLOW_ROUTES=1 the tests
-//! refuse to run where a route leaves the machine. Run them with `sh .ci/aws.sh`.
+//! refuse to run where a route leaves the instance. Run them with `sh .ci/aws.sh`.
 
 mod calls;
 mod census;
@@ -17,7 +17,7 @@ mod fault_cases;
 mod faults;
 mod foreign;
 mod harness;
-mod machines;
+mod instances;
 mod network;
 mod operator;
 mod proxy;

@@ -24,7 +24,7 @@ fn up_gives_the_reference_network_and_nothing_else() {
     assert_tags(&census);
 }
 
-/// Every resource that can carry tags carries these, and nothing else but a machine's digest of its user data and the address
+/// Every resource that can carry tags carries these, and nothing else but an instance's digest of its user data and the address
 /// that may read a key.
 fn assert_tags(census: &Census) {
     let common = [
@@ -42,12 +42,12 @@ fn assert_tags(census: &Census) {
         let kind = whose.split(' ').next().unwrap_or_default();
         let mut more: Vec<&str> = tags.keys().map(String::as_str).collect();
         more.retain(|key| !common.iter().any(|(common, _)| common == key));
-        let wanted: &[&str] = match kind {
+        let desired: &[&str] = match kind {
             "instance" => &["Name", "kvstore:role", "kvstore:user-data"],
             "parameter" if whose.ends_with("/key.pem") => &["Name", "kvstore:address", "kvstore:role"],
             _ => &["Name", "kvstore:role"],
         };
-        assert_eq!(more, wanted, "{whose}");
+        assert_eq!(more, desired, "{whose}");
         let role = (kind.to_owned(), tags["kvstore:role"].clone());
         if let Some(other) = roles.insert(role.clone(), whose.clone()) {
             panic!("{role:?} is played by {whose} and {other}");

@@ -13,7 +13,7 @@ use kvnode::api::tokens::{Role, Token, Tokens};
 use serde_json::{Value, json};
 
 use crate::harness::{Bed, Run, UP};
-use crate::machines::{Machine, boot, install_plugin, program, told, with_addresses};
+use crate::instances::{Machine, boot, install_plugin, program, reported, with_addresses};
 
 fn running() -> Option<(MutexGuard<'static, ()>, Bed)> {
     let (turn, bed) = with_addresses()?;
@@ -47,11 +47,12 @@ fn seen_by_the_page(bed: &Bed) -> String {
     let mut child = command.env("PATH", bed.file("plugin")).stdout(Stdio::piped()).spawn().expect("kvctl runs");
     let mut line = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
-    let told: Value = serde_json::from_str(&line).expect("a document");
-    let link = told["url"].as_str().expect("a link");
-    let looks = format!("{}/looks.json", link.split_once("/?").expect("a secret").0);
-    let seen =
-        Command::new("curl").args(["-s", "--noproxy", "*", "-m", "30", "-b", "/dev/null", link, &looks]).output();
+    let reported: Value = serde_json::from_str(&line).expect("a document");
+    let link = reported["url"].as_str().expect("a link");
+    let observations = format!("{}/looks.json", link.split_once("/?").expect("a secret").0);
+    let seen = Command::new("curl")
+        .args(["-s", "--noproxy", "*", "-m", "30", "-b", "/dev/null", link, &observations])
+        .output();
     let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a process id"));
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("a child of this test");
     child.wait().expect("a child of this test");
@@ -89,25 +90,25 @@ fn nodes_in_aws_are_reached_through_session_manager() {
     bed.client().reset();
 }
 
-fn of_all(machines: &[Machine], file: &str) -> Vec<String> {
-    machines.iter().map(|machine| machine.read(file)).collect()
+fn of_all(instances: &[Machine], file: &str) -> Vec<String> {
+    instances.iter().map(|instance| instance.read(file)).collect()
 }
 
 /// `GetParameter` of AWS's service model names no error for a refusal: `AccessDeniedException` is common to all actions.
 #[test]
-fn a_machine_reads_the_key_of_its_own_node_and_of_no_other() {
+fn an_instance_reads_the_key_of_its_own_node_and_of_no_other() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
     let client = bed.client();
-    let machine = |address: &str| {
+    let instance = |address: &str| {
         let asked = [("Filter.1.Name", "private-ip-address"), ("Filter.1.Value.1", address)];
         client.ec2("DescribeInstances", &asked).value("instanceId")
     };
-    let machines = || ["10.0.0.11", "10.0.32.11"].map(machine);
-    let before = machines();
+    let instances = || ["10.0.0.11", "10.0.32.11"].map(instance);
+    let before = instances();
     let [a1, b1] = &before;
-    let reads = |machine: &str, path: &str| {
-        let reply = client.parameter_for(machine, &format!("/kvstore-dev/{path}"));
+    let reads = |instance: &str, path: &str| {
+        let reply = client.parameter_for(instance, &format!("/kvstore-dev/{path}"));
         assert!(reply.status == 200 || reply.code() == "AccessDeniedException", "{}", reply.body);
         reply.status == 200
     };
@@ -116,11 +117,11 @@ fn a_machine_reads_the_key_of_its_own_node_and_of_no_other() {
             assert!(reads(a1, path) && reads(b1, path), "{path}");
         }
         [(a1, "a1"), (b1, "b1"), (a1, "b1"), (b1, "a1")]
-            .map(|(machine, node)| reads(machine, &format!("nodes/{node}/key.pem")))
+            .map(|(instance, node)| reads(instance, &format!("nodes/{node}/key.pem")))
     };
     assert_eq!(keys(), [true, true, false, false]);
 
-    // As release 0.1.0 left it: one policy for all keys, and no addresses on them. `up` mends it, and stops nothing.
+    // As release 0.1.0 left it: one policy for all keys, and no addresses on them. `up` repairs it, and stops nothing.
     let arn = "arn:aws:ssm:us-east-1:123456789012:parameter/kvstore-dev/*";
     let statement = json!({ "Effect": "Allow", "Action": ["ssm:GetParameter"], "Resource": [arn] });
     let policy = json!({ "Version": "2012-10-17", "Statement": [statement] }).to_string();
@@ -135,20 +136,20 @@ fn a_machine_reads_the_key_of_its_own_node_and_of_no_other() {
     assert_eq!(keys(), [true; 4]);
     bed.kvctl(UP).exits(0);
     assert_eq!(keys(), [true, true, false, false]);
-    assert_eq!(machines(), before, "the same machines go on");
+    assert_eq!(instances(), before, "the same machines go on");
 }
 
 #[test]
 fn tokens_certificates_and_logs_of_nodes_in_aws() {
     let Some((_turn, bed)) = running() else { return };
-    let machines = Machine::all(&bed);
-    let processes = of_all(&machines, "pid");
+    let instances = Machine::all(&bed);
+    let processes = of_all(&instances, "pid");
 
     let run = bed.kvctl("token create app --role write");
-    assert_eq!(run.exit, Some(0), "{run}\n{}", told(&bed));
+    assert_eq!(run.exit, Some(0), "{run}\n{}", reported(&bed));
     assert!(run.stderr.contains("a1, b1, c1 read it again now"), "{run}");
     std::fs::write(bed.file("app"), &run.stdout).expect("written");
-    assert_eq!(reads(&bed, "app"), [Some(0)].into(), "{}", told(&bed));
+    assert_eq!(reads(&bed, "app"), [Some(0)].into(), "{}", reported(&bed));
 
     // A company's applications: more than one parameter holds, and more than release 0.1.0 reads.
     let mut list = std::fs::read_to_string(folder(&bed).join("tokens")).expect("a list");
@@ -165,8 +166,8 @@ fn tokens_certificates_and_logs_of_nodes_in_aws() {
     bed.kvctl("token revoke app").exits(0);
     assert_eq!(reads(&bed, "app"), [Some(15)].into(), "it was revoked");
     std::fs::write(bed.file("last"), token(999).secret_text()).expect("written");
-    assert_eq!(reads(&bed, "last"), [Some(0)].into(), "{}", told(&bed));
-    for list in of_all(&machines, "etc/kvstore/credentials/tokens") {
+    assert_eq!(reads(&bed, "last"), [Some(0)].into(), "{}", reported(&bed));
+    for list in of_all(&instances, "etc/kvstore/credentials/tokens") {
         assert_eq!(Tokens::parse(&list).expect("a list").entries().len(), 1001, "no token of root's is left");
     }
     // The parts are no resources of their own: nothing differs.
@@ -182,9 +183,9 @@ fn tokens_certificates_and_logs_of_nodes_in_aws() {
     bed.kvctl(UP).exits(0);
     assert_eq!(reads(&bed, "last"), [Some(15)].into());
 
-    let certificates = of_all(&machines, "etc/kvstore/credentials/certificate.pem");
+    let certificates = of_all(&instances, "etc/kvstore/credentials/certificate.pem");
     bed.kvctl("certs renew --node b1").exits(0);
-    let renewed = of_all(&machines, "etc/kvstore/credentials/certificate.pem");
+    let renewed = of_all(&instances, "etc/kvstore/credentials/certificate.pem");
     assert_eq!(certificates.iter().zip(&renewed).filter(|(before, after)| before != after).count(), 1);
     let run = bed.kvctl("certs show");
     assert!(run.exit == Some(0) && run.stdout.matches("days left").count() == 4, "{run}");
@@ -194,6 +195,6 @@ fn tokens_certificates_and_logs_of_nodes_in_aws() {
     let nodes: BTreeSet<&str> =
         ["a1", "b1", "c1"].into_iter().filter(|node| run.stdout.contains(&format!("{node:?}"))).collect();
     assert_eq!((run.stdout.lines().count(), nodes.len()), (30, 3), "{run}");
-    assert_eq!(of_all(&machines, "pid"), processes, "no node was restarted");
+    assert_eq!(of_all(&instances, "pid"), processes, "no node was restarted");
     bed.client().reset();
 }

@@ -1,11 +1,11 @@
-//! A roll of machines that are there: through their agents, with a load balancer that follows, and what is refused.
+//! A roll of instances that are there: through their agents, with a load balancer that follows, and what is refused.
 //!
-//! `emulator/strict/stand_ins.py` says what of a machine is real.
+//! `emulator/strict/stand_ins.py` says what of an instance is real.
 
 use std::process::Command;
 
 use crate::harness::UP;
-use crate::machines::{Machine, boot, in_service, program, told, with_addresses};
+use crate::instances::{Machine, boot, in_service, program, reported, with_addresses};
 
 #[test]
 fn nodes_in_aws_are_rolled_through_their_agents() {
@@ -17,20 +17,20 @@ fn nodes_in_aws_are_rolled_through_their_agents() {
     assert!(run.stdout.contains("agent takes no commands"), "machines that never came up: {run}");
 
     boot(&bed);
-    let machines = Machine::all(&bed);
-    let before: Vec<_> = machines.iter().map(Machine::state).collect();
+    let instances = Machine::all(&bed);
+    let before: Vec<_> = instances.iter().map(Machine::state).collect();
     program(&bed.file("next"), 2);
     let run = bed.kvctl("rolling-restart --upgrade next --certs --dwell 0s");
-    assert_eq!(run.exit, Some(0), "{run}\n{}", told(&bed));
+    assert_eq!(run.exit, Some(0), "{run}\n{}", reported(&bed));
     assert_eq!(in_service(bed.client()), 3, "{run}");
-    for (machine, before) in machines.iter().zip(before) {
-        let after = machine.state();
+    for (instance, before) in instances.iter().zip(before) {
+        let after = instance.state();
         assert!(after.iter().zip(&before).all(|(after, before)| after != before), "{run}");
         assert!(after[1].contains("release 2"), "{run}");
-        assert!(!machine.read("etc/kvstore/credentials/tokens").contains("root-of-this-machine"), "{run}");
+        assert!(!instance.read("etc/kvstore/credentials/tokens").contains("root-of-this-machine"), "{run}");
     }
 
-    let pid = machines[0].read("pid");
+    let pid = instances[0].read("pid");
     assert!(Command::new("kill").args(["-KILL", pid.trim()]).status().is_ok_and(|status| status.success()));
     let run = bed.kvctl("rolling-restart --dry-run");
     run.exits(13);

@@ -172,13 +172,13 @@ impl Cluster {
     }
 
     /// Waits until all nodes are ready and see each other.
-    pub(crate) fn await_level(&self) {
+    pub(crate) fn await_in_sync(&self) {
         for [name, _, _] in NODES {
             wait_until(|| {
                 let view = self.call(name, "/v1/cluster", &[])?;
                 let view: serde_json::Value = serde_json::from_str(&view).map_err(|error| error.to_string())?;
-                let level = view["epoch"] != 0 && view["partition_status"]["ok"] == view["partitions"];
-                if level && view["this_node"]["hint_bytes"] == 0 { Ok(()) } else { Err(format!("{name}: {view}")) }
+                let in_sync = view["epoch"] != 0 && view["partition_status"]["ok"] == view["partitions"];
+                if in_sync && view["this_node"]["hint_bytes"] == 0 { Ok(()) } else { Err(format!("{name}: {view}")) }
             });
         }
     }

@@ -56,7 +56,7 @@ fn kvctl_makes_a_cluster_of_six_hosts_and_takes_it_back() {
     let mut cluster = Cluster::boot();
     steps::bootstrap(&cluster);
     cluster.grow();
-    operator::strangers_are_left_alone(&cluster);
+    operator::unmanaged_hosts_are_left_alone(&cluster);
     operator::a_cluster_comes_and_goes(&cluster);
 }
 

@@ -104,7 +104,7 @@ impl<'a> Operator<'a> {
         assert!(plan.contains("NOTHING TO DO"), "{plan}");
     }
 
-    /// A node is broken and mended, and nothing of the drill stays on its machine. What clients saw of broken nodes, and
+    /// A node is broken and repaired, and nothing of the drill stays on its machine. What clients saw of broken nodes, and
     /// whether the node is the process that it was.
     fn drill(&self, kind: &str, name: &str) -> (Value, bool) {
         let host = self.cluster.host(name);
@@ -133,7 +133,7 @@ impl<'a> Operator<'a> {
 }
 
 /// Nodes of another authority are nobody's to take.
-pub(crate) fn strangers_are_left_alone(cluster: &Cluster) {
+pub(crate) fn unmanaged_hosts_are_left_alone(cluster: &Cluster) {
     let refused = Operator::new(cluster).run("cluster up -f cluster.yaml --kvnode kvnode").expect_err("not ours");
     assert!(refused.contains("is a node already"), "{refused}");
 }

@@ -30,7 +30,7 @@ fn nothing_changed(said: &str) {
 
 pub(crate) fn bootstrap(cluster: &Cluster) {
     let said = cluster.play("bootstrap.yml prometheus.yml --diff").expect("machines become nodes");
-    cluster.await_level();
+    cluster.await_in_sync();
     cluster.call("a1", "/v1/kv/k", &["--request", "PUT", "--data-binary", "first"]).expect("a write");
     assert_eq!(cluster.call("c1", "/v1/kv/k", &[]).as_deref(), Ok("first"));
     let journals = NODES.map(|[name, _, _]| cluster.host(name).run("journalctl --no-pager --quiet")).concat();
@@ -101,8 +101,8 @@ pub(crate) fn the_firewall_keeps_strangers_out(cluster: &Cluster) {
     cluster.host("watch").attempt(&dial(7946)).expect_err("who monitors is no peer");
     // Nor is everybody a client.
     cluster.lab.ip("addr add 10.0.254.1/16 dev br0");
-    let as_stranger = ["--interface", "10.0.254.1", "--connect-timeout", "3"];
-    cluster.call("a1", "/livez", &as_stranger).expect_err("a stranger is no client");
+    let unauthenticated = ["--interface", "10.0.254.1", "--connect-timeout", "3"];
+    cluster.call("a1", "/livez", &unauthenticated).expect_err("a stranger is no client");
 }
 
 pub(crate) fn prometheus_sees_the_nodes(cluster: &Cluster) {
@@ -139,7 +139,7 @@ pub(crate) fn a_power_cut_is_survived(cluster: &mut Cluster) {
     wait_until(|| cluster.call("a1", "/v1/kv/k", &put));
     let host = cluster.hosts.iter_mut().find(|host| host.name() == "b1").expect("a machine");
     host.start(&[]);
-    cluster.await_level();
+    cluster.await_in_sync();
     assert_eq!(cluster.call("b1", "/v1/kv/k", &[]).as_deref(), Ok("second"));
     let rules = cluster.host("b1").run("nft list table inet kvstore");
     assert!(rules.contains("policy drop"), "the firewall is back too: {rules}");

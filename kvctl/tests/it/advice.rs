@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use kvctl::advice::find;
 use kvctl::cli::{Cli, Command};
-use kvctl::commands::only_looks;
+use kvctl::commands::only_reads;
 
 use crate::cluster::Local;
 use crate::documents::{files, root};
@@ -79,7 +79,7 @@ fn is_safe(words: &[String]) -> bool {
     let Ok(cli) = Cli::try_parse_from(words) else { return false };
     let of_this_machine = !matches!(cli.command, Command::Verify(_) | Command::Compare(_) | Command::Inventory(_));
     let ends = !matches!(cli.command, Command::Dashboard(_) | Command::Top(_));
-    complete && of_this_machine && ends && only_looks(&cli.command)
+    complete && of_this_machine && ends && only_reads(&cli.command)
 }
 
 fn is_placeholder(word: &str) -> bool {

@@ -20,7 +20,7 @@ fn commands_without_a_cluster_say_how_to_make_one() {
 }
 
 #[test]
-fn a_bad_specification_is_told_at_once_with_its_lines() {
+fn a_bad_specification_is_reported_at_once_with_its_lines() {
     let home = Home::new();
     std::fs::write(home.path().join("cluster.yaml"), "cluster: dev\nreplica: 3\nports:\n  api: 80\n").expect("written");
     insta::assert_snapshot!(home.run("cluster plan -f cluster.yaml"), @r"
@@ -54,7 +54,7 @@ fn a_missing_daemon_changes_nothing() {
 }
 
 #[test]
-fn a_daemon_that_ends_at_once_is_told_with_its_last_words() {
+fn a_daemon_that_ends_at_once_is_reported_with_its_last_words() {
     let home = Home::new();
     let program = home.path().join("kvnode");
     std::fs::write(&program, "#!/bin/sh\necho cannot read the stars >&2\nexit 3\n").expect("written");

@@ -37,11 +37,11 @@ pub(crate) fn run(words: &[&str]) -> String {
     attempt(words).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// Waits until a look says `Ok`; the last `Err` is in the panic.
-pub(crate) fn wait_until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+/// Waits until an observation says `Ok`; the last `Err` is in the panic.
+pub(crate) fn wait_until<T>(mut observe: impl FnMut() -> Result<T, String>) -> T {
     let deadline = clock::monotonic_now() + LONG;
     loop {
-        match look() {
+        match observe() {
             Ok(done) => return done,
             Err(awaited) => assert!(clock::monotonic_now() < deadline, "still waiting after {LONG:?}: {awaited}"),
         }

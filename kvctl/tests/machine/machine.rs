@@ -91,20 +91,20 @@ impl Machine {
     }
 
     /// Waits until cloud-init ended, and how.
-    pub(crate) fn await_cloud_init(&self, wanted: &str) {
+    pub(crate) fn await_cloud_init(&self, desired: &str) {
         let status = wait_until(|| {
             let said = self.attempt("cloud-init status || true")?;
             let ended = said.contains("status: done") || said.contains("status: error");
             if ended { Ok(said) } else { Err(format!("{}: cloud-init {said}", self.name())) }
         });
-        assert!(status.contains(&format!("status: {wanted}")), "{status}\n{}", self.cloud_init_output());
+        assert!(status.contains(&format!("status: {desired}")), "{status}\n{}", self.cloud_init_output());
     }
 
     /// Waits until the user data said something.
-    pub(crate) fn await_output(&self, wanted: &str) {
+    pub(crate) fn await_output(&self, desired: &str) {
         wait_until(|| {
             let said = self.attempt("cat /var/log/cloud-init-output.log")?;
-            if said.contains(wanted) { Ok(()) } else { Err(format!("{wanted}; it said: {said}")) }
+            if said.contains(desired) { Ok(()) } else { Err(format!("{desired}; it said: {said}")) }
         });
     }
 

@@ -41,7 +41,7 @@ fn pairs<T: Copy>(of: &[T]) -> impl Iterator<Item = (T, T)> {
 
 /// A set as it is asked for.
 #[derive(Debug, Clone)]
-enum Wish {
+enum Shape {
     Blocks(Vec<Block>),
     Union(Box<Self>, Box<Self>),
     Intersection(Box<Self>, Box<Self>),
@@ -49,7 +49,7 @@ enum Wish {
     Replies(Box<Self>),
 }
 
-impl Wish {
+impl Shape {
     fn set(&self) -> PacketSet {
         match self {
             Self::Blocks(blocks) => PacketSet::of(blocks),
@@ -101,15 +101,15 @@ fn blocks() -> impl Strategy<Value = Vec<Block>> {
     vec(block, 0..4)
 }
 
-fn wishes() -> impl Strategy<Value = Wish> {
-    let pair = |of: BoxedStrategy<Wish>| (of.clone().prop_map(Box::new), of.prop_map(Box::new));
-    blocks().prop_map(Wish::Blocks).prop_recursive(3, 8, 2, move |inner| {
+fn shapes() -> impl Strategy<Value = Shape> {
+    let pair = |of: BoxedStrategy<Shape>| (of.clone().prop_map(Box::new), of.prop_map(Box::new));
+    blocks().prop_map(Shape::Blocks).prop_recursive(3, 8, 2, move |inner| {
         let inner = inner.boxed();
         prop_oneof![
-            pair(inner.clone()).prop_map(|(one, other)| Wish::Union(one, other)),
-            pair(inner.clone()).prop_map(|(one, other)| Wish::Intersection(one, other)),
-            pair(inner.clone()).prop_map(|(one, other)| Wish::Difference(one, other)),
-            inner.prop_map(|one| Wish::Replies(Box::new(one))),
+            pair(inner.clone()).prop_map(|(one, other)| Shape::Union(one, other)),
+            pair(inner.clone()).prop_map(|(one, other)| Shape::Intersection(one, other)),
+            pair(inner.clone()).prop_map(|(one, other)| Shape::Difference(one, other)),
+            inner.prop_map(|one| Shape::Replies(Box::new(one))),
         ]
     })
 }
@@ -118,12 +118,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn every_expression_holds_exactly_what_brute_force_says(wish in wishes(), other in wishes()) {
-        let (set, other_set) = (wish.set(), other.set());
+    fn every_expression_holds_exactly_what_brute_force_says(shape in shapes(), other in shapes()) {
+        let (set, other_set) = (shape.set(), other.set());
         let mut held = 0;
         let mut all_alike = true;
         for packet in UNIVERSE.iter() {
-            let expected = wish.holds(packet);
+            let expected = shape.holds(packet);
             prop_assert_eq!(set.contains(packet), expected, "{}", packet);
             all_alike &= expected == other.holds(packet);
             held += usize::from(expected);
@@ -131,12 +131,12 @@ proptest! {
         prop_assert_eq!(set.is_empty(), held == 0);
         prop_assert_eq!(set == PacketSet::all(), held == UNIVERSE.len());
         prop_assert_eq!(set == other_set, all_alike);
-        prop_assert_eq!(set.witness().map(|packet| (wish.holds(&packet), set.contains(&packet))),
+        prop_assert_eq!(set.witness().map(|packet| (shape.holds(&packet), set.contains(&packet))),
             (held > 0).then_some((true, true)));
     }
 
     #[test]
-    fn sets_obey_the_laws(one in wishes(), other in wishes(), third in wishes()) {
+    fn sets_obey_the_laws(one in shapes(), other in shapes(), third in shapes()) {
         let (a, b, c) = (one.set(), other.set(), third.set());
         let (both, rest) = (a.intersection(&b), a.difference(&b));
         prop_assert_eq!(&rest.union(&both), &a);

@@ -4,13 +4,13 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn told(set: &PacketSet) -> Vec<String> {
+fn reported(set: &PacketSet) -> Vec<String> {
     set.boxes().map(|one| one.to_string()).collect()
 }
 
 #[test]
 fn boxes_read_as_rules_do() {
-    let check = |blocks: &[Block], expected: &[&str]| assert_eq!(told(&PacketSet::of(blocks)), expected);
+    let check = |blocks: &[Block], expected: &[&str]| assert_eq!(reported(&PacketSet::of(blocks)), expected);
     check(&[], &[]);
     check(
         &[block("any", "0.0.0.0/0 ::/0", "0.0.0.0/0 ::/0", 0..=65535)],
@@ -35,7 +35,7 @@ fn boxes_read_as_rules_do() {
 }
 
 #[test]
-fn a_set_is_told_in_short() {
+fn a_set_is_reported_in_short() {
     let one = PacketSet::of(&[block("tcp", "10.0.0.0/8", "10.0.1.17/32", 22..=22)]);
     assert_eq!(format!("{one:?}"), "{tcp 10.0.0.0/8 -> 10.0.1.17 port 22}");
     let odd: Vec<Block> = (0..20).map(|port| block("tcp", "10.0.0.0/8", "10.0.1.17/32", 2 * port..=2 * port)).collect();

@@ -20,7 +20,7 @@ const CLASSES: [Class; 12] = [
     Class::Credentials,
     Class::Invalid,
 ];
-const DOINGS: [Doing; 5] = [Doing::Create, Doing::Find, Doing::Configure, Doing::Look, Doing::Delete];
+const DOINGS: [Doing; 5] = [Doing::Create, Doing::Find, Doing::Configure, Doing::Poll, Doing::Delete];
 
 /// What follows from the first failure, after a minute of failures, and after an hour.
 fn row(doing: Doing, class: Class) -> String {
@@ -30,7 +30,7 @@ fn row(doing: Doing, class: Class) -> String {
             Next::Again { .. } => "again",
             Next::Find => "find",
             Next::Ask { .. } => "ask",
-            Next::Look => "look",
+            Next::Poll => "look",
             Next::Stop => "stop",
         }
     });
@@ -158,7 +158,7 @@ proptest! {
                     prop_assert!(after >= Duration::from_millis(250) && after <= Duration::from_secs(20));
                     waited += after;
                 }
-                Next::Find | Next::Look | Next::Stop => break,
+                Next::Find | Next::Poll | Next::Stop => break,
             }
         }
         prop_assert!(waited <= limits.blocked + Duration::from_secs(20));

@@ -57,7 +57,7 @@ fn good(command: &Command) -> Answer {
         Operation::Create { .. } => Answer::Made(Ok(format!("eip-{}", command.step))),
         Operation::Find => Answer::Found(Ok(Vec::new())),
         Operation::Configure { .. } => Answer::Configured(Ok(())),
-        Operation::Look { .. } => Answer::Seen(Ok(Condition::Ready)),
+        Operation::Poll { .. } => Answer::Seen(Ok(Condition::Ready)),
         Operation::Delete { .. } => Answer::Deleted(Ok(())),
         Operation::Holders { .. } => Answer::Held(Ok(Vec::new())),
     }
@@ -195,7 +195,7 @@ fn nothing_found_for_long_enough_means_to_make_it_again_with_the_same_token() {
             None => now = machine.wake().expect("it goes on"),
         }
     }
-    assert!(now >= Limits::default().dwell, "{now:?}");
+    assert!(now >= Limits::default().soak, "{now:?}");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_damaged_or_forbidden_plan_is_refused() {
     let format = Plan { format: FORMAT + 1, ..plan(&[]) };
     assert_eq!(refusal(&format), NotApplicable::Format { format: FORMAT + 1 });
     let mut blocked = plan(&[&[]]);
-    blocked.blockers.push(crate::plan::Blocker::OtherWriter { id: "vpc-1".into(), writer: "terraform".into() });
+    blocked.blockers.push(crate::plan::Blocker::OtherManager { id: "vpc-1".into(), manager: "terraform".into() });
     assert!(matches!(refusal(&blocked), NotApplicable::Blocked { count: 1, .. }));
 }
 

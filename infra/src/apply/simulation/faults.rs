@@ -29,17 +29,17 @@ fn disturb(case: &mut Case, faults: Faults, up: bool) {
 
 /// Up, then down, each first under faults; gives what is wrong with either end.
 fn check(name: &str, seed: u64, faults: &Faults) -> Result<(), String> {
-    let told = |what: &str, wrong: Vec<String>| match wrong.is_empty() {
+    let reported = |what: &str, wrong: Vec<String>| match wrong.is_empty() {
         true => Ok(()),
         false => Err(format!("{name}, seed {seed}, {what}: {}", wrong.join("; "))),
     };
     let mut case = Case::new(seed, faults.clone());
     disturb(&mut case, faults.clone(), true);
     case.converge(true).map_err(|why| format!("{name}, seed {seed}, up: {why}"))?;
-    told("up", case.faults_of_up())?;
+    reported("up", case.faults_of_up())?;
     disturb(&mut case, faults.clone(), false);
     case.converge(false).map_err(|why| format!("{name}, seed {seed}, down: {why}"))?;
-    told("down", case.faults_of_down())
+    reported("down", case.faults_of_down())
 }
 
 fn check_seeds(name: &str, faults: impl Fn(u64) -> Faults) {
@@ -124,7 +124,7 @@ fn drift_is_planned_back() {
     ];
     let mut made = Case::new(4, Faults::calm());
     made.converge(true).unwrap_or_else(|why| panic!("{why}"));
-    for kind in can_vanish.into_iter().filter(|kind| made.wanted.iter().any(|one| one.key.kind == *kind)) {
+    for kind in can_vanish.into_iter().filter(|kind| made.desired.iter().any(|one| one.key.kind == *kind)) {
         let mut case = Case { world: made.world.clone(), ..Case::new(4, Faults::calm()) };
         let id = case.world.things().find(|thing| thing.spec.kind() == kind).map(|thing| thing.id.clone());
         case.world.take(&id.unwrap_or_else(|| panic!("there is a {kind}")));
@@ -169,18 +169,18 @@ fn a_stranger_in_the_way_of_a_removal_is_named_and_left() {
     if let Spec::Instance(instance) = &mut spec {
         instance.address = "10.0.31.200".parse().expect("an address");
     }
-    let stranger = Thing::settled("i-of-somebody-else", "somebody's", Tags::new(), spec);
-    case.world.put(stranger.clone());
+    let unmanaged = Thing::settled("i-of-somebody-else", "somebody's", Tags::new(), spec);
+    case.world.put(unmanaged.clone());
     assert!(!case.round(false));
     let outcome = case.outcomes.last().expect("a run");
     let named = outcome.failed.iter().any(|failure| match &failure.reason {
         Reason::Blocked { holders, waited_seconds, .. } => {
-            *waited_seconds >= 600 && holders.iter().any(|holder| holder.id == stranger.id && !holder.ours)
+            *waited_seconds >= 600 && holders.iter().any(|holder| holder.id == unmanaged.id && !holder.ours)
         }
         _ => false,
     });
     assert!(named, "{:?}", outcome.failed);
-    assert!(case.world.things().any(|thing| *thing == stranger), "it is left alone");
+    assert!(case.world.things().any(|thing| *thing == unmanaged), "it is left alone");
 }
 
 /// A run was killed after it made a gateway that nobody saw, and the next one made another: the first one holds the

@@ -20,7 +20,7 @@ fn wrong_after_up(left_out: Option<Measure>, faults: &Faults) -> usize {
 fn looking_after_an_unknown_outcome_prevents_duplicates() {
     let faults = Faults { lost_replies: 100, invisible: Duration::from_secs(8), ..Faults::calm() };
     assert_eq!(wrong_after_up(None, &faults), 0);
-    assert!(wrong_after_up(Some(Measure::LookAfterUnknown), &faults) > 0);
+    assert!(wrong_after_up(Some(Measure::FindAfterUnknown), &faults) > 0);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn waiting_for_gone_means_that_nothing_is_left_at_the_end_of_the_run() {
                 case.round(true);
                 case.limits.left_out = left_out;
                 let gone = |kind| kind == Kind::NatGateway || kind == Kind::Route;
-                case.wanted.retain(|resource| !gone(resource.key.kind));
+                case.desired.retain(|resource| !gone(resource.key.kind));
                 case.round(true);
                 case.faults_of_up().len()
             })
@@ -57,7 +57,7 @@ fn what_the_plan_deletes_is_never_adopted() {
                 let mut case = Case::new(seed, Faults::calm());
                 case.round(true);
                 case.limits.left_out = left_out;
-                for resource in &mut case.wanted {
+                for resource in &mut case.desired {
                     if let Spec::Certificate(certificate) = &mut resource.spec {
                         certificate.domain = "kv.example.org".to_owned();
                     }

@@ -26,10 +26,10 @@ const MOST_ROUNDS: u32 = 40;
 
 /// Everything that the reference network is made of.
 fn reference() -> Vec<Resource> {
-    wanted(Draft::default())
+    desired(Draft::default())
 }
 
-fn wanted(draft: Draft) -> Vec<Resource> {
+fn desired(draft: Draft) -> Vec<Resource> {
     let network = Network::parse(draft).expect("it can be built");
     resources(&network, &Inputs { account: "123456789012".to_owned(), artifact_sha256: "ab".repeat(32) })
 }
@@ -40,10 +40,10 @@ enum End {
     Killed,
 }
 
-/// One case: a world, what is wanted of it, and the runs.
+/// One case: a world, what is desired of it, and the runs.
 struct Case {
     world: World,
-    wanted: Vec<Resource>,
+    desired: Vec<Resource>,
     limits: Limits,
     chance: Chance,
     runs: u32,
@@ -57,10 +57,10 @@ struct Case {
 impl Case {
     fn new(seed: u64, faults: Faults) -> Self {
         let mut world = World::new(seed, faults);
-        strangers().into_iter().for_each(|thing| world.put(thing));
+        unmanaged().into_iter().for_each(|thing| world.put(thing));
         Self {
             world,
-            wanted: reference(),
+            desired: reference(),
             limits: Limits::default(),
             chance: Chance::new(!seed),
             runs: 0,
@@ -104,8 +104,8 @@ impl Case {
     /// Observes until it works, and plans.
     fn plan(&mut self, up: bool) -> Plan {
         loop {
-            match self.world.observe(CLUSTER, &self.wanted) {
-                Ok(observed) if up => return Plan::between(&self.wanted, &observed),
+            match self.world.observe(CLUSTER, &self.desired) {
+                Ok(observed) if up => return Plan::between(&self.desired, &observed),
                 Ok(observed) => return Plan::removal(&observed, false),
                 Err(_) => self.pass(Duration::from_secs(2)),
             }
@@ -152,34 +152,35 @@ impl Case {
     /// What is wrong with the world after everything was made: counted from the world itself, not from a plan.
     fn faults_of_up(&self) -> Vec<String> {
         let mut wrong = Vec::new();
-        for resource in &self.wanted {
+        for resource in &self.desired {
             let count = self.world.things().filter(|thing| plays(thing, resource)).count();
             if resource.key.kind.identity() != Identity::Content && count != 1 {
                 wrong.push(format!("{count} of {}", resource.key));
             }
         }
         for kind in Kind::ALL {
-            let made = self.world.things().filter(|thing| thing.spec.kind() == kind && !is_stranger(thing)).count();
-            let wanted = self.wanted.iter().filter(|resource| resource.key.kind == kind).count();
-            if made != wanted {
-                wrong.push(format!("{made} of kind {kind} instead of {wanted}"));
+            let made = self.world.things().filter(|thing| thing.spec.kind() == kind && !is_unmanaged(thing)).count();
+            let desired = self.desired.iter().filter(|resource| resource.key.kind == kind).count();
+            if made != desired {
+                wrong.push(format!("{made} of kind {kind} instead of {desired}"));
             }
         }
         let broken = self.world.things().filter(|thing| thing.broken.is_some());
         wrong.extend(broken.map(|thing| format!("{} does not work", thing.id)));
-        wrong.extend(self.harmed_strangers());
+        wrong.extend(self.harmed_unmanaged());
         wrong
     }
 
     /// What is left after everything was removed.
     fn faults_of_down(&self) -> Vec<String> {
-        let left = self.world.things().filter(|thing| !is_stranger(thing)).map(|thing| format!("{} is left", thing.id));
-        left.chain(self.harmed_strangers()).collect()
+        let left =
+            self.world.things().filter(|thing| !is_unmanaged(thing)).map(|thing| format!("{} is left", thing.id));
+        left.chain(self.harmed_unmanaged()).collect()
     }
 
-    fn harmed_strangers(&self) -> Vec<String> {
+    fn harmed_unmanaged(&self) -> Vec<String> {
         let here: BTreeMap<&str, &Thing> = self.world.things().map(|thing| (thing.id.as_str(), thing)).collect();
-        let harmed = strangers().into_iter().filter(|thing| here.get(thing.id.as_str()) != Some(&thing));
+        let harmed = unmanaged().into_iter().filter(|thing| here.get(thing.id.as_str()) != Some(&thing));
         harmed.map(|thing| format!("{} was touched", thing.id)).collect()
     }
 }
@@ -193,7 +194,7 @@ fn plays(thing: &Thing, resource: &Resource) -> bool {
 }
 
 /// Things of others in the same account, as like ours as can be.
-fn strangers() -> Vec<Thing> {
+fn unmanaged() -> Vec<Thing> {
     let vpc = Spec::Vpc(Vpc {
         cidr: "10.0.0.0/16".parse().expect("a network"),
         dns_support: true,
@@ -211,7 +212,7 @@ fn strangers() -> Vec<Thing> {
     ]
 }
 
-fn is_stranger(thing: &Thing) -> bool {
+fn is_unmanaged(thing: &Thing) -> bool {
     thing.id.starts_with("stranger-")
 }
 
@@ -219,12 +220,12 @@ fn is_stranger(thing: &Thing) -> bool {
 fn run(world: &mut World, plan: &Plan, command: &Command) -> Answer {
     let step = &plan.steps[command.step];
     let kind = step.kind();
-    let wanted = || resource(step).expect("only deletions want nothing, and they make nothing");
+    let desired = || resource(step).expect("only deletions want nothing, and they make nothing");
     match &command.operation {
-        Operation::Create { token } => Answer::Made(world.create(wanted(), &command.ids, token)),
-        Operation::Find => Answer::Found(world.find(wanted(), &command.ids)),
-        Operation::Configure { id, .. } => Answer::Configured(world.configure(id, wanted(), &command.ids)),
-        Operation::Look { id } => Answer::Seen(world.condition(kind, id)),
+        Operation::Create { token } => Answer::Made(world.create(desired(), &command.ids, token)),
+        Operation::Find => Answer::Found(world.find(desired(), &command.ids)),
+        Operation::Configure { id, .. } => Answer::Configured(world.configure(id, desired(), &command.ids)),
+        Operation::Poll { id } => Answer::Seen(world.condition(kind, id)),
         Operation::Delete { id } => Answer::Deleted(world.delete(kind, id)),
         Operation::Holders { id } => Answer::Held(world.holders(kind, id)),
     }

@@ -9,7 +9,7 @@ fn three_zones_become_one_and_then_none() {
     let mut draft = Network::parse(Draft::default()).expect("the default can be built").settled_draft();
     draft.zones.truncate(1);
     (draft.zones[0].nodes, draft.accept_zone_outage) = (3, true);
-    case.wanted = wanted(draft);
+    case.desired = desired(draft);
     case.converge(true).unwrap_or_else(|why| panic!("to one zone: {why}"));
     let left = |case: &Case, kind| case.world.things().filter(|thing| thing.spec.kind() == kind).count();
     let kinds = [Kind::LoadBalancer, Kind::TargetGroup, Kind::Subnet, Kind::NatGateway];

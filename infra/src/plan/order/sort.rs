@@ -26,7 +26,7 @@ impl Graph<'_, '_> {
         self.try_sort().map_err(|circle| Circle(circle.into_iter().map(|at| self.nodes[at]).collect()))
     }
 
-    /// As [`Graph::sort`], but an edge that closes a circle is dropped: the last resort for lists of wanted resources
+    /// As [`Graph::sort`], but an edge that closes a circle is dropped: the last resort for lists of desired resources
     /// that need each other, which nobody could carry out in any order.
     pub(in crate::plan) fn sort_anyhow(&mut self) -> Vec<NodeAt> {
         loop {
@@ -93,7 +93,7 @@ impl Graph<'_, '_> {
     /// As people expect to read it: what is made in order of kind, then what is deleted in the opposite order.
     fn rank(&self, at: NodeAt) -> Rank {
         match self.nodes[at] {
-            Node::Make(wanted) => (false, self.decisions.wanted[wanted].key.kind as usize),
+            Node::Make(desired) => (false, self.decisions.desired[desired].key.kind as usize),
             Node::Delete(found) => (true, usize::MAX - self.decisions.survey.found[found].kind() as usize),
         }
     }

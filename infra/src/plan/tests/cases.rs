@@ -1,4 +1,4 @@
-//! Single cases: one edit of the small reference network, and the very steps that mend it.
+//! Single cases: one edit of the small reference network, and the very steps that repair it.
 //!
 //! `check` also carries the plan out and asserts that a second one is empty.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::mutate::add_ours;
 use super::world::{World, everything};
-use super::{lines, settle, small, wanted};
+use super::{desired, lines, settle, small};
 use crate::network::{Draft, RuleDraft, ZoneDraft};
 use crate::observed::{Condition, Found, Unseen};
 use crate::plan::{Action, Blocker, Plan, Step};
@@ -27,14 +27,14 @@ fn found<'w>(world: &'w mut World, kind: Kind, role: &str) -> &'w mut Found {
 }
 
 fn check(edit: impl Fn(&mut World), expected: &[&str]) {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     edit(&mut world);
-    assert_eq!(lines(&settle(&wanted, &mut world)), expected);
+    assert_eq!(lines(&settle(&desired, &mut world)), expected);
 }
 
 #[test]
-fn nothing_is_done_to_what_is_as_wanted() {
+fn nothing_is_done_to_what_is_as_desired() {
     check(|_| {}, &[]);
     // Tags that others added are theirs.
     check(|world| drop(found(world, Kind::Vpc, "main").tags.insert("CostCentre".to_owned(), "7".to_owned())), &[]);
@@ -44,12 +44,12 @@ fn nothing_is_done_to_what_is_as_wanted() {
 fn tags_and_settings_are_set_back() {
     check(
         |world| drop(found(world, Kind::Vpc, "main").tags.insert("Environment".to_owned(), "prod".to_owned())),
-        &["update vpc/main: tag Environment is prod, wanted dev"],
+        &["update vpc/main: tag Environment is prod, desired dev"],
     );
     // Its role was renamed by hand: its name says who it is, and nothing is made twice.
     check(
         |world| drop(found(world, Kind::Vpc, "main").tags.insert(ROLE_TAG.to_owned(), "old".to_owned())),
-        &["update vpc/main: tag kvstore:role is old, wanted main"],
+        &["update vpc/main: tag kvstore:role is old, desired main"],
     );
     // Two of one name without a role, as after a lost reply and a hand: the one in use stays.
     check(
@@ -61,7 +61,7 @@ fn tags_and_settings_are_set_back() {
             world.observed.found.push(second);
         },
         &[
-            "update internet-gateway/main: tag kvstore:role is none, wanted main",
+            "update internet-gateway/main: tag kvstore:role is none, desired main",
             "delete internet-gateway/ID: a second one; internet-gateway-N is in use by 1 resource",
         ],
     );
@@ -71,7 +71,7 @@ fn tags_and_settings_are_set_back() {
                 group.retention_days = None;
             }
         },
-        &["update log-group/flow-logs !!: retention days is none, wanted 30"],
+        &["update log-group/flow-logs !!: retention days is none, desired 30"],
     );
     check(
         |world| {
@@ -81,7 +81,7 @@ fn tags_and_settings_are_set_back() {
                 *idle_timeout_seconds = 7;
             }
         },
-        &["update load-balancer/main: idle timeout is 7, wanted 60"],
+        &["update load-balancer/main: idle timeout is 7, desired 60"],
     );
 }
 
@@ -116,7 +116,7 @@ fn what_was_deleted_by_hand_is_made_again() {
         },
         &[
             "create nat-gateway/us-east-1a: it does not exist",
-            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, wanted nat-gateway/us-east-1a",
+            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, desired nat-gateway/us-east-1a",
         ],
     );
     check(
@@ -146,7 +146,7 @@ fn what_failed_is_made_anew_with_what_cannot_do_without() {
         &[
             "delete nat-gateway/us-east-1a: it failed: Gateway.NotAttached",
             "create nat-gateway/us-east-1a: it failed: Gateway.NotAttached",
-            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, wanted nat-gateway/us-east-1a",
+            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, desired nat-gateway/us-east-1a",
         ],
     );
 }
@@ -167,7 +167,7 @@ fn what_is_in_the_making_is_waited_for_and_what_is_going_is_replaced() {
         },
         &[
             "create nat-gateway/us-east-1a: nat-gateway-N is going away (deleting)",
-            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, wanted nat-gateway/us-east-1a",
+            "update route/private-us-east-1a/0.0.0.0/0 !: target is nat-gateway-N, desired nat-gateway/us-east-1a",
         ],
     );
 }
@@ -196,13 +196,13 @@ fn of_two_gateways_the_attached_one_stays() {
             "delete internet-gateway/ID: a second one; internet-gateway-N is kept",
         ],
     );
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     let vpc = id(&world, Kind::Vpc, "main");
     let own = id(&world, Kind::InternetGateway, "main");
     world.get_mut(Kind::InternetGateway, &own).spec = Spec::InternetGateway(InternetGateway { vpc: None });
     second(&mut world, "igw-a", Some(vpc));
-    let plan = Plan::between(&wanted, &world.observed);
+    let plan = Plan::between(&desired, &world.observed);
     let goes = |step: &Step| match &step.action {
         Action::Delete { found } if found.kind() == Kind::InternetGateway => Some(found.id.clone()),
         _ => None,
@@ -239,9 +239,9 @@ fn a_certificate_is_changed_without_a_moment_without_one() {
             }
         },
         &[
-            "create certificate/lb: domain is old.example, wanted *.us-east-1.elb.amazonaws.com, which cannot be changed in place",
-            "update listener/main/8080 !: certificate is certificate-N, wanted certificate/lb",
-            "delete certificate/lb !!: domain is old.example, wanted *.us-east-1.elb.amazonaws.com, which cannot be changed in place",
+            "create certificate/lb: domain is old.example, desired *.us-east-1.elb.amazonaws.com, which cannot be changed in place",
+            "update listener/main/8080 !: certificate is certificate-N, desired certificate/lb",
+            "delete certificate/lb !!: domain is old.example, desired *.us-east-1.elb.amazonaws.com, which cannot be changed in place",
         ],
     );
 }
@@ -256,8 +256,8 @@ fn a_target_group_that_changes_its_port_takes_its_rule_and_targets_along() {
         },
         &[
             "delete listener-rule/main/8080/1 !: target group can only be changed by making it anew",
-            "delete target-group/nodes !!: port is 9999, wanted 8080, which cannot be changed in place",
-            "create target-group/nodes: port is 9999, wanted 8080, which cannot be changed in place",
+            "delete target-group/nodes !!: port is 9999, desired 8080, which cannot be changed in place",
+            "create target-group/nodes: port is 9999, desired 8080, which cannot be changed in place",
             "create listener-rule/main/8080/1: target group can only be changed by making it anew",
             "create target-registration/nodes/a1/8080: it goes away with target-group/nodes",
             "create target-registration/nodes/b1/8080: it goes away with target-group/nodes",
@@ -266,7 +266,7 @@ fn a_target_group_that_changes_its_port_takes_its_rule_and_targets_along() {
 }
 
 #[test]
-fn a_machine_of_another_size_is_made_anew_and_keeps_its_disk() {
+fn an_instance_of_another_size_is_made_anew_and_keeps_its_disk() {
     check(
         |world| {
             if let Spec::Instance(instance) = &mut found(world, Kind::Instance, "a1").spec {
@@ -275,8 +275,8 @@ fn a_machine_of_another_size_is_made_anew_and_keeps_its_disk() {
         },
         &[
             "delete target-registration/nodes/a1/8080 !: instance/a1, which it names, is made anew",
-            "delete instance/a1 !!: type is t3.micro, wanted m6i.large, which cannot be changed in place",
-            "create instance/a1: type is t3.micro, wanted m6i.large, which cannot be changed in place",
+            "delete instance/a1 !!: type is t3.micro, desired m6i.large, which cannot be changed in place",
+            "create instance/a1: type is t3.micro, desired m6i.large, which cannot be changed in place",
             "create volume-attachment/a1: it goes away with instance/a1",
             "create target-registration/nodes/a1/8080: instance/a1, which it names, is made anew",
         ],
@@ -285,10 +285,10 @@ fn a_machine_of_another_size_is_made_anew_and_keeps_its_disk() {
 
 #[test]
 fn a_rule_that_is_missing_comes_before_one_that_is_too_many_goes() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     open_gossip(&mut world);
-    let plan = settle(&wanted, &mut world);
+    let plan = settle(&desired, &mut world);
     let expected = [
         "create security-group-rule/nodes/in/udp/7947/nodes: it does not exist",
         "delete security-group-rule/ID !: not part of the cluster",
@@ -308,14 +308,14 @@ fn open_gossip(world: &mut World) {
 }
 
 #[test]
-fn data_that_nobody_wants_is_told_of_and_left() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+fn data_that_nobody_wants_is_reported_of_and_left() {
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     let volume =
         Volume { zone: "us-east-1a".to_owned(), gib: 1, volume_type: "gp3".to_owned(), encrypted: true, kms_key: None };
     let old = add_ours(&mut world, Spec::Volume(volume.clone()), "z9");
     let second = add_ours(&mut world, Spec::Volume(volume), "a1");
-    let plan = settle(&wanted, &mut world);
+    let plan = settle(&desired, &mut world);
     assert_eq!(lines(&plan), Vec::<String>::new());
     let notes: Vec<String> = plan.notes.iter().map(|note| format!("{}: {}", note.key, note.text)).collect();
     let kept = id(&world, Kind::Volume, "a1");
@@ -331,9 +331,9 @@ fn data_that_nobody_wants_is_told_of_and_left() {
 }
 
 #[test]
-fn differences_that_cannot_be_mended_are_told_of_and_left() {
-    let mut wanted = wanted(small());
-    let mut world = World::of(&wanted);
+fn differences_that_cannot_be_repaired_are_reported_of_and_left() {
+    let mut desired = desired(small());
+    let mut world = World::of(&desired);
     if let Spec::Volume(volume) = &mut found(&mut world, Kind::Volume, "a1").spec {
         volume.gib = 500;
     }
@@ -342,19 +342,19 @@ fn differences_that_cannot_be_mended_are_told_of_and_left() {
         instance.user_data_digest = "0000".to_owned();
     }
     let _old = instance.tags.insert("kvstore:user-data".to_owned(), "0000".to_owned());
-    for one in wanted.iter_mut().filter(|one| one.key.kind == Kind::Instance) {
+    for one in desired.iter_mut().filter(|one| one.key.kind == Kind::Instance) {
         let _none = one.tags.insert("kvstore:user-data".to_owned(), "1111".to_owned());
     }
-    let plan = settle(&wanted, &mut world);
+    let plan = settle(&desired, &mut world);
     assert_eq!(lines(&plan), Vec::<String>::new());
-    let notes: Vec<&str> = plan.notes.iter().map(|note| note.text.split(", wanted").next().unwrap()).collect();
+    let notes: Vec<&str> = plan.notes.iter().map(|note| note.text.split(", desired").next().unwrap()).collect();
     assert_eq!(notes, ["size in GiB is 500", "user data is 0000"]);
 }
 
 #[test]
 fn what_stands_in_the_way_is_named() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     let unseen = Unseen {
         kinds: vec![Kind::FlowLog],
         action: "ec2:DescribeFlowLogs".to_owned(),
@@ -367,7 +367,7 @@ fn what_stands_in_the_way_is_named() {
     let _own = found(&mut world, Kind::Vpc, "main").tags.insert(MANAGED_BY.to_owned(), terraform.clone());
     let balancer = id(&world, Kind::LoadBalancer, "main");
     let _own = world.get_mut(Kind::LoadBalancer, &balancer).tags.remove(CLUSTER_TAG);
-    let plan = Plan::between(&wanted, &world.observed);
+    let plan = Plan::between(&desired, &world.observed);
     let vpc = id(&world, Kind::Vpc, "main");
     let foreign = Blocker::Foreign {
         key: Key::new(Kind::LoadBalancer, "main"),
@@ -375,7 +375,10 @@ fn what_stands_in_the_way_is_named() {
         id: balancer,
         why: "it has no tag kvstore:cluster".to_owned(),
     };
-    assert_eq!(plan.blockers, [Blocker::Unseen(unseen), Blocker::OtherWriter { id: vpc, writer: terraform }, foreign]);
+    assert_eq!(
+        plan.blockers,
+        [Blocker::Unseen(unseen), Blocker::OtherManager { id: vpc, manager: terraform }, foreign]
+    );
     // Nothing is planned about what may exist already.
     let made = |kind| plan.steps.iter().any(|step| step.kind() == kind && matches!(step.action, Action::Create { .. }));
     assert!(!made(Kind::FlowLog) && !made(Kind::LoadBalancer));
@@ -384,8 +387,8 @@ fn what_stands_in_the_way_is_named() {
 
 #[test]
 fn orphans_of_another_network_go_with_it() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     // A second network with a subnet and a group of its own: what an interrupted run left behind.
     let mut vpc = found(&mut world, Kind::Vpc, "main").clone();
     vpc.id = "vpc-b".to_owned();
@@ -395,7 +398,7 @@ fn orphans_of_another_network_go_with_it() {
         subnet.vpc = Reference::Id("vpc-b".to_owned());
     }
     world.observed.found.extend([vpc, subnet]);
-    let plan = settle(&wanted, &mut world);
+    let plan = settle(&desired, &mut world);
     assert_eq!(
         lines(&plan),
         [
@@ -407,16 +410,16 @@ fn orphans_of_another_network_go_with_it() {
 
 #[test]
 fn a_list_that_needs_itself_is_ordered_anyhow() {
-    let mut wanted = wanted(small());
+    let mut desired = desired(small());
     let table = Key::new(Kind::RouteTable, "public");
-    let at = wanted.iter().position(|one| one.key.kind == Kind::Subnet).expect("there are subnets");
-    let subnet = wanted[at].key.clone();
-    wanted[at].needs.push(table.clone());
-    for one in wanted.iter_mut().filter(|one| one.key == table) {
+    let at = desired.iter().position(|one| one.key.kind == Kind::Subnet).expect("there are subnets");
+    let subnet = desired[at].key.clone();
+    desired[at].needs.push(table.clone());
+    for one in desired.iter_mut().filter(|one| one.key == table) {
         one.needs = vec![subnet.clone(), table.clone()];
     }
-    let plan = Plan::between(&wanted, &World::empty().observed);
-    assert_eq!(plan.steps.len(), wanted.len());
+    let plan = Plan::between(&desired, &World::empty().observed);
+    assert_eq!(plan.steps.len(), desired.len());
     for (at, step) in plan.steps.iter().enumerate() {
         assert!(step.after.iter().all(|first| *first < at), "{} waits for a later step", step.key);
     }
@@ -443,9 +446,9 @@ fn check_kinds(change: impl Fn(&mut Draft), expected: &[Kind]) {
         zone.private_cidr = Some(format!("10.0.{}.0/19", 64 * at));
         zone.public_cidr = Some(format!("10.0.{}.0/19", 64 * at + 32));
     }
-    let mut world = World::of(&wanted(draft.clone()));
+    let mut world = World::of(&desired(draft.clone()));
     change(&mut draft);
-    let plan = settle(&wanted(draft), &mut world);
+    let plan = settle(&desired(draft), &mut world);
     let serving = |kind: &Kind| matches!(kind, Kind::LoadBalancer | Kind::Instance | Kind::NatGateway);
     let deleted = plan.steps.iter().filter(|step| matches!(step.action, Action::Delete { .. }));
     let kinds: BTreeSet<Kind> = deleted.map(|step| step.key.kind).filter(serving).collect();
@@ -454,7 +457,7 @@ fn check_kinds(change: impl Fn(&mut Draft), expected: &[Kind]) {
 
 #[test]
 fn groups_that_name_each_other_can_be_removed() {
-    let mut world = World::of(&wanted(small()));
+    let mut world = World::of(&desired(small()));
     let rules = |plan: &Plan| plan.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule).count();
     // Otherwise rules go with their groups.
     assert_eq!(rules(&Plan::removal(&world.observed, false)), 0);
@@ -471,14 +474,14 @@ fn groups_that_name_each_other_can_be_removed() {
 
 #[test]
 fn a_subnet_may_use_the_list_its_network_came_with() {
-    let mut wanted = wanted(small());
+    let mut desired = desired(small());
     let unwanted = |kind| matches!(kind, Kind::NetworkAclAssociation | Kind::NetworkAclEntry | Kind::NetworkAcl);
-    let mut world = World::of(&wanted);
-    wanted.retain(|one| !unwanted(one.key.kind));
-    for one in &mut wanted {
+    let mut world = World::of(&desired);
+    desired.retain(|one| !unwanted(one.key.kind));
+    for one in &mut desired {
         one.needs.retain(|key| !unwanted(key.kind));
     }
-    let plan = settle(&wanted, &mut world);
+    let plan = settle(&desired, &mut world);
     let deleted = |kind| plan.steps.iter().filter(|step| step.kind() == kind).count();
     assert_eq!([Kind::NetworkAclAssociation, Kind::NetworkAclEntry, Kind::NetworkAcl].map(deleted), [4, 0, 2]);
 }
@@ -487,7 +490,7 @@ type Change = fn(&mut Draft);
 
 #[test]
 fn what_a_running_cluster_cannot_change_is_refused() {
-    let mut world = World::of(&wanted(Draft::default()));
+    let mut world = World::of(&desired(Draft::default()));
     let cases: [(Change, &str); 2] = [
         (|draft| draft.partitions = 512, "256 partitions, which cannot be made 512"),
         (|draft| (draft.replicas, draft.accept_zone_outage) = (1, true), "3 replicas, which cannot be made 1"),
@@ -495,19 +498,19 @@ fn what_a_running_cluster_cannot_change_is_refused() {
     for (change, what) in cases {
         let mut draft = Draft::default();
         change(&mut draft);
-        let plan = Plan::between(&wanted(draft), &world.observed);
-        let told: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
-        assert_eq!(told.len(), 1, "once for all nodes: {told:?}");
-        assert!(told[0].contains(what), "{told:?}");
+        let plan = Plan::between(&desired(draft), &world.observed);
+        let reported: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
+        assert_eq!(reported.len(), 1, "once for all nodes: {reported:?}");
+        assert!(reported[0].contains(what), "{reported:?}");
     }
-    // What nobody knows of a machine forbids nothing.
+    // What nobody knows of an instance forbids nothing.
     for one in &mut world.observed.found {
         if let Spec::Instance(instance) = &mut one.spec {
             instance.started_with = None;
         }
     }
     let draft = Draft { partitions: 512, ..Draft::default() };
-    assert_eq!(Plan::between(&wanted(draft), &world.observed).blockers, []);
+    assert_eq!(Plan::between(&desired(draft), &world.observed).blockers, []);
 }
 
 #[test]
@@ -521,11 +524,11 @@ fn a_list_full_of_the_files_own_rules_leaves_one_entry_out_and_says_so() {
         description: "asked for".to_owned(),
     };
     let deaf = |rules: Vec<RuleDraft>| {
-        let wanted = wanted(Draft { rules, ..small() });
-        let plan = Plan::between(&wanted, &World::empty().observed);
+        let desired = desired(Draft { rules, ..small() });
+        let plan = Plan::between(&desired, &World::empty().observed);
         let large = |one: &&Resource| matches!(&one.spec, Spec::NetworkAclEntry(entry) if entry.number == 420);
         let notes: Vec<String> = plan.notes.iter().map(|note| note.key.to_string()).collect();
-        (wanted.iter().filter(large).count(), notes)
+        (desired.iter().filter(large).count(), notes)
     };
     assert_eq!(deaf(Vec::new()), (4, Vec::new()));
     let mut rules: Vec<RuleDraft> = (200..206).map(|port| rule("udp", port.to_string(), "10.0.0.0/16")).collect();

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::mutate::{add_ours, apply, edits, foreign};
 use super::world::World;
-use super::{lines, settle, wanted};
+use super::{desired, lines, settle};
 use crate::network::{Draft, ZoneDraft};
 use crate::observed::Found;
 use crate::plan::Plan;
@@ -56,31 +56,31 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn one_plan_mends_everything((draft, edits) in (drafts(), edits())) {
-        let wanted = wanted(draft);
-        let mut world = World::of(&wanted);
+    fn one_plan_repairs_everything((draft, edits) in (drafts(), edits())) {
+        let desired = desired(draft);
+        let mut world = World::of(&desired);
         add_foreign(&mut world);
         for edit in edits {
             apply(&mut world, edit);
         }
         let others = foreign(&world);
-        let _plan = settle(&wanted, &mut world);
+        let _plan = settle(&desired, &mut world);
         prop_assert_eq!(foreign(&world), others);
     }
 
     #[test]
     fn one_plan_leads_from_any_network_to_any_other((from, to, edits) in (drafts(), drafts(), edits())) {
-        let mut world = World::of(&wanted(from));
+        let mut world = World::of(&desired(from));
         for edit in edits {
             apply(&mut world, edit);
         }
-        let _plan = settle(&wanted(to), &mut world);
+        let _plan = settle(&desired(to), &mut world);
     }
 
     #[test]
     fn a_plan_that_was_cut_off_is_taken_up_by_the_next((from, to, cut) in (drafts(), drafts(), 0.0..1.0_f64)) {
-        let mut world = World::of(&wanted(from));
-        let to = wanted(to);
+        let mut world = World::of(&desired(from));
+        let to = desired(to);
         let plan = Plan::between(&to, &world.observed);
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share of a small number")]
         let count = (plan.steps.len() as f64 * cut) as usize;
@@ -90,7 +90,7 @@ proptest! {
 
     #[test]
     fn removal_leaves_nothing_of_ours_and_everything_else((draft, edits, keep) in (drafts(), edits(), any::<bool>())) {
-        let mut world = World::of(&wanted(draft));
+        let mut world = World::of(&desired(draft));
         add_foreign(&mut world);
         for edit in edits {
             apply(&mut world, edit);
@@ -107,14 +107,14 @@ proptest! {
 
     #[test]
     fn planning_is_a_function_of_what_was_seen_not_of_its_order((draft, edits) in (drafts(), edits())) {
-        let wanted = wanted(draft);
-        let mut world = World::of(&wanted);
+        let desired = desired(draft);
+        let mut world = World::of(&desired);
         for edit in edits {
             apply(&mut world, edit);
         }
-        let plan = Plan::between(&wanted, &world.observed);
+        let plan = Plan::between(&desired, &world.observed);
         world.observed.found.reverse();
-        prop_assert_eq!(plan, Plan::between(&wanted, &world.observed));
+        prop_assert_eq!(plan, Plan::between(&desired, &world.observed));
     }
 }
 
@@ -124,13 +124,13 @@ fn three_hundred_nodes_are_planned_at_once() {
     for zone in &mut draft.zones {
         zone.nodes = 100;
     }
-    let wanted = wanted(draft);
+    let desired = desired(draft);
     let mut world = World::empty();
-    let first = Plan::between(&wanted, &world.observed);
+    let first = Plan::between(&desired, &world.observed);
     world.apply(&first);
-    assert_eq!(first.steps.len(), wanted.len());
-    assert!(wanted.len() > 1800, "{}", wanted.len());
+    assert_eq!(first.steps.len(), desired.len());
+    assert!(desired.len() > 1800, "{}", desired.len());
     // No time is asserted, because a test may share its processor; what is quadratic would be felt.
-    assert!(Plan::between(&wanted, &world.observed).is_empty());
+    assert!(Plan::between(&desired, &world.observed).is_empty());
     assert_eq!(Plan::removal(&world.observed, false).summary().create, 0);
 }

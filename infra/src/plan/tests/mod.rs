@@ -13,8 +13,8 @@ use crate::plan::{Action, Plan, Risk};
 use crate::resource::Resource;
 use world::World;
 
-/// The wanted resources of a network.
-pub(crate) fn wanted(draft: Draft) -> Vec<Resource> {
+/// The desired resources of a network.
+pub(crate) fn desired(draft: Draft) -> Vec<Resource> {
     let inputs = Inputs { account: "123456789012".to_owned(), artifact_sha256: "ab".repeat(32) };
     resources(&Network::parse(draft).expect("can be built"), &inputs)
 }
@@ -67,13 +67,13 @@ fn without_ids(text: &str) -> String {
 }
 
 /// Carries the plan out, in two very different orders, and asserts that nothing is left to do.
-fn settle(wanted: &[Resource], world: &mut World) -> Plan {
-    let plan = Plan::between(wanted, &world.observed);
+fn settle(desired: &[Resource], world: &mut World) -> Plan {
+    let plan = Plan::between(desired, &world.observed);
     let mut other = world.clone();
     other.apply_last_first(&plan);
     world.apply(&plan);
     for world in [other, world.clone()] {
-        let second = Plan::between(wanted, &world.observed);
+        let second = Plan::between(desired, &world.observed);
         assert_eq!(lines(&second), Vec::<String>::new(), "after {:#?}", lines(&plan));
     }
     plan

@@ -180,7 +180,7 @@ fn add_rule(world: &mut World, group: &str, how: u8) {
     add_once(world, Spec::SecurityGroupRule(rule));
 }
 
-/// A subnet of a zone that is no longer wanted, with its NAT gateway.
+/// A subnet of a zone that is no longer desired, with its NAT gateway.
 fn add_subnet(world: &mut World, vpc: &str, how: u8) {
     let cidr: ipnet::Ipv4Net = format!("10.0.{}.0/24", 224 + how % 32).parse().unwrap();
     let vpc = Reference::Id(vpc.to_owned());

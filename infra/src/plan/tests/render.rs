@@ -2,7 +2,7 @@
 
 use super::mutate::add_ours;
 use super::world::World;
-use super::{small, wanted, without_ids};
+use super::{desired, small, without_ids};
 use crate::observed::{Condition, Unseen};
 use crate::plan::Plan;
 use crate::resource::{Kind, Spec, Volume};
@@ -13,18 +13,18 @@ fn text(plan: &Plan) -> String {
 
 #[test]
 fn an_empty_plan_is_one_line() {
-    let wanted = wanted(small());
-    let world = World::of(&wanted);
-    insta::assert_snapshot!(text(&Plan::between(&wanted, &world.observed)), @"NO CHANGES  kvstore-dev: 98 resources are as wanted");
+    let desired = desired(small());
+    let world = World::of(&desired);
+    insta::assert_snapshot!(text(&Plan::between(&desired, &world.observed)), @"NO CHANGES  kvstore-dev: 98 resources are as desired");
 }
 
 #[test]
 fn a_first_plan_lists_what_is_made() {
-    let mut wanted = wanted(small());
+    let mut desired = desired(small());
     let shown =
         |kind| matches!(kind, Kind::Vpc | Kind::InternetGateway | Kind::Subnet | Kind::ElasticIp | Kind::NatGateway);
-    wanted.retain(|resource| shown(resource.key.kind));
-    insta::assert_snapshot!(text(&Plan::between(&wanted, &World::empty().observed)), @r"
+    desired.retain(|resource| shown(resource.key.kind));
+    insta::assert_snapshot!(text(&Plan::between(&desired, &World::empty().observed)), @r"
     CHANGES  kvstore-dev: 10 to create
       create  vpc               kvstore-dev-vpc                        10.0.0.0/16
       create  internet gateway  kvstore-dev-igw
@@ -40,9 +40,9 @@ fn a_first_plan_lists_what_is_made() {
 }
 
 #[test]
-fn changes_risks_and_notes_are_told() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+fn changes_risks_and_notes_are_reported() {
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     let volume =
         Volume { zone: "us-east-1a".to_owned(), gib: 1, volume_type: "gp3".to_owned(), encrypted: true, kms_key: None };
     let _id = add_ours(&mut world, Spec::Volume(volume), "z9");
@@ -56,7 +56,7 @@ fn changes_risks_and_notes_are_told() {
             _ => {}
         }
     }
-    insta::assert_snapshot!(text(&Plan::between(&wanted, &world.observed)), @r#"
+    insta::assert_snapshot!(text(&Plan::between(&desired, &world.observed)), @r#"
     CHANGES  kvstore-dev: 4 to create, 5 to change, 4 to delete, 2 to make anew, 1 to wait for
       change  vpc                kvstore-dev-vpc                                 vpc-N
                 tag Environment: prod -> dev
@@ -87,15 +87,15 @@ fn changes_risks_and_notes_are_told() {
 
 #[test]
 fn a_blocked_plan_says_so_first() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
     world.observed.unseen.push(Unseen {
         kinds: vec![Kind::FlowLog, Kind::Vpc],
         action: "ec2:DescribeFlowLogs".to_owned(),
         reason: "you are not authorised".to_owned(),
         permission: true,
     });
-    insta::assert_snapshot!(text(&Plan::between(&wanted, &world.observed)), @r"
+    insta::assert_snapshot!(text(&Plan::between(&desired, &world.observed)), @r"
     BLOCKED  kvstore-dev: nothing may be done, for 1 reason
     blocked  flow logs, vpcs could not be looked at (ec2:DescribeFlowLogs): you are not authorised
     ");
@@ -103,7 +103,7 @@ fn a_blocked_plan_says_so_first() {
 
 #[test]
 fn a_removal_keeps_the_data_and_says_so() {
-    let mut world = World::of(&wanted(small()));
+    let mut world = World::of(&desired(small()));
     let few = |kind| matches!(kind, Kind::Vpc | Kind::Subnet | Kind::ElasticIp | Kind::NatGateway | Kind::Volume);
     world.observed.found.retain(|one| few(one.kind()));
     insta::assert_snapshot!(text(&Plan::removal(&world.observed, true)), @r"

@@ -1,13 +1,13 @@
 //! Saved plans: what comes back, what is refused, when a plan is stale.
 
 use super::world::World;
-use super::{small, wanted};
+use super::{desired, small};
 use crate::observed::Condition;
 use crate::plan::{LoadError, Plan, Stale};
 
 fn plan() -> (Plan, World) {
     let world = World::empty();
-    (Plan::between(&wanted(small()), &world.observed), world)
+    (Plan::between(&desired(small()), &world.observed), world)
 }
 
 #[test]
@@ -36,9 +36,9 @@ fn what_cannot_be_carried_out_is_refused() {
 
 #[test]
 fn a_plan_is_stale_when_the_world_moved() {
-    let wanted = wanted(small());
-    let mut world = World::of(&wanted);
-    let plan = Plan::between(&wanted, &world.observed);
+    let desired = desired(small());
+    let mut world = World::of(&desired);
+    let plan = Plan::between(&desired, &world.observed);
     assert_eq!(plan.check(&world.observed), Ok(()));
     world.observed.found[0].condition = Condition::Pending { state: "pending".to_owned() };
     assert!(matches!(plan.check(&world.observed), Err(Stale::Moved { .. })));

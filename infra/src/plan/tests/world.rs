@@ -32,10 +32,10 @@ impl World {
         Self { observed, made }
     }
 
-    /// What a plan for `wanted` makes of nothing.
-    pub(crate) fn of(wanted: &[Resource]) -> Self {
+    /// What a plan for `desired` makes of nothing.
+    pub(crate) fn of(desired: &[Resource]) -> Self {
         let mut world = Self::empty();
-        world.apply(&Plan::between(wanted, &world.observed));
+        world.apply(&Plan::between(desired, &world.observed));
         world
     }
 

@@ -3,7 +3,7 @@
 //! Nodes and their ring are not here: kvctl's tests against the emulator have them.
 
 use super::*;
-use crate::plan::tests::wanted;
+use crate::plan::tests::desired;
 use crate::plan::tests::world::World;
 
 const IMAGE: &str = "/aws/service/debian/release/13/latest/amd64";
@@ -19,7 +19,7 @@ fn six(draft: &mut Draft) {
 }
 
 fn resources(network: &Network) -> Vec<Resource> {
-    wanted(network.draft().clone())
+    desired(network.draft().clone())
 }
 
 fn names(nodes: &[NodeName]) -> String {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use aws_sdk_elasticloadbalancingv2::types::Tag;
 
-use super::changes::tags_to_mend;
+use super::changes::tags_to_repair;
 use super::clients::Clients;
 use super::failure::Effect;
 use super::scope::Scope;
@@ -23,7 +23,7 @@ const TAGS_AT_ONCE: usize = 20;
 /// Tags of several, by ARN.
 pub(super) type TagsByArn = BTreeMap<String, Tags>;
 
-/// Load balancers and target groups of the wanted names, further target groups of the cluster's, and what lies inside
+/// Load balancers and target groups of the desired names, further target groups of the cluster's, and what lies inside
 /// those that are ours: listeners, their rules, registrations.
 ///
 /// # Errors
@@ -85,8 +85,8 @@ pub(super) async fn only_ours(
     arns: Vec<String>,
 ) -> Result<Vec<String>, Failure> {
     let tags = tags_of_all(clients, &arns).await?;
-    let wanted = resource.tags.get(CLUSTER_TAG);
-    let is_ours = |arn: &String| tags.get(arn).and_then(|tags| tags.get(CLUSTER_TAG)) == wanted;
+    let desired = resource.tags.get(CLUSTER_TAG);
+    let is_ours = |arn: &String| tags.get(arn).and_then(|tags| tags.get(CLUSTER_TAG)) == desired;
     Ok(arns.into_iter().filter(is_ours).collect())
 }
 
@@ -97,13 +97,13 @@ pub(super) fn elb_tags(tags: &Tags) -> Option<Vec<Tag>> {
 }
 
 /// Writes the tags that differ; calls nothing if none does.
-pub(super) async fn mend_tags(
+pub(super) async fn repair_tags(
     clients: &Clients,
     arn: &str,
     resource: &Resource,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    set_tags(clients, arn, &tags_to_mend(resource, changes)).await
+    set_tags(clients, arn, &tags_to_repair(resource, changes)).await
 }
 
 /// Writes tags; calls nothing if there are none.
@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clouds_own_tags_are_not_told() {
+    fn the_clouds_own_tags_are_not_reported() {
         let tags = [("aws:cloudformation:stack-name", "x"), ("Name", "n"), ("Owner", "")];
         let tags: Vec<Tag> = tags.iter().map(|(key, value)| Tag::builder().key(*key).value(*value).build()).collect();
         assert_eq!(

@@ -11,7 +11,7 @@ use aws_sdk_s3::types::{
 use aws_smithy_types::error::operation::BuildError;
 
 use super::bucket_content::{clear, is_empty};
-use super::changes::{any_differs, tags_to_mend};
+use super::changes::{any_differs, tags_to_repair};
 use super::clients::Clients;
 use super::failure::Effect;
 use super::scope::Scope;
@@ -45,7 +45,7 @@ pub(super) async fn owner(clients: &Clients, name: &str) -> Result<Owner, Failur
         Ok(answer) => Ok(Owner::Tagged(tags_of(answer.tag_set()))),
         Err(failure) if failure.code == "NoSuchTagSet" => Ok(Owner::Tagged(Tags::new())),
         Err(failure) if failure.class == Class::Gone => Ok(Owner::Nobody),
-        // In another region of another account, or of ours: not what is wanted either way.
+        // In another region of another account, or of ours: not what is desired either way.
         Err(failure) if matches!(failure.code.as_str(), "PermanentRedirect" | "AuthorizationHeaderMalformed") => {
             Ok(Owner::Other)
         }
@@ -67,7 +67,7 @@ fn tags_of(tags: &[Tag]) -> Tags {
     pairs.filter(|(key, _)| !key.starts_with("aws:")).collect()
 }
 
-/// The tags of a bucket with a wanted name.
+/// The tags of a bucket with a desired name.
 ///
 /// One that carries none at all and holds nothing is one that we made and could not finish: an endpoint that takes no
 /// tags at creation leaves such a one behind when the process dies in between. It is told with our cluster's tag, so
@@ -160,7 +160,7 @@ pub(super) async fn configure(
 ) -> Result<(), Failure> {
     let fresh = changes.is_none();
     // First of all whose it is: everything else can be made up for later.
-    if fresh || !tags_to_mend(cx.resource, changes).is_empty() {
+    if fresh || !tags_to_repair(cx.resource, changes).is_empty() {
         put_tags(cx.clients, id, &cx.resource.tags).await?;
     }
     if (fresh && spec.private) || any_differs(changes, &["private"]) {
@@ -176,13 +176,13 @@ pub(super) async fn configure(
 }
 
 /// Writes our tags and keeps all others: the service knows only the whole set.
-pub(super) async fn put_tags(clients: &Clients, id: &str, wanted: &Tags) -> Result<(), Failure> {
+pub(super) async fn put_tags(clients: &Clients, id: &str, desired: &Tags) -> Result<(), Failure> {
     let action = "s3:PutBucketTagging";
     let mut tags = match owner(clients, id).await? {
         Owner::Tagged(tags) => tags,
         Owner::Nobody | Owner::Other => Tags::new(),
     };
-    tags.extend(wanted.clone());
+    tags.extend(desired.clone());
     let tagging = Tagging::builder().set_tag_set(Some(s3_tags(action, &tags)?)).build();
     let tagging = tagging.map_err(|error| request(action, &error))?;
     let call = clients.s3.put_bucket_tagging().bucket(id).tagging(tagging).send();

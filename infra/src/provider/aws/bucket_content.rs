@@ -1,6 +1,6 @@
 //! What lies in a bucket, for the one who deletes it: every version of every object, page by page.
 //!
-//! Objects that are wanted are `object`'s matter.
+//! Objects that are desired are `object`'s matter.
 
 use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use aws_sdk_s3::types::{Delete, ObjectIdentifier};

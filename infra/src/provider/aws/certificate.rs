@@ -9,7 +9,7 @@ use aws_sdk_acm::types::{
 };
 use aws_smithy_types::Blob;
 
-use super::changes::{any_differs, tags_to_mend};
+use super::changes::{any_differs, tags_to_repair};
 use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::incomplete;
@@ -102,29 +102,29 @@ pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<
     for (arn, tags) in tagged(clients, scope.cluster).await? {
         if let Some(detail) = detail(clients, &arn).await? {
             let role = tags.get(ROLE_TAG);
-            let domain = scope.of(Kind::Certificate).find(|one| Some(&one.key.role) == role).and_then(wanted_domain);
+            let domain = scope.of(Kind::Certificate).find(|one| Some(&one.key.role) == role).and_then(desired_domain);
             all.push(translate(arn, tags, &detail, domain, wall_seconds()));
         }
     }
     Ok(all)
 }
 
-fn wanted_domain(resource: &Resource) -> Option<&str> {
+fn desired_domain(resource: &Resource) -> Option<&str> {
     match &resource.spec {
         Spec::Certificate(certificate) => Some(&certificate.domain),
         _ => None,
     }
 }
 
-fn translate(arn: String, tags: Tags, detail: &CertificateDetail, wanted: Option<&str>, now: i64) -> Found {
+fn translate(arn: String, tags: Tags, detail: &CertificateDetail, desired: Option<&str>, now: i64) -> Found {
     // Which of its names the service calls the domain is the service's choice.
     let covers = |domain: &&str| {
         detail.domain_name() == Some(*domain) || detail.subject_alternative_names().iter().any(|name| name == domain)
     };
-    let domain = wanted.filter(covers).or(detail.domain_name()).unwrap_or("none");
+    let domain = desired.filter(covers).or(detail.domain_name()).unwrap_or("none");
     let spec = Certificate { domain: domain.to_owned(), ends_soon: ends_soon(detail, now) };
     let name = tags.get("Name").cloned().unwrap_or_default();
-    // An expired one stands and can be mended in place.
+    // An expired one stands and can be repaired in place.
     let condition = match standing(detail) {
         Condition::Pending { .. } if spec.ends_soon => Condition::Ready,
         other => other,
@@ -198,7 +198,7 @@ pub(super) async fn configure(
     if again {
         import(cx.clients, &spec.domain, Some(id), None, material).await?;
     }
-    let mut tags = tags_to_mend(cx.resource, changes);
+    let mut tags = tags_to_repair(cx.resource, changes);
     if again {
         // Not every endpoint keeps the tags of a certificate that is imported again.
         tags.clone_from(&cx.resource.tags);
@@ -239,8 +239,8 @@ mod tests {
     }
 
     #[test]
-    fn a_domain_is_the_wanted_one_if_it_is_covered() {
-        for (domain, names, wanted, expected) in [
+    fn a_domain_is_the_desired_one_if_it_is_covered() {
+        for (domain, names, desired, expected) in [
             (Some("lb.example.com"), vec![], Some("lb.example.com"), "lb.example.com"),
             (Some("kvstore"), vec!["lb.example.com"], Some("lb.example.com"), "lb.example.com"),
             (Some("kvstore"), vec!["other.example.com"], Some("lb.example.com"), "kvstore"),
@@ -248,14 +248,14 @@ mod tests {
             (None, vec![], Some("lb.example.com"), "none"),
         ] {
             let detail = detail(domain, &names, NOW + 2 * SOON_SECONDS, "ISSUED");
-            let found = translate("arn:c".to_owned(), Tags::new(), &detail, wanted, NOW);
+            let found = translate("arn:c".to_owned(), Tags::new(), &detail, desired, NOW);
             assert_eq!(found.spec, Spec::Certificate(Certificate { domain: expected.to_owned(), ends_soon: false }));
             assert_eq!(found.condition, Condition::Ready);
         }
     }
 
     #[test]
-    fn what_ends_soon_is_told_and_can_be_mended() {
+    fn what_ends_soon_is_reported_and_can_be_repaired() {
         for (end, status, ends_soon, ready) in [
             (NOW + SOON_SECONDS, "ISSUED", false, true),
             (NOW + SOON_SECONDS - 1, "ISSUED", true, true),

@@ -9,8 +9,8 @@ use crate::resource::{Resource, Tags};
 /// What a difference in a tag is called: `tag NAME`.
 const TAG_FIELD: &str = "tag ";
 
-/// The tags that differ, as they are wanted. None after a create, which sets all of them.
-pub(super) fn tags_to_mend(resource: &Resource, changes: Option<&[Difference]>) -> Tags {
+/// The tags that differ, as they are desired. None after a create, which sets all of them.
+pub(super) fn tags_to_repair(resource: &Resource, changes: Option<&[Difference]>) -> Tags {
     let names = changes.unwrap_or_default().iter().filter_map(|change| change.field.strip_prefix(TAG_FIELD));
     names
         .filter_map(|name| resource.tags.get_key_value(name))
@@ -18,7 +18,7 @@ pub(super) fn tags_to_mend(resource: &Resource, changes: Option<&[Difference]>) 
         .collect()
 }
 
-/// Whether any of several fields is among those to be mended. Nothing is after a create.
+/// Whether any of several fields is among those to be repaired. Nothing is after a create.
 pub(super) fn any_differs(changes: Option<&[Difference]>, fields: &[&str]) -> bool {
     changes.unwrap_or_default().iter().any(|change| fields.contains(&change.field.as_str()))
 }
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn only_wanted_tags_that_differ_are_written() {
+    fn only_desired_tags_that_differ_are_written() {
         let resource = Resource {
             key: Key::new(Kind::Parameter, "ca.pem"),
             name: "/kvstore-dev/ca.pem".to_owned(),
@@ -47,7 +47,7 @@ mod tests {
             (Some(vec![change("secure")]), vec![]),
             (Some(vec![change("tag Region"), change("tag Owner")]), vec![("Region", "r")]),
         ] {
-            let tags = tags_to_mend(&resource, changes.as_deref());
+            let tags = tags_to_repair(&resource, changes.as_deref());
             assert_eq!(tags.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect::<Vec<_>>(), expected);
         }
     }

@@ -1,6 +1,6 @@
 //! The cloud as the engine drives it: each operation goes to the file that knows the kind.
 //!
-//! Nothing is decided here but what belongs together: kinds that one look tells, and that a look which was refused
+//! Nothing is decided here but what belongs together: kinds that one query tells, and that a query which was refused
 //! leaves those kinds unseen. Calls are boxed: thirty kinds' states in one future would be as large as the largest.
 
 use std::collections::BTreeMap;
@@ -30,9 +30,9 @@ use crate::resource::{Kind, Resource, Spec};
 type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
 /// Observations made until one can be true; an answer lags behind another for seconds.
-const MAX_LOOKS: u32 = 4;
+const MAX_OBSERVATIONS: u32 = 4;
 /// Wait between two of them, times how many there were.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const OBSERVE_AGAIN: Duration = Duration::from_secs(1);
 /// What `route_table::observe` tells.
 const ROUTING: [Kind; 3] = [Kind::RouteTable, Kind::Route, Kind::RouteTableAssociation];
 /// What `security_group::observe` tells.
@@ -83,8 +83,8 @@ impl Aws {
     ///
     /// # Errors
     /// As [`Cloud::observe`].
-    pub async fn observe_only(&self, kinds: &[Kind], cluster: &str, wanted: &[Resource]) -> Result<Observed, Failure> {
-        self.observe_once(cluster, wanted, |look| look.kinds.iter().any(|kind| kinds.contains(kind))).await
+    pub async fn observe_only(&self, kinds: &[Kind], cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
+        self.observe_once(cluster, desired, |query| query.kinds.iter().any(|kind| kinds.contains(kind))).await
     }
 
     /// The targets of a target group with their health; those that are not registered are left out.
@@ -107,8 +107,8 @@ impl Aws {
     ///
     /// # Errors
     /// As [`Aws::renew_parameter`].
-    pub async fn continue_tokens(&self, wanted: &[Resource]) -> Result<(), Failure> {
-        let tokens = wanted.iter().find(|one| one.key.kind == Kind::Parameter && one.key.role == "tokens");
+    pub async fn continue_tokens(&self, desired: &[Resource]) -> Result<(), Failure> {
+        let tokens = desired.iter().find(|one| one.key.kind == Kind::Parameter && one.key.role == "tokens");
         match tokens {
             Some(tokens) => parameter::continue_list(&self.clients, tokens, self.material.as_ref()).await,
             None => Ok(()),
@@ -118,13 +118,13 @@ impl Aws {
     async fn observe_once(
         &self,
         cluster: &str,
-        wanted: &[Resource],
-        chosen: impl Fn(&Look<'_>) -> bool,
+        desired: &[Resource],
+        chosen: impl Fn(&Query<'_>) -> bool,
     ) -> Result<Observed, Failure> {
-        let scope = Scope::new(cluster, wanted);
+        let scope = Scope::new(cluster, desired);
         let mut observed = Observed { cluster: cluster.to_owned(), ..Observed::default() };
-        for look in try_join_all(self.looks(&scope).into_iter().filter(chosen).map(Look::take)).await? {
-            match look {
+        for query in try_join_all(self.queries(&scope).into_iter().filter(chosen).map(Query::take)).await? {
+            match query {
                 Ok(found) => observed.found.extend(found),
                 Err(unseen) => observed.unseen.push(unseen),
             }
@@ -132,41 +132,41 @@ impl Aws {
         Ok(observed)
     }
 
-    /// Every look that an observation takes, each with the kinds that it tells.
-    fn looks<'a>(&'a self, scope: &'a Scope<'a>) -> Vec<Look<'a>> {
+    /// Every query that an observation takes, each with the kinds that it tells.
+    fn queries<'a>(&'a self, scope: &'a Scope<'a>) -> Vec<Query<'a>> {
         let clients = &self.clients;
         vec![
-            Look::new(&[Kind::Vpc], vpc::observe(clients, scope)),
-            Look::new(&[Kind::InternetGateway], internet_gateway::observe(clients, scope)),
-            Look::new(&[Kind::Subnet], subnet::observe(clients, scope)),
-            Look::new(&[Kind::ElasticIp], elastic_ip::observe(clients, scope)),
-            Look::new(&[Kind::NatGateway], nat_gateway::observe(clients, scope)),
-            Look::new(&ROUTING, route_table::observe(clients, scope)),
-            Look::new(&[Kind::GatewayEndpoint], gateway_endpoint::observe(clients, scope)),
-            Look::new(&GROUPS, security_group::observe(clients, scope)),
-            Look::new(&ACLS, network_acl::observe(clients, scope)),
-            Look::new(&[Kind::LogGroup], log_group::observe(clients, scope)),
-            Look::new(&[Kind::Role], role::observe(clients, scope)),
-            Look::new(&[Kind::InstanceProfile], instance_profile::observe(clients, scope)),
-            Look::new(&[Kind::FlowLog], flow_log::observe(clients, scope)),
-            Look::new(&[Kind::Certificate], certificate::observe(clients, scope)),
-            Look::new(&BALANCER, balancer::observe(clients, scope)),
-            Look::new(&[Kind::Bucket], bucket::observe(clients, scope)),
-            Look::new(&[Kind::Object], object::observe(clients, scope)),
-            Look::new(&[Kind::Parameter], parameter::observe(clients, scope)),
-            Look::new(&[Kind::Volume, Kind::VolumeAttachment], volume::observe(clients, scope)),
-            Look::new(&[Kind::Instance], instance::observe(clients, scope)),
+            Query::new(&[Kind::Vpc], vpc::observe(clients, scope)),
+            Query::new(&[Kind::InternetGateway], internet_gateway::observe(clients, scope)),
+            Query::new(&[Kind::Subnet], subnet::observe(clients, scope)),
+            Query::new(&[Kind::ElasticIp], elastic_ip::observe(clients, scope)),
+            Query::new(&[Kind::NatGateway], nat_gateway::observe(clients, scope)),
+            Query::new(&ROUTING, route_table::observe(clients, scope)),
+            Query::new(&[Kind::GatewayEndpoint], gateway_endpoint::observe(clients, scope)),
+            Query::new(&GROUPS, security_group::observe(clients, scope)),
+            Query::new(&ACLS, network_acl::observe(clients, scope)),
+            Query::new(&[Kind::LogGroup], log_group::observe(clients, scope)),
+            Query::new(&[Kind::Role], role::observe(clients, scope)),
+            Query::new(&[Kind::InstanceProfile], instance_profile::observe(clients, scope)),
+            Query::new(&[Kind::FlowLog], flow_log::observe(clients, scope)),
+            Query::new(&[Kind::Certificate], certificate::observe(clients, scope)),
+            Query::new(&BALANCER, balancer::observe(clients, scope)),
+            Query::new(&[Kind::Bucket], bucket::observe(clients, scope)),
+            Query::new(&[Kind::Object], object::observe(clients, scope)),
+            Query::new(&[Kind::Parameter], parameter::observe(clients, scope)),
+            Query::new(&[Kind::Volume, Kind::VolumeAttachment], volume::observe(clients, scope)),
+            Query::new(&[Kind::Instance], instance::observe(clients, scope)),
         ]
     }
 }
 
-/// A look at some kinds at once.
-struct Look<'a> {
+/// A query of some kinds at once.
+struct Query<'a> {
     kinds: &'static [Kind],
     call: Call<'a, Vec<Found>>,
 }
 
-impl<'a> Look<'a> {
+impl<'a> Query<'a> {
     fn new(kinds: &'static [Kind], call: impl Future<Output = Result<Vec<Found>, Failure>> + Send + 'a) -> Self {
         Self { kinds, call: Box::pin(call) }
     }
@@ -187,20 +187,20 @@ impl<'a> Look<'a> {
 macro_rules! dispatch {
     ($material:ident: $($kind:ident => $file:ident($($create:ident)?)($($configure:ident)?),)*) => {
         impl Cloud for Aws {
-            async fn observe(&self, cluster: &str, wanted: &[Resource]) -> Result<Observed, Failure> {
-                let mut looks = 1;
+            async fn observe(&self, cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
+                let mut queries = 1;
                 loop {
-                    let mut observed = self.observe_once(cluster, wanted, |_| true).await?;
+                    let mut observed = self.observe_once(cluster, desired, |_| true).await?;
                     let hidden = consistency::hidden(&self.clients, cluster, &observed.found).await?;
                     if hidden.is_empty() {
                         return Ok(observed);
                     }
-                    if looks == MAX_LOOKS {
+                    if queries == MAX_OBSERVATIONS {
                         observed.unseen.push(consistency::unseen(cluster, &hidden));
                         return Ok(observed);
                     }
-                    pause(LOOK_AGAIN * looks).await;
-                    looks += 1;
+                    pause(OBSERVE_AGAIN * queries).await;
+                    queries += 1;
                 }
             }
 
@@ -316,10 +316,10 @@ mod tests {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
     }
 
-    fn look(kinds: &'static [Kind], class: Class) -> Result<Result<Vec<Found>, Unseen>, Failure> {
+    fn query(kinds: &'static [Kind], class: Class) -> Result<Result<Vec<Found>, Unseen>, Failure> {
         let text = |text: &str| text.to_owned();
         let failure = Failure { action: text("ec2:DescribeVpcs"), code: text("c"), message: text("no"), class };
-        run(Look::new(kinds, std::future::ready(Err(failure))).take())
+        run(Query::new(kinds, std::future::ready(Err(failure))).take())
     }
 
     #[test]
@@ -327,7 +327,7 @@ mod tests {
         let options = Options { loopback_only: true, ..Options::new("us-east-1") };
         let aws = Aws::new(run(Clients::connect(&options)).unwrap(), Arc::new(Nothing));
         let scope = Scope::new("kvstore-dev", &[]);
-        let mut kinds: Vec<Kind> = aws.looks(&scope).iter().flat_map(|look| look.kinds).copied().collect();
+        let mut kinds: Vec<Kind> = aws.queries(&scope).iter().flat_map(|query| query.kinds).copied().collect();
         kinds.sort_unstable();
         let mut all = Kind::ALL;
         all.sort_unstable();
@@ -336,14 +336,14 @@ mod tests {
 
     #[test]
     fn a_refused_look_is_unseen_and_any_other_failure_ends_it() {
-        let unseen = look(&ROUTING, Class::Denied).unwrap().unwrap_err();
+        let unseen = query(&ROUTING, Class::Denied).unwrap().unwrap_err();
         assert_eq!(unseen.kinds, ROUTING);
         assert_eq!(
             (unseen.action.as_str(), unseen.reason.as_str(), unseen.permission),
             ("ec2:DescribeVpcs", "no", true)
         );
         for class in [Class::Throttled, Class::Transient, Class::Credentials, Class::Gone, Class::Invalid] {
-            assert_eq!(look(&ROUTING, class).unwrap_err().class, class);
+            assert_eq!(query(&ROUTING, class).unwrap_err().class, class);
         }
     }
 }

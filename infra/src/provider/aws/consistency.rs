@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_hidden_is_told() {
+    fn what_stays_hidden_is_reported() {
         let hidden = [(Kind::Subnet, "subnet-1".to_owned()), (Kind::Vpc, "vpc-1".to_owned())];
         let unseen = unseen("kvstore-dev", &hidden);
         assert_eq!(unseen.kinds, [Kind::Vpc, Kind::Subnet]);

@@ -11,7 +11,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -62,7 +62,7 @@ pub(super) async fn configure(
     _spec: &ElasticIp,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -35,7 +35,7 @@ pub(super) fn failure<E>(action: &str, effect: Effect, error: &SdkError<E, HttpR
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    let told = |code: &str, message: String, class| Failure {
+    let reported = |code: &str, message: String, class| Failure {
         action: action.to_owned(),
         code: code.to_owned(),
         message,
@@ -45,30 +45,30 @@ where
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();
             let Some(code) = service.err().code() else {
-                return told(
+                return reported(
                     "unreadable answer",
                     format!("HTTP status {status}: {}", chain(error)),
                     codeless(status, effect),
                 );
             };
             let message = service.err().message().unwrap_or("no message");
-            told(code, message.to_owned(), classify(code, message, status, effect))
+            reported(code, message.to_owned(), classify(code, message, status, effect))
         }
         SdkError::ResponseError(response) => {
             let status = response.raw().status().as_u16();
-            told("unreadable answer", format!("HTTP status {status}: {}", chain(error)), effect.unknown())
+            reported("unreadable answer", format!("HTTP status {status}: {}", chain(error)), effect.unknown())
         }
-        SdkError::TimeoutError(_) => told("timeout", chain(error), effect.unknown()),
-        SdkError::DispatchFailure(dispatch) if dispatch.is_user() => told("refused", chain(error), Class::Invalid),
+        SdkError::TimeoutError(_) => reported("timeout", chain(error), effect.unknown()),
+        SdkError::DispatchFailure(dispatch) if dispatch.is_user() => reported("refused", chain(error), Class::Invalid),
         SdkError::DispatchFailure(dispatch) if dispatch.is_io() || dispatch.is_timeout() => {
-            told("connection", chain(error), effect.unknown())
+            reported("connection", chain(error), effect.unknown())
         }
         // The rest is about who we are: no profile, no credentials, an expired session.
         _ if chain(error).to_lowercase().contains("credentials") => {
-            told("credentials", chain(error), Class::Credentials)
+            reported("credentials", chain(error), Class::Credentials)
         }
-        SdkError::ConstructionFailure(_) => told("request", chain(error), Class::Invalid),
-        _ => told("dispatch", chain(error), effect.unknown()),
+        SdkError::ConstructionFailure(_) => reported("request", chain(error), Class::Invalid),
+        _ => reported("dispatch", chain(error), effect.unknown()),
     }
 }
 

@@ -14,7 +14,7 @@ use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
 use super::role;
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::{Context, if_there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -40,7 +40,7 @@ async fn describe(clients: &Clients, filters: &[Filter]) -> Result<Vec<Answer>, 
 }
 
 fn seen(log: &Answer) -> Option<Found> {
-    let id = |told: Option<&str>| Reference::Id(told.unwrap_or_default().to_owned());
+    let id = |reported: Option<&str>| Reference::Id(reported.unwrap_or_default().to_owned());
     let seconds = log.max_aggregation_interval().and_then(|seconds| u32::try_from(seconds).ok());
     let spec = FlowLog {
         vpc: id(log.resource_id()),
@@ -130,7 +130,7 @@ pub(super) async fn configure(
     _spec: &FlowLog,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// Failed if it delivers nothing.
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flow_logs_are_told_as_they_are() {
+    fn flow_logs_are_reported_as_they_are() {
         let log = Answer::builder()
             .flow_log_id("fl-1")
             .resource_id("vpc-1")
@@ -178,13 +178,13 @@ mod tests {
     }
 
     #[test]
-    fn the_log_group_is_told_by_its_arn() {
+    fn the_log_group_is_reported_by_its_arn() {
         let role = "arn:aws-cn:iam::123456789012:role/kvstore-dev-role-flow-logs";
         let arn = destination(role, "cn-north-1", "kvstore-dev-lg").unwrap();
         assert_eq!(arn, "arn:aws-cn:logs:cn-north-1:123456789012:log-group:kvstore-dev-lg");
         assert_eq!(destination("kvstore-dev-role", "us-east-1", "g"), None);
-        for told in [&arn, &format!("{arn}:*"), "kvstore-dev-lg"] {
-            assert_eq!(group_of(told), "kvstore-dev-lg");
+        for reported in [&arn, &format!("{arn}:*"), "kvstore-dev-lg"] {
+            assert_eq!(group_of(reported), "kvstore-dev-lg");
         }
     }
 

@@ -13,7 +13,7 @@ use super::failure::{Effect, classify};
 use super::identity::{incomplete, of_cluster, resolve, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
-use super::tagged::{differs, found, mend_tags, of_resource};
+use super::tagged::{differs, found, of_resource, repair_tags};
 use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -113,15 +113,15 @@ pub(super) async fn configure(
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
     if differs(changes, "tables") {
-        mend_tables(cx.clients, id, &tables(MODIFY, spec, cx.ids)?).await?;
+        repair_tables(cx.clients, id, &tables(MODIFY, spec, cx.ids)?).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
-async fn mend_tables(clients: &Clients, id: &str, wanted: &BTreeSet<String>) -> Result<(), Failure> {
+async fn repair_tables(clients: &Clients, id: &str, desired: &BTreeSet<String>) -> Result<(), Failure> {
     let endpoint = by_id(clients, id).await?.ok_or_else(|| incomplete(MODIFY, "such endpoint", Class::Gone))?;
     let now: BTreeSet<String> = endpoint.route_table_ids().iter().cloned().collect();
-    if now == *wanted {
+    if now == *desired {
         return Ok(());
     }
     let some = |tables: Vec<String>| Some(tables).filter(|tables| !tables.is_empty());
@@ -129,8 +129,8 @@ async fn mend_tables(clients: &Clients, id: &str, wanted: &BTreeSet<String>) -> 
         .ec2
         .modify_vpc_endpoint()
         .vpc_endpoint_id(id)
-        .set_add_route_table_ids(some(wanted.difference(&now).cloned().collect()))
-        .set_remove_route_table_ids(some(now.difference(wanted).cloned().collect()))
+        .set_add_route_table_ids(some(desired.difference(&now).cloned().collect()))
+        .set_remove_route_table_ids(some(now.difference(desired).cloned().collect()))
         .send();
     clients.call(MODIFY, Effect::Idempotent, call).await.map(drop)
 }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_is_told_in_full() {
+    fn an_endpoint_is_reported_in_full() {
         let id = |id: &str| Reference::Id(id.to_owned());
         let spec = GatewayEndpoint {
             vpc: id("vpc-1"),

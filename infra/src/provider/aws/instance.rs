@@ -1,6 +1,6 @@
-//! Machines, recognised by their tags.
+//! Instances, recognised by their tags.
 //!
-//! Image, user data and disks matter when a machine is made (`instance_launch`) and never again. Groups, the metadata
+//! Image, user data and disks matter when an instance is made (`instance_launch`) and never again. Groups, the metadata
 //! service, the identity and whether it runs can be changed in place. Stopping is not: nobody wants it from here.
 
 use aws_sdk_ec2::types::{
@@ -15,7 +15,7 @@ use super::identity::{filter, incomplete, of_cluster, resolve};
 use super::instance_launch::{USER_DATA_TAG, http_tokens, launch};
 use super::pages::none_if_gone;
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::{Context, if_there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -56,7 +56,7 @@ pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<
     Ok(all)
 }
 
-/// What a machine was told at its first start. Most were told what is wanted now, which their digest shows; the script
+/// What an instance was told at its first start. Most were told what is desired now, which their digest shows; the script
 /// of the others is read.
 async fn started_with(
     clients: &Clients,
@@ -65,7 +65,7 @@ async fn started_with(
     digest: &str,
 ) -> Result<Option<StartedWith>, Failure> {
     let same = scope.of(Kind::Instance).find_map(|resource| match &resource.spec {
-        Spec::Instance(wanted) if wanted.user_data_digest == digest => wanted.started_with,
+        Spec::Instance(desired) if desired.user_data_digest == digest => desired.started_with,
         _ => None,
     });
     if same.is_some() {
@@ -110,7 +110,7 @@ fn translate(instance: &types::Instance) -> Option<Found> {
         running: matches!(word(instance), "pending" | "running"),
     };
     let condition = match standing(instance) {
-        // It stands, and its being stopped is a difference that can be mended.
+        // It stands, and its being stopped is a difference that can be repaired.
         Condition::Pending { .. } if word(instance) == "stopped" => Condition::Ready,
         other => other,
     };
@@ -173,12 +173,12 @@ pub(super) async fn configure(
         let call = cx.clients.ec2.start_instances().instance_ids(id).send();
         cx.clients.call("ec2:StartInstances", Effect::Idempotent, call).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await?;
-    mend_disk_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await?;
+    repair_disk_tags(cx.clients, id, cx.resource, changes).await
 }
 
-/// The disk that the machine starts from is tagged as the machine, but for what is the machine's alone.
-async fn mend_disk_tags(
+/// The disk that the instance starts from is tagged as the instance, but for what is the instance's alone.
+async fn repair_disk_tags(
     clients: &Clients,
     id: &str,
     resource: &Resource,
@@ -191,7 +191,7 @@ async fn mend_disk_tags(
     }
     let instance = by_id(clients, id).await?;
     match instance.as_ref().and_then(root_disk) {
-        Some(disk) => mend_tags(clients, disk, resource, Some(&changes)).await,
+        Some(disk) => repair_tags(clients, disk, resource, Some(&changes)).await,
         None => Ok(()),
     }
 }
@@ -210,7 +210,7 @@ async fn put_groups(clients: &Clients, id: &str, spec: &Instance, ids: &Ids) -> 
     clients.call(action, Effect::Idempotent, call).await.map(drop)
 }
 
-/// Gives the machine its identity, in place of another one or of none.
+/// Gives the instance its identity, in place of another one or of none.
 async fn put_profile(clients: &Clients, id: &str, spec: &Instance, ids: &Ids) -> Result<(), Failure> {
     let list = "ec2:DescribeIamInstanceProfileAssociations";
     let page = |token| {
@@ -308,14 +308,14 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_does_not_come_up_says_why() {
+    fn an_instance_that_does_not_come_up_says_why() {
         let reason = StateReason::builder().code("Client.InternalError").message("Client error on launch").build();
         let stopped = instance("stopped").state_reason(reason).build();
         assert_eq!(standing(&stopped), Condition::Pending { state: "stopped: Client error on launch".to_owned() });
     }
 
     #[test]
-    fn a_machine_is_told() {
+    fn an_instance_is_reported() {
         let found = translate(&instance("running").build()).unwrap();
         let fields: Vec<String> =
             found.spec.fields().iter().map(|field| format!("{}={}", field.name, field.value)).collect();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_the_machines_own_or_its_interfaces() {
+    fn groups_are_the_instances_own_or_its_interfaces() {
         let group = |id: &str| GroupIdentifier::builder().group_id(id).build();
         let interface = |id: &str| InstanceNetworkInterface::builder().groups(group(id)).build();
         let bare = types::Instance::builder;
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_is_going_has_lost_its_place() {
+    fn an_instance_that_is_going_has_lost_its_place() {
         let bare = types::Instance::builder().instance_id("i-1").build();
         let Spec::Instance(spec) = translate(&bare).unwrap().spec else { panic!("another kind") };
         assert_eq!((spec.subnet, spec.profile), (Reference::Id("none".to_owned()), None));

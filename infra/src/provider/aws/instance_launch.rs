@@ -1,7 +1,7 @@
-//! The one call that makes a machine, and what it needs to know before: the image and its root disk.
+//! The one call that makes an instance, and what it needs to know before: the image and its root disk.
 //!
 //! The root disk is encrypted whatever the image says, since secrets are written to it. It and the network interface
-//! carry all tags but the role: they belong to the machine and come and go with it.
+//! carry all tags but the role: they belong to the instance and come and go with it.
 
 use aws_sdk_ec2::operation::run_instances::builders::RunInstancesFluentBuilder;
 use aws_sdk_ec2::types::{
@@ -18,9 +18,9 @@ use crate::provider::{Class, Failure, Ids};
 use crate::resource::{Instance, ROLE_TAG, Resource};
 
 const RUN: &str = "ec2:RunInstances";
-/// The tag that keeps the digest of what a machine did at its first start.
+/// The tag that keeps the digest of what an instance did at its first start.
 pub(super) const USER_DATA_TAG: &str = "kvstore:user-data";
-/// Session tokens of the metadata service go no further than the machine itself, not into containers on it.
+/// Session tokens of the metadata service go no further than the instance itself, not into containers on it.
 const METADATA_HOPS: i32 = 1;
 
 /// The image's id: as it stands, or looked up in the public parameter that names it.
@@ -53,16 +53,16 @@ fn encrypted_root(image: &Image) -> Option<BlockDeviceMapping> {
     Some(BlockDeviceMapping::builder().device_name(name).ebs(disk).build())
 }
 
-/// Only the machine itself gets a role: by it its own disk would be taken for its data disk.
+/// Only the instance itself gets a role: by it its own disk would be taken for its data disk.
 fn tags(resource: &Resource, spec: &Instance) -> Vec<TagSpecification> {
-    let (mut machine, mut part) = (resource.tags.clone(), resource.tags.clone());
-    machine.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
+    let (mut instance, mut part) = (resource.tags.clone(), resource.tags.clone());
+    instance.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
     part.remove(ROLE_TAG);
     let of = |resource_type, tags| {
         TagSpecification::builder().resource_type(resource_type).set_tags(Some(ec2_tags(tags))).build()
     };
     vec![
-        of(ResourceType::Instance, &machine),
+        of(ResourceType::Instance, &instance),
         of(ResourceType::NetworkInterface, &part),
         of(ResourceType::Volume, &part),
     ]
@@ -101,10 +101,10 @@ pub(super) fn request(cx: Context<'_>, spec: &Instance, image: String) -> Result
         .set_tag_specifications(Some(tags(cx.resource, spec))))
 }
 
-/// Makes the machine.
+/// Makes the instance.
 ///
 /// # Errors
-/// What went wrong; with the same token a second call makes no second machine.
+/// What went wrong; with the same token a second call makes no second instance.
 pub(super) async fn launch(cx: Context<'_>, spec: &Instance, token: &str) -> Result<String, Failure> {
     let profile = spec.profile.as_ref().map(|profile| cx.resolve(RUN, profile)).transpose()?;
     let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_machine_has_a_role() {
+    fn only_the_instance_has_a_role() {
         let spec = instance();
         let resource = Resource {
             key: Key::new(Kind::Instance, "a1"),
@@ -171,14 +171,17 @@ mod tests {
             spec: Spec::Instance(spec.clone()),
             needs: Vec::new(),
         };
-        let told: Vec<String> = tags(&resource, &spec)
+        let reported: Vec<String> = tags(&resource, &spec)
             .iter()
             .map(|one| {
                 let tags: Vec<&str> = one.tags().iter().filter_map(Tag::key).collect();
                 format!("{}: {}", one.resource_type().unwrap().as_str(), tags.join(" "))
             })
             .collect();
-        assert_eq!(told, ["instance: Name kvstore:role kvstore:user-data", "network-interface: Name", "volume: Name"]);
+        assert_eq!(
+            reported,
+            ["instance: Name kvstore:role kvstore:user-data", "network-interface: Name", "volume: Name"]
+        );
     }
 
     #[test]

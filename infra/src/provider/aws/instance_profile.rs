@@ -1,6 +1,6 @@
 //! Instance profiles, recognised by name: a role as instances carry it.
 //!
-//! A profile holds at most one role. Found under the wanted names even if they are not tagged: the planner refuses
+//! A profile holds at most one role. Found under the desired names even if they are not tagged: the planner refuses
 //! what is foreign. EC2 knows a new profile only after some seconds; that shows where instances are made, not here.
 
 use aws_sdk_iam::types::{InstanceProfile as Answer, Role as IamRole};
@@ -21,7 +21,7 @@ const DELETE: &str = "iam:DeleteInstanceProfile";
 const GET: &str = "iam:GetInstanceProfile";
 const REMOVE_ROLE: &str = "iam:RemoveRoleFromInstanceProfile";
 
-/// Those with a wanted name.
+/// Those with a desired name.
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut all = Vec::new();
     for name in scope.names(Kind::InstanceProfile) {
@@ -73,12 +73,12 @@ pub(super) async fn configure(
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
     if to_set(changes, "role") {
-        let wanted = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
+        let desired = spec.role.as_ref().map(|role| cx.resolve(ADD_ROLE, role)).transpose()?;
         let profile = by_name(cx.clients, id).await?.ok_or_else(|| gone(ADD_ROLE, id))?;
         let there: Vec<&str> = profile.roles().iter().map(IamRole::role_name).collect();
-        remove_roles(cx.clients, id, there.iter().copied().filter(|role| Some(*role) != wanted)).await?;
+        remove_roles(cx.clients, id, there.iter().copied().filter(|role| Some(*role) != desired)).await?;
         // Asked for a second time, the cloud speaks of a limit: it is asked only if it is not there.
-        if let Some(role) = wanted.filter(|role| !there.contains(role)) {
+        if let Some(role) = desired.filter(|role| !there.contains(role)) {
             let call = cx.clients.iam.add_role_to_instance_profile().instance_profile_name(id).role_name(role);
             cx.clients.call(ADD_ROLE, Effect::Idempotent, call.send()).await?;
         }
@@ -125,8 +125,8 @@ mod tests {
     }
 
     #[test]
-    fn profiles_are_told_as_they_are() {
-        for (roles, told) in [
+    fn profiles_are_reported_as_they_are() {
+        for (roles, reported) in [
             (vec![], None),
             (vec![role("kvstore-dev-role-nodes")], Some(Reference::Id("kvstore-dev-role-nodes".to_owned()))),
         ] {
@@ -140,7 +140,7 @@ mod tests {
                 .build()
                 .unwrap();
             let found = found("kvstore-dev-profile-nodes", &profile);
-            assert_eq!(found.spec, Spec::InstanceProfile(InstanceProfile { role: told }));
+            assert_eq!(found.spec, Spec::InstanceProfile(InstanceProfile { role: reported }));
         }
     }
 }

@@ -11,7 +11,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
-use super::tagged::{differs, found, mend_tags, of_resource};
+use super::tagged::{differs, found, of_resource, repair_tags};
 use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -86,20 +86,20 @@ pub(super) async fn configure(
     spec: &InternetGateway,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    let wanted = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
+    let desired = spec.vpc.as_ref().map(|vpc| cx.resolve(ATTACH, vpc)).transpose()?;
     if differs(changes, "attached to") {
         let now = by_id(cx.clients, id).await?;
         let now = now.as_ref().and_then(attached_to);
-        if let Some(other) = now.filter(|now| wanted != Some(*now)) {
+        if let Some(other) = now.filter(|now| desired != Some(*now)) {
             detach(cx.clients, id, other).await?;
         }
-        if let Some(vpc) = wanted.filter(|wanted| now != Some(*wanted)) {
+        if let Some(vpc) = desired.filter(|desired| now != Some(*desired)) {
             attach(cx.clients, id, vpc).await?;
         }
-    } else if let (None, Some(vpc)) = (changes, wanted) {
+    } else if let (None, Some(vpc)) = (changes, desired) {
         attach(cx.clients, id, vpc).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 async fn attach(clients: &Clients, id: &str, vpc: &str) -> Result<(), Failure> {
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gateways_are_told_as_they_are_attached() {
+    fn gateways_are_reported_as_they_are_attached() {
         let pending = |state: &str| Condition::Pending { state: state.to_owned() };
         for (state, vpc, condition) in [
             (None, None, Condition::Ready),

@@ -7,7 +7,7 @@ use aws_sdk_elasticloadbalancingv2::types::{
     self, Action, ActionTypeEnum, Certificate, FixedResponseActionConfig, ProtocolEnum,
 };
 
-use super::balancer::{elb_tags, mend_tags, set_tags};
+use super::balancer::{elb_tags, repair_tags, set_tags};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
@@ -123,7 +123,7 @@ pub(super) async fn configure(
     if changes.is_none() {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_is_told() {
+    fn a_listener_is_reported() {
         let listener = types::Listener::builder()
             .listener_arn("arn:l")
             .load_balancer_arn("arn:lb")

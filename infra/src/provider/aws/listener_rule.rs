@@ -1,11 +1,11 @@
 //! Rules of a listener: which paths go to which target group, recognised by their place in the order.
 //!
 //! The default rule is part of the listener and never told. Conditions other than on the path are told as texts that
-//! are never wanted, so that such a rule shows as different.
+//! are never desired, so that such a rule shows as different.
 
 use aws_sdk_elasticloadbalancingv2::types::{self, Action, ActionTypeEnum, PathPatternConditionConfig, RuleCondition};
 
-use super::balancer::{elb_tags, mend_tags, number, set_tags};
+use super::balancer::{elb_tags, number, repair_tags, set_tags};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
@@ -128,7 +128,7 @@ pub(super) async fn configure(
     if changes.is_none() {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_told_even_if_nobody_wants_them() {
+    fn conditions_are_reported_even_if_nobody_wants_them() {
         let by = |field: &str| RuleCondition::builder().field(field);
         let spec = ListenerRule {
             listener: Reference::Id("arn:l".to_owned()),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_without_a_readable_place_is_not_told() {
+    fn a_rule_without_a_readable_place_is_not_reported() {
         let rule = |priority: &str| types::Rule::builder().rule_arn("arn:r").priority(priority).build();
         assert!(translate(&rule("7"), "arn:l").is_some());
         assert!(translate(&rule("first"), "arn:l").is_none());

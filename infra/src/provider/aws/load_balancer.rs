@@ -7,7 +7,7 @@ use aws_sdk_elasticloadbalancingv2::types::{
     self, LoadBalancerAttribute, LoadBalancerSchemeEnum, LoadBalancerStateEnum, LoadBalancerTypeEnum,
 };
 
-use super::balancer::{elb_tags, mend_tags, only_ours, tags_of_all};
+use super::balancer::{elb_tags, only_ours, repair_tags, tags_of_all};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
@@ -176,7 +176,7 @@ pub(super) async fn configure(
         let call = cx.clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
         cx.clients.call(action, Effect::Idempotent, call.send()).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_balancer_is_told_with_its_attributes() {
+    fn a_balancer_is_reported_with_its_attributes() {
         let found = translate(&balancer("active"), DEFAULTS, Tags::new()).unwrap();
         assert_eq!((found.id.as_str(), found.name.as_str()), ("arn:lb", "kvstore-dev-alb"));
         let fields: Vec<String> =

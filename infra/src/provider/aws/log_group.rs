@@ -1,6 +1,6 @@
 //! Log groups, recognised by name; their tags prove whose they are.
 //!
-//! Found under the wanted names even if they are not tagged: the planner refuses what is foreign. What is logged is
+//! Found under the desired names even if they are not tagged: the planner refuses what is foreign. What is logged is
 //! never read.
 
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ const DESCRIBE: &str = "logs:DescribeLogGroups";
 const LIST_TAGS: &str = "logs:ListTagsForResource";
 const TAG: &str = "logs:TagResource";
 
-/// Those with a wanted name.
+/// Those with a desired name.
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut all = Vec::new();
     for name in scope.names(Kind::LogGroup) {
@@ -132,11 +132,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_told_as_they_are() {
-        for (days, told) in [(Some(30), Some(30)), (None, None), (Some(-1), None)] {
+    fn groups_are_reported_as_they_are() {
+        for (days, reported) in [(Some(30), Some(30)), (None, None), (Some(-1), None)] {
             let group = Answer::builder().log_group_name("/kvstore/dev").set_retention_in_days(days).build();
             let found = found("/kvstore/dev", &group, Tags::new());
-            assert_eq!(found.spec, Spec::LogGroup(LogGroup { retention_days: told }));
+            assert_eq!(found.spec, Spec::LogGroup(LogGroup { retention_days: reported }));
             assert_eq!((found.id.as_str(), found.name.as_str()), ("/kvstore/dev", "/kvstore/dev"));
         }
     }

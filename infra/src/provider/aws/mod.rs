@@ -70,7 +70,7 @@ pub use material::{
 };
 pub use preflight::{Preflight, Problem, Topic, preflight};
 pub use script::{MAX_OUTPUT, Script, ScriptError};
-pub use session::{Session, SessionWish, is_not_connected};
+pub use session::{Session, SessionOptions, is_not_connected};
 pub use shared::Shared;
 pub use state_bucket::{StateBucket, StateBucketError, StateBucketStanding};
 pub use surroundings::{snapshot, surroundings};

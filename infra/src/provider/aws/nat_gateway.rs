@@ -1,6 +1,6 @@
 //! NAT gateways: minutes in the making, minutes in going, and listed for an hour after they are gone.
 //!
-//! A deleted one is never told. A failed one is, with the cloud's reason: it never mends by itself.
+//! A deleted one is never told. A failed one is, with the cloud's reason: it never repairs by itself.
 
 use aws_sdk_ec2::operation::create_nat_gateway::builders::CreateNatGatewayFluentBuilder;
 use aws_sdk_ec2::types::{self, ConnectivityType, Filter, NatGatewayState, ResourceType};
@@ -10,7 +10,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -117,7 +117,7 @@ pub(super) async fn configure(
     _spec: &NatGateway,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

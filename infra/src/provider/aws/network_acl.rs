@@ -1,4 +1,4 @@
-//! Network ACLs. Their entries and associations are resources of their own, told with them in one look.
+//! Network ACLs. Their entries and associations are resources of their own, told with them in one observation.
 //!
 //! A list that still filters a subnet cannot be deleted: the association goes first, back to the network's default
 //! list. Default lists are never touched.
@@ -11,7 +11,7 @@ use super::failure::Effect;
 use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::{Context, if_there, there};
 use super::{network_acl_association, network_acl_entry};
 use crate::observed::{Condition, Found};
@@ -82,7 +82,7 @@ pub(super) async fn configure(
     _spec: &NetworkAcl,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// Ready as soon as it is there.
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_told_as_they_are() {
+    fn lists_are_reported_as_they_are() {
         let name = Tag::builder().key("Name").value("kvstore-dev-acl-public").build();
         let own = Tag::builder().key("aws:cloudformation:stack-name").value("x").build();
         let acl = Answer::builder().network_acl_id("acl-1").vpc_id("vpc-1").tags(name).tags(own).build();

@@ -88,7 +88,7 @@ fn subnet_of(id: &str) -> &str {
     id.strip_suffix(SUFFIX).unwrap_or(id)
 }
 
-/// Switches the subnet to the wanted list, unless it uses it already.
+/// Switches the subnet to the desired list, unless it uses it already.
 pub(super) async fn create(cx: Context<'_>, spec: &NetworkAclAssociation, _token: &str) -> Result<String, Failure> {
     switch(cx.clients, spec, cx.ids).await
 }
@@ -107,7 +107,7 @@ async fn replace(clients: &Clients, association: &str, acl: &str) -> Result<(), 
     clients.call(REPLACE, Effect::Idempotent, call.send()).await.map(|_| ())
 }
 
-/// Found only when the subnet uses the wanted list.
+/// Found only when the subnet uses the desired list.
 pub(super) async fn find(cx: Context<'_>, spec: &NetworkAclAssociation) -> Result<Vec<String>, Failure> {
     let (subnet, acl) = (cx.resolve(DESCRIBE, &spec.subnet)?, cx.resolve(DESCRIBE, &spec.acl)?);
     let current = of_subnet(cx.clients, subnet).await?.filter(|current| current.acl == acl);
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn associations_are_told_by_subnet() {
+    fn associations_are_reported_by_subnet() {
         let answer = |id: &str, subnet: &str| {
             Answer::builder().network_acl_association_id(id).network_acl_id("acl-1").subnet_id(subnet).build()
         };
@@ -162,11 +162,11 @@ mod tests {
             .associations(answer("aclassoc-2", "subnet-2"))
             .associations(Answer::builder().network_acl_association_id("aclassoc-3").build())
             .build();
-        let told: Vec<Found> = associations(&list).into_iter().map(found).collect();
-        let ids: Vec<&str> = told.iter().map(|found| found.id.as_str()).collect();
+        let reported: Vec<Found> = associations(&list).into_iter().map(found).collect();
+        let ids: Vec<&str> = reported.iter().map(|found| found.id.as_str()).collect();
         assert_eq!(ids, ["subnet-1/acl", "subnet-2/acl"]);
         assert_eq!(ids.iter().map(|id| subnet_of(id)).collect::<Vec<_>>(), ["subnet-1", "subnet-2"]);
         let (acl, subnet) = (Reference::Id("acl-1".to_owned()), Reference::Id("subnet-1".to_owned()));
-        assert_eq!(told[0].spec, Spec::NetworkAclAssociation(NetworkAclAssociation { acl, subnet }));
+        assert_eq!(reported[0].spec, Spec::NetworkAclAssociation(NetworkAclAssociation { acl, subnet }));
     }
 }

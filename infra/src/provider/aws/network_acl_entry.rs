@@ -66,8 +66,8 @@ fn read(acl: &str, entry: &Answer) -> Option<NetworkAclEntry> {
 }
 
 /// EC2 says numbers, whatever was sent; an endpoint that repeats names is read the same way.
-fn protocol(told: &str) -> &str {
-    match told {
+fn protocol(reported: &str) -> &str {
+    match reported {
         "tcp" => "6",
         "udp" => "17",
         "icmp" => "1",
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_told_as_they_are() {
+    fn entries_are_reported_as_they_are() {
         let range = |from, to| Some(PortRange { from, to });
         for (entry, id, protocol, ports, cidr) in [
             (entry(100, "6"), "acl-1/in/100", "6", range(8080, 8080), "0.0.0.0/0"),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clouds_own_entry_is_not_told() {
+    fn the_clouds_own_entry_is_not_reported() {
         for number in [32767, 0, -1, 40_000] {
             let list = List::builder().network_acl_id("acl-1").entries(entry(number, "6").build()).build();
             assert_eq!(of_list(&list), [], "{number}");

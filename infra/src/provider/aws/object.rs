@@ -1,7 +1,7 @@
 //! Files in a bucket, recognised by their path; their digest stands in their metadata.
 //!
 //! A file is read twice from the disk: once for its digest, once to send it, and the service checks what it got
-//! against the digest. Only wanted objects are ever looked at.
+//! against the digest. Only desired objects are ever looked at.
 
 use std::path::Path;
 use std::time::Duration;
@@ -57,7 +57,7 @@ async fn digest(clients: &Clients, bucket: &str, path: &str) -> Result<Option<St
     }
 }
 
-/// The wanted objects that are in the wanted buckets.
+/// The desired objects that are in the desired buckets.
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut all = Vec::new();
     for resource in scope.of(Kind::Object) {
@@ -190,14 +190,14 @@ mod tests {
     #[test]
     fn a_bucket_is_known_by_name_before_it_exists() {
         let key = Key::new(Kind::Bucket, "artifacts");
-        let wanted = [Resource {
+        let desired = [Resource {
             key: key.clone(),
             name: "kvstore-dev-artifacts-123456789012".to_owned(),
             tags: [].into(),
             spec: Spec::Bucket(crate::resource::Bucket { versioned: true, encrypted: true, private: true }),
             needs: Vec::new(),
         }];
-        let scope = Scope::new("kvstore-dev", &wanted);
+        let scope = Scope::new("kvstore-dev", &desired);
         let object = |bucket: Reference| Object { bucket, path: String::new(), sha256: String::new() };
         for (bucket, expected) in [
             (Reference::Key(key), Some("kvstore-dev-artifacts-123456789012")),

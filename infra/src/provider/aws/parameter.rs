@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use aws_sdk_ssm::types::{ParameterMetadata, ParameterStringFilter, ParameterType, ResourceTypeForTagging, Tag};
 use futures_util::future::try_join_all;
 
-use super::changes::tags_to_mend;
+use super::changes::tags_to_repair;
 use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::incomplete;
@@ -122,11 +122,11 @@ fn has_more_tags(resource: &Resource, common: &Tags) -> bool {
     resource.tags.keys().any(|tag| !common.contains_key(tag) && !OWN_TAGS.contains(&tag.as_str()))
 }
 
-/// The tags that all wanted parameters shall carry alike; empty if none is wanted.
-fn common_tags<'a>(mut wanted: impl Iterator<Item = &'a Resource>) -> Tags {
-    let mut common = wanted.next().map(|first| first.tags.clone()).unwrap_or_default();
+/// The tags that all desired parameters shall carry alike; empty if none is desired.
+fn common_tags<'a>(mut desired: impl Iterator<Item = &'a Resource>) -> Tags {
+    let mut common = desired.next().map(|first| first.tags.clone()).unwrap_or_default();
     common.retain(|key, _| !OWN_TAGS.contains(&key.as_str()));
-    for other in wanted {
+    for other in desired {
         common.retain(|key, value| other.tags.get(key) == Some(value));
     }
     common
@@ -239,7 +239,7 @@ pub(super) async fn renew(clients: &Clients, name: &str, role: &str, material: &
     if name.ends_with(LIST) { delete_further(clients, name, values.len()).await } else { Ok(()) }
 }
 
-/// Writes what the list of tokens goes on in, and leaves its first parameter to another writer, who makes it with the
+/// Writes what the list of tokens goes on in, and leaves its first parameter to another manager, who makes it with the
 /// first of these values.
 pub(super) async fn continue_list(
     clients: &Clients,
@@ -258,7 +258,7 @@ pub(super) async fn configure(
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
     let action = "ssm:AddTagsToResource";
-    let tags = tags_to_mend(cx.resource, changes);
+    let tags = tags_to_repair(cx.resource, changes);
     if tags.is_empty() {
         return Ok(());
     }
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn tags_that_all_share_are_asked_for_and_the_rest_follows_from_the_path() {
-        let wanted = |role: &str| {
+        let desired = |role: &str| {
             let name = format!("/kvstore-dev/{role}");
             let tags = [(CLUSTER_TAG, "kvstore-dev"), ("Region", "us-east-1"), ("Name", &name), (ROLE_TAG, role)];
             Resource {
@@ -297,7 +297,7 @@ mod tests {
                 needs: Vec::new(),
             }
         };
-        let mut all = [wanted("ca.pem"), wanted("nodes/a1/key.pem")];
+        let mut all = [desired("ca.pem"), desired("nodes/a1/key.pem")];
         let common = common_tags(all.iter());
         assert_eq!(common.keys().collect::<Vec<_>>(), ["Region", CLUSTER_TAG]);
         for one in &all {

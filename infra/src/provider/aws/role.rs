@@ -1,6 +1,6 @@
 //! Roles, recognised by name, with their trust, their inline policies and the cloud's own policies attached to them.
 //!
-//! Found under the wanted names even if they are not tagged: the planner refuses what is foreign. IAM gives documents
+//! Found under the desired names even if they are not tagged: the planner refuses what is foreign. IAM gives documents
 //! back encoded and as they were written; they are compared in one canonical form.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,17 +27,17 @@ const GET_POLICY: &str = "iam:GetRolePolicy";
 const LIST_POLICIES: &str = "iam:ListRolePolicies";
 const LIST_ATTACHED: &str = "iam:ListAttachedRolePolicies";
 
-/// Those with a wanted name.
+/// Those with a desired name.
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut all = Vec::new();
     for name in scope.names(Kind::Role) {
         // One that goes away while it is looked at is not there.
-        all.extend(if_there(look(clients, name).await)?.flatten());
+        all.extend(if_there(describe(clients, name).await)?.flatten());
     }
     Ok(all)
 }
 
-async fn look(clients: &Clients, name: &str) -> Result<Option<Found>, Failure> {
+async fn describe(clients: &Clients, name: &str) -> Result<Option<Found>, Failure> {
     let Some(role) = by_name(clients, name).await? else { return Ok(None) };
     let mut policies = BTreeMap::new();
     for policy in inline(clients, name).await? {
@@ -129,7 +129,7 @@ pub(super) async fn find(cx: Context<'_>, _spec: &Role) -> Result<Vec<String>, F
     Ok(ours.then(|| cx.resource.name.clone()).into_iter().collect())
 }
 
-/// Sets trust, policies and tags; policies that are not wanted go.
+/// Sets trust, policies and tags; policies that are not desired go.
 pub(super) async fn configure(
     cx: Context<'_>,
     id: &str,
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roles_are_told_as_they_are() {
+    fn roles_are_reported_as_they_are() {
         let tags = Tags::from([("kvstore:cluster".to_owned(), "kvstore-dev".to_owned())]);
         let role = Answer::builder()
             .path("/")

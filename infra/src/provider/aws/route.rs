@@ -117,7 +117,7 @@ struct Target {
     transit_gateway: Option<String>,
 }
 
-fn wanted_target(action: &str, target: &RouteTarget, ids: &Ids) -> Result<Target, Failure> {
+fn desired_target(action: &str, target: &RouteTarget, ids: &Ids) -> Result<Target, Failure> {
     let none = Target::default();
     Ok(match target {
         RouteTarget::InternetGateway(id) => Target { gateway: Some(resolve(action, id, ids)?.to_owned()), ..none },
@@ -138,7 +138,7 @@ fn wanted_target(action: &str, target: &RouteTarget, ids: &Ids) -> Result<Target
 
 pub(super) fn request(cx: Context<'_>, spec: &Route) -> Result<CreateRouteFluentBuilder, Failure> {
     let table = cx.resolve(CREATE, &spec.table)?;
-    let target = wanted_target(CREATE, &spec.target, cx.ids)?;
+    let target = desired_target(CREATE, &spec.target, cx.ids)?;
     let [v4, v6, list] = families(&spec.destination);
     Ok(cx
         .clients
@@ -177,7 +177,7 @@ pub(super) async fn configure(
     if !differs(changes, "target") && (changes.is_some() || leads_to(cx.clients, id, spec, cx.ids).await?) {
         return Ok(());
     }
-    let target = wanted_target(REPLACE, &spec.target, cx.ids)?;
+    let target = desired_target(REPLACE, &spec.target, cx.ids)?;
     let [v4, v6, list] = families(destination);
     let call = cx
         .clients
@@ -196,19 +196,19 @@ pub(super) async fn configure(
 }
 
 async fn is_there(clients: &Clients, id: &str) -> Result<bool, Failure> {
-    let (table, wanted) = parts(DESCRIBE, id)?;
+    let (table, desired) = parts(DESCRIBE, id)?;
     let table = route_table::by_id(clients, table).await?;
-    Ok(table.is_some_and(|table| table.routes().iter().any(|route| any_destination(route) == Some(wanted))))
+    Ok(table.is_some_and(|table| table.routes().iter().any(|route| any_destination(route) == Some(desired))))
 }
 
 /// Whether a route leads to where it shall.
 async fn leads_to(clients: &Clients, id: &str, spec: &Route, ids: &Ids) -> Result<bool, Failure> {
-    let (table, wanted) = parts(DESCRIBE, id)?;
-    let intended = wanted_target(DESCRIBE, &spec.target, ids)?;
+    let (table, desired) = parts(DESCRIBE, id)?;
+    let intended = desired_target(DESCRIBE, &spec.target, ids)?;
     let table = route_table::by_id(clients, table).await?.ok_or_else(|| not_yet(DESCRIBE, id))?;
-    let route = table.routes().iter().find(|route| any_destination(route) == Some(wanted));
+    let route = table.routes().iter().find(|route| any_destination(route) == Some(desired));
     // What is there names its target by id, so that nothing has to be looked up.
-    let same = |seen: RouteTarget| wanted_target(DESCRIBE, &seen, ids).is_ok_and(|seen| seen == intended);
+    let same = |seen: RouteTarget| desired_target(DESCRIBE, &seen, ids).is_ok_and(|seen| seen == intended);
     Ok(route.and_then(target).is_some_and(same))
 }
 
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_are_told_by_their_target() {
+    fn routes_are_reported_by_their_target() {
         let id = |id: &str| Reference::Id(id.to_owned());
         let other = |id: &str| RouteTarget::Other(id.to_owned());
         let all = "0.0.0.0/0";
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_that_nobody_set_are_not_told() {
+    fn routes_that_nobody_set_are_not_reported() {
         check(route().gateway_id("local"), None);
         check(route().origin(RouteOrigin::CreateRouteTable), None);
         check(route().gateway_id("vgw-1").origin(RouteOrigin::EnableVgwRoutePropagation), None);
@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn every_target_has_a_parameter_of_its_own() {
         let set = |id: &str| {
-            let target = wanted_target(CREATE, &RouteTarget::Other(id.to_owned()), &Ids::new()).ok()?;
+            let target = desired_target(CREATE, &RouteTarget::Other(id.to_owned()), &Ids::new()).ok()?;
             let Target { gateway, nat_gateway, peering, transit_gateway } = target;
             Some([gateway, nat_gateway, peering, transit_gateway].map(|one| one.is_some()))
         };

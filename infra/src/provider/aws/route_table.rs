@@ -1,4 +1,4 @@
-//! Route tables, and the one look that tells their routes and associations too.
+//! Route tables, and the one observation that tells their routes and associations too.
 //!
 //! Three kinds stand in one answer: `observe` tells all of them, so that they are of one moment and cost one call.
 //! `route` and `route_table_association` next to this file change them.
@@ -11,7 +11,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::Context;
 use super::{route, route_table_association};
 use crate::observed::{Condition, Found};
@@ -82,7 +82,7 @@ pub(super) async fn configure(
     _spec: &RouteTable,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {

@@ -29,20 +29,20 @@ pub(super) async fn of(
     tables: &[types::RouteTable],
     subnets: &[String],
 ) -> Result<Vec<Found>, Failure> {
-    let mut all = told(tables);
+    let mut all = reported(tables);
     for chunk in subnets.chunks(MAX_FILTER_VALUES) {
         let filter = types::Filter::builder().name(BY_SUBNET).set_values(Some(chunk.to_vec())).build();
         let others = route_table::list(clients, &[filter]).await?;
         // Such a table holds subnets of others too.
         let ours = |found: &Found| subnets.iter().any(|subnet| parts(&found.id).0 == subnet);
-        all.extend(told(&others).into_iter().filter(ours));
+        all.extend(reported(&others).into_iter().filter(ours));
     }
     all.sort_by(|one, other| one.id.cmp(&other.id));
     all.dedup_by(|one, other| one.id == other.id);
     Ok(all)
 }
 
-fn told(tables: &[types::RouteTable]) -> Vec<Found> {
+fn reported(tables: &[types::RouteTable]) -> Vec<Found> {
     let of_table = |table: &types::RouteTable| -> Vec<Found> {
         let id = table.route_table_id().unwrap_or_default().to_owned();
         table.associations().iter().filter_map(|association| seen(&id, association)).collect()
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn associations_are_told_by_their_state() {
+    fn associations_are_reported_by_their_state() {
         let text = |text: &str| text.to_owned();
         for (state, condition) in [
             ("associated", Some(Condition::Ready)),

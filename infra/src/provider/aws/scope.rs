@@ -1,9 +1,9 @@
 //! What one observation is about: the cluster, the resources whose names are to be looked up, and the two lists that
-//! several looks need.
+//! several queries need.
 //!
 //! Kinds that are recognised by their name (a load balancer, a bucket) can be looked up only if one knows the name;
-//! the wanted resources give it, and [`optional`] those that the cluster may have had before. The networks and subnets
-//! are asked for once, by the first look that needs them, and forgotten with the observation.
+//! the desired resources give it, and [`optional`] those that the cluster may have had before. The networks and subnets
+//! are asked for once, by the first query that needs them, and forgotten with the observation.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,8 @@ use crate::resource::{Kind, Resource, optional};
 pub(super) struct Scope<'a> {
     /// The cluster (`project-environment`).
     pub(super) cluster: &'a str,
-    /// The resources that are wanted; those of kinds recognised by name are looked up by it.
-    pub(super) wanted: &'a [Resource],
+    /// The resources that are desired; those of kinds recognised by name are looked up by it.
+    pub(super) desired: &'a [Resource],
     optional: [(Kind, String); 2],
     vpcs: OnceCell<Vec<types::Vpc>>,
     subnets: OnceCell<Vec<types::Subnet>>,
@@ -30,17 +30,17 @@ pub(super) struct Scope<'a> {
 
 impl<'a> Scope<'a> {
     /// Of one observation.
-    pub(super) fn new(cluster: &'a str, wanted: &'a [Resource]) -> Self {
+    pub(super) fn new(cluster: &'a str, desired: &'a [Resource]) -> Self {
         let (vpcs, subnets) = (OnceCell::const_new(), OnceCell::const_new());
-        Self { cluster, wanted, optional: optional(cluster), vpcs, subnets }
+        Self { cluster, desired, optional: optional(cluster), vpcs, subnets }
     }
 
-    /// The wanted resources of one kind.
+    /// The desired resources of one kind.
     pub(super) fn of(&self, kind: Kind) -> impl Iterator<Item = &'a Resource> + use<'a> {
-        self.wanted.iter().filter(move |resource| resource.key.kind == kind)
+        self.desired.iter().filter(move |resource| resource.key.kind == kind)
     }
 
-    /// The names to look for of one kind: the wanted ones, and those of what the cluster may have had.
+    /// The names to look for of one kind: the desired ones, and those of what the cluster may have had.
     pub(super) fn names(&self, kind: Kind) -> BTreeSet<&str> {
         let optional = self.optional.iter().filter(|(of, _)| *of == kind).map(|(_, name)| name.as_str());
         self.of(kind).map(|resource| resource.name.as_str()).chain(optional).collect()

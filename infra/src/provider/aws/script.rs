@@ -1,6 +1,6 @@
-//! Scripts on machines that nothing else reaches: the cloud's agent on them runs one and hands over what it printed.
+//! Scripts on instances that nothing else reaches: the cloud's agent on them runs one and hands over what it printed.
 //!
-//! Sending is one attempt; then it is asked, machine by machine, how the script stands, until it ended or its time is
+//! Sending is one attempt; then it is asked, instance by instance, how the script stands, until it ended or its time is
 //! over. The cloud keeps scripts and what they print for weeks, readable for whoever may read commands: neither may
 //! hold a secret. What a script does is not known here.
 
@@ -21,21 +21,21 @@ const SEND: &str = "ssm:SendCommand";
 const ASK: &str = "ssm:GetCommandInvocation";
 /// The cloud's own document that runs lines of text as root.
 const DOCUMENT: &str = "AWS-RunShellScript";
-/// Most machines that one command may name.
-const MACHINES_AT_ONCE: usize = 50;
+/// Most instances that one command may name.
+const INSTANCES_AT_ONCE: usize = 50;
 /// Most characters of what a script prints that the cloud hands over; the rest is lost.
 pub const MAX_OUTPUT: usize = 24_000;
-/// How long a command waits for a machine's agent before it is dropped: the least that the cloud takes.
+/// How long a command waits for an instance's agent before it is dropped: the least that the cloud takes.
 const DELIVERY: Duration = Duration::from_secs(30);
 /// How long an agent may take to begin something that changes nothing: one that lives begins within a second.
-const PATIENCE_WITH_LOOKS: Duration = Duration::from_secs(10);
+const PATIENCE_WITH_POLLS: Duration = Duration::from_secs(10);
 /// Between two questions: at first as long as a short script takes, then longer each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(300);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Most bytes told of what a script said of its failure.
-const MAX_TOLD: usize = 600;
+const MAX_REPORTED: usize = 600;
 
-/// A script for machines.
+/// A script for instances.
 #[derive(Debug, Clone, Copy)]
 pub struct Script<'a> {
     /// The text; its first line names the interpreter.
@@ -56,26 +56,26 @@ pub enum ScriptError {
     #[error(transparent)]
     Cloud(#[from] Failure),
     /// The agent did not take it: nothing was run.
-    #[error("the machine's agent takes no commands ({state}): does the machine run, and has it a way to SSM?")]
+    #[error("the instance's agent takes no commands ({state}): does the instance run, and has it a way to SSM?")]
     NoAgent {
         /// In the cloud's words.
         state: String,
     },
     /// It ended with an error; what it did before stays.
-    #[error("{told}")]
+    #[error("{reported}")]
     Failed {
         /// The end of what it said, or its exit code.
-        told: String,
+        reported: String,
     },
     /// It did not end in time, and may go on.
-    #[error("the command on the machine did not end within {} s", .limit.as_secs())]
+    #[error("the command on the instance did not end within {} s", .limit.as_secs())]
     Late {
         /// Its time.
         limit: Duration,
     },
 }
 
-/// How a script stands on one machine.
+/// How a script stands on one instance.
 #[derive(Debug, PartialEq, Eq)]
 enum Standing {
     /// The agent did not take it yet.
@@ -85,43 +85,43 @@ enum Standing {
 }
 
 impl Clients {
-    /// Runs a script on machines, on all at once, and waits for each; what each printed, at most [`MAX_OUTPUT`]
+    /// Runs a script on instances, on all at once, and waits for each; what each printed, at most [`MAX_OUTPUT`]
     /// characters of it.
     pub async fn run_script(
         &self,
-        machines: &[String],
+        instances: &[String],
         script: Script<'_>,
     ) -> BTreeMap<String, Result<String, ScriptError>> {
-        let parts = machines.chunks(MACHINES_AT_ONCE).map(|some| self.run_on_some(some, script));
+        let parts = instances.chunks(INSTANCES_AT_ONCE).map(|some| self.run_on_some(some, script));
         join_all(parts).await.into_iter().flatten().collect()
     }
 
     async fn run_on_some(&self, some: &[String], script: Script<'_>) -> Vec<(String, Result<String, ScriptError>)> {
         match self.send(some, script).await {
             Ok(command) => self.await_all(&command, some, script).await,
-            // One machine without an agent has the command refused for all of them, and nobody says which it is.
+            // One instance without an agent has the command refused for all of them, and nobody says which it is.
             Err(failure) if is_agentless(&failure) && some.len() > 1 => {
-                join_all(some.iter().map(|machine| self.run_on_one(machine, script))).await
+                join_all(some.iter().map(|instance| self.run_on_one(instance, script))).await
             }
-            Err(failure) => some.iter().map(|machine| (machine.clone(), Err(refused(&failure)))).collect(),
+            Err(failure) => some.iter().map(|instance| (instance.clone(), Err(refused(&failure)))).collect(),
         }
     }
 
-    async fn run_on_one(&self, machine: &str, script: Script<'_>) -> (String, Result<String, ScriptError>) {
-        let end = match self.send(&[machine.to_owned()], script).await {
-            Ok(command) => self.await_end(&command, machine, script).await,
+    async fn run_on_one(&self, instance: &str, script: Script<'_>) -> (String, Result<String, ScriptError>) {
+        let end = match self.send(&[instance.to_owned()], script).await {
+            Ok(command) => self.await_end(&command, instance, script).await,
             Err(failure) => Err(refused(&failure)),
         };
-        (machine.to_owned(), end)
+        (instance.to_owned(), end)
     }
 
     /// Hands the script over, once; the command's id.
-    async fn send(&self, machines: &[String], script: Script<'_>) -> Result<String, Failure> {
+    async fn send(&self, instances: &[String], script: Script<'_>) -> Result<String, Failure> {
         let call = self
             .ssm
             .send_command()
             .document_name(DOCUMENT)
-            .set_instance_ids(Some(machines.to_vec()))
+            .set_instance_ids(Some(instances.to_vec()))
             .comment(script.purpose)
             .timeout_seconds(i32::try_from(DELIVERY.as_secs()).unwrap_or(i32::MAX))
             .parameters("commands", vec![script.text.to_owned()])
@@ -136,23 +136,23 @@ impl Clients {
     async fn await_all(
         &self,
         command: &str,
-        machines: &[String],
+        instances: &[String],
         script: Script<'_>,
     ) -> Vec<(String, Result<String, ScriptError>)> {
-        let ends = machines
+        let ends = instances
             .iter()
-            .map(|machine| async move { (machine.clone(), self.await_end(command, machine, script).await) });
+            .map(|instance| async move { (instance.clone(), self.await_end(command, instance, script).await) });
         join_all(ends).await
     }
 
-    async fn await_end(&self, command: &str, machine: &str, script: Script<'_>) -> Result<String, ScriptError> {
+    async fn await_end(&self, command: &str, instance: &str, script: Script<'_>) -> Result<String, ScriptError> {
         let (began, mut wait) = (self.elapsed(), FIRST_PAUSE);
         loop {
             pause(wait).await;
             let spent = self.elapsed().saturating_sub(began);
-            match self.ask(command, machine, script.limit).await? {
+            match self.ask(command, instance, script.limit).await? {
                 Standing::Ended(end) => return end,
-                Standing::Waits if !script.changes && spent > PATIENCE_WITH_LOOKS => {
+                Standing::Waits if !script.changes && spent > PATIENCE_WITH_POLLS => {
                     return Err(ScriptError::NoAgent { state: format!("silent for {} s", spent.as_secs()) });
                 }
                 // The cloud ends both by itself; this is for a cloud that forgets.
@@ -164,8 +164,8 @@ impl Clients {
         }
     }
 
-    async fn ask(&self, command: &str, machine: &str, limit: Duration) -> Result<Standing, Failure> {
-        let call = || self.ssm.get_command_invocation().command_id(command).instance_id(machine).send();
+    async fn ask(&self, command: &str, instance: &str, limit: Duration) -> Result<Standing, Failure> {
+        let call = || self.ssm.get_command_invocation().command_id(command).instance_id(instance).send();
         match self.read(ASK, call).await {
             Ok(answer) => Ok(standing(&answer, limit)),
             // For a moment after it was sent.
@@ -175,7 +175,7 @@ impl Clients {
     }
 }
 
-/// The cloud's one word for a machine that it does not know, that does not run, or that has no agent.
+/// The cloud's one word for an instance that it does not know, that does not run, or that has no agent.
 fn is_agentless(failure: &Failure) -> bool {
     failure.code.starts_with("InvalidInstanceId")
 }
@@ -198,20 +198,20 @@ fn standing(answer: &GetCommandInvocationOutput, limit: Duration) -> Standing {
             Standing::Ended(Err(ScriptError::NoAgent { state: details.to_owned() }))
         }
         ("TimedOut", _) => Standing::Ended(Err(ScriptError::Late { limit })),
-        _ => Standing::Ended(Err(ScriptError::Failed { told: told(answer, details) })),
+        _ => Standing::Ended(Err(ScriptError::Failed { reported: reported(answer, details) })),
     }
 }
 
 /// The end of what a script said on standard error, without what the agent adds.
-fn told(answer: &GetCommandInvocationOutput, details: &str) -> String {
+fn reported(answer: &GetCommandInvocationOutput, details: &str) -> String {
     let said = answer.standard_error_content().unwrap_or_default();
     let lines: Vec<&str> =
         said.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("failed to run")).collect();
     let text = lines.join("; ");
     if text.is_empty() {
-        return format!("the command on the machine ended with {} ({details})", answer.response_code());
+        return format!("the command on the instance ended with {} ({details})", answer.response_code());
     }
-    let from = text.len().saturating_sub(MAX_TOLD);
+    let from = text.len().saturating_sub(MAX_REPORTED);
     let from = (from..text.len()).find(|from| text.is_char_boundary(*from)).unwrap_or_default();
     text[from..].to_owned()
 }
@@ -235,8 +235,8 @@ mod tests {
         assert_eq!(standing(&answer, LIMIT), *expected, "{recorded:?}");
     }
 
-    fn failed(told: &str) -> Standing {
-        Standing::Ended(Err(ScriptError::Failed { told: told.to_owned() }))
+    fn failed(reported: &str) -> Standing {
+        Standing::Ended(Err(ScriptError::Failed { reported: reported.to_owned() }))
     }
 
     #[test]
@@ -252,20 +252,20 @@ mod tests {
         }
         let said = "kvstore: no such program\nfailed to run commands: exit status 1";
         check(("Failed", "Failed", 1, "", said), &failed("kvstore: no such program"));
-        check(("Failed", "Failed", 3, "", ""), &failed("the command on the machine ended with 3 (Failed)"));
-        check(("Cancelled", "Cancelled", -1, "", ""), &failed("the command on the machine ended with -1 (Cancelled)"));
+        check(("Failed", "Failed", 3, "", ""), &failed("the command on the instance ended with 3 (Failed)"));
+        check(("Cancelled", "Cancelled", -1, "", ""), &failed("the command on the instance ended with -1 (Cancelled)"));
     }
 
     #[test]
-    fn only_the_end_of_a_long_complaint_is_told() {
-        let said = format!("{}é the end", "é".repeat(MAX_TOLD));
+    fn only_the_end_of_a_long_complaint_is_reported() {
+        let said = format!("{}é the end", "é".repeat(MAX_REPORTED));
         let answer = GetCommandInvocationOutput::builder().standard_error_content(said).build();
-        let told = told(&answer, "Failed");
-        assert!(told.len() <= MAX_TOLD && told.ends_with("é the end"), "{told}");
+        let reported = reported(&answer, "Failed");
+        assert!(reported.len() <= MAX_REPORTED && reported.ends_with("é the end"), "{reported}");
     }
 
     #[test]
-    fn a_machine_without_an_agent_is_told_from_a_cloud_that_refuses() {
+    fn an_instance_without_an_agent_is_reported_from_a_cloud_that_refuses() {
         let failure = |code: &str, class| Failure {
             action: SEND.to_owned(),
             code: code.to_owned(),

@@ -1,9 +1,9 @@
 //! Security groups, with the default group that every network comes with.
 //!
 //! A new group comes with a rule that lets everything out, a default group with one more that lets its members in:
-//! both are taken away after a create, since every wanted rule is a resource of its own. The default group cannot be
+//! both are taken away after a create, since every desired rule is a resource of its own. The default group cannot be
 //! made or deleted: it is found, and goes with its network. The rules are told with their
-//! groups in one look, and live in `security_group_rule`.
+//! groups in one observation, and live in `security_group_rule`.
 
 use aws_sdk_ec2::operation::create_security_group::builders::CreateSecurityGroupFluentBuilder;
 use aws_sdk_ec2::types::{Filter, IpPermission, IpRange, ResourceType, SecurityGroup as Answer, SecurityGroupRule};
@@ -14,7 +14,7 @@ use super::identity::{filter, incomplete, of_cluster, tag_specification, tags_of
 use super::pages::translate;
 use super::scope::Scope;
 use super::security_group_rule;
-use super::tagged::{found, mend_tags, of_resource, set_tags};
+use super::tagged::{found, of_resource, repair_tags, set_tags};
 use super::verbs::{Context, MAX_FILTER_VALUES, gone, if_there, not_yet, there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -111,7 +111,7 @@ pub(super) async fn configure(
     spec: &SecurityGroup,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    mend_tags(cx.clients, id, cx.resource, changes).await?;
+    repair_tags(cx.clients, id, cx.resource, changes).await?;
     if changes.is_none() && spec.default {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
@@ -184,7 +184,7 @@ mod tests {
     use aws_sdk_ec2::types::Tag;
 
     #[test]
-    fn groups_are_told_as_they_are() {
+    fn groups_are_reported_as_they_are() {
         let group = |name: &str| {
             let tag = Tag::builder().key("kvstore:cluster").value("kvstore-dev").build();
             Answer::builder().group_id("sg-1").group_name(name).vpc_id("vpc-1").description("why").tags(tag).build()

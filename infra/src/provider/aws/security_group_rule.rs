@@ -1,7 +1,7 @@
 //! Rules of security groups, one resource each, recognised by what they say.
 //!
 //! They are told by `security_group`: all rules of the cluster's groups, also those that others added and that carry no tags. A rule's packets
-//! and peer never change: another one takes its place. Only its description and tags are mended where it is.
+//! and peer never change: another one takes its place. Only its description and tags are repaired where it is.
 
 use aws_sdk_ec2::operation::authorize_security_group_egress::builders::AuthorizeSecurityGroupEgressFluentBuilder;
 use aws_sdk_ec2::operation::authorize_security_group_ingress::builders::AuthorizeSecurityGroupIngressFluentBuilder;
@@ -14,7 +14,7 @@ use super::clients::Clients;
 use super::failure::Effect;
 use super::identity::{incomplete, resolve, tag_specifications, tags_of};
 use super::pages::translate;
-use super::tagged::{differs, found, mend_tags, set_tags};
+use super::tagged::{differs, found, repair_tags, set_tags};
 use super::verbs::{Context, MAX_FILTER_VALUES, gone, if_there, not_yet, there};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -71,8 +71,8 @@ fn spec_of(rule: &Answer) -> SecurityGroupRule {
 }
 
 /// EC2 says names where it knows them, whatever was sent; an endpoint that repeats numbers is read the same way.
-fn protocol(told: &str) -> &str {
-    match told {
+fn protocol(reported: &str) -> &str {
+    match reported {
         "6" => "tcp",
         "17" => "udp",
         "1" => "icmp",
@@ -191,9 +191,9 @@ async fn describe(clients: &Clients, id: &str, rule: &SecurityGroupRule) -> Resu
 
 /// By content: what lets the same packets pass between the same two sides.
 pub(super) async fn find(cx: Context<'_>, spec: &SecurityGroupRule) -> Result<Vec<String>, Failure> {
-    let wanted = resolved(DESCRIBE, spec, cx.ids)?;
-    let rules = of_groups(cx.clients, &[wanted.group.to_string()]).await?;
-    let same = rules.into_iter().filter(|rule| same_packets(&spec_of(rule), &wanted));
+    let desired = resolved(DESCRIBE, spec, cx.ids)?;
+    let rules = of_groups(cx.clients, &[desired.group.to_string()]).await?;
+    let same = rules.into_iter().filter(|rule| same_packets(&spec_of(rule), &desired));
     Ok(same.filter_map(|rule| rule.security_group_rule_id).collect())
 }
 
@@ -205,7 +205,7 @@ pub(super) async fn configure(
     spec: &SecurityGroupRule,
     changes: Option<&[Difference]>,
 ) -> Result<(), Failure> {
-    let (mend, tag) = match changes {
+    let (repair, tag) = match changes {
         Some(_) => (differs(changes, "description"), false),
         None => {
             let rule = by_id(cx.clients, id).await?.ok_or_else(|| not_yet(DESCRIBE, id))?;
@@ -214,13 +214,13 @@ pub(super) async fn configure(
             (rule.description().unwrap_or_default() != spec.description, tag)
         }
     };
-    if mend {
+    if repair {
         describe(cx.clients, id, &resolved(MODIFY, spec, cx.ids)?).await?;
     }
     if tag {
         set_tags(cx.clients, id, &cx.resource.tags).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 /// The rule as the modifying call wants it, whole, with -1 for ports where there are none; `spec` holds ids.
@@ -285,10 +285,10 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_told_as_they_are() {
+    fn rules_are_reported_as_they_are() {
         let rule = || Answer::builder().security_group_rule_id("sgr-1").group_id("sg-1").description("why");
         let group = ReferencedSecurityGroup::builder().group_id("sg-2").build();
-        for (answer, told) in [
+        for (answer, reported) in [
             (
                 rule().ip_protocol("tcp").from_port(8080).to_port(8080).cidr_ipv4("10.0.0.0/16"),
                 spec("tcp", Some((8080, 8080)), cidr("10.0.0.0/16")),
@@ -309,7 +309,7 @@ mod tests {
             (rule().ip_protocol("tcp").from_port(1).to_port(1), spec("tcp", Some((1, 1)), cidr("unknown"))),
         ] {
             let found = seen(&answer.build()).unwrap();
-            assert_eq!((found.id.as_str(), &found.spec), ("sgr-1", &Spec::SecurityGroupRule(told)));
+            assert_eq!((found.id.as_str(), &found.spec), ("sgr-1", &Spec::SecurityGroupRule(reported)));
         }
     }
 
@@ -328,11 +328,11 @@ mod tests {
     #[test]
     fn keys_become_ids_and_descriptions_do_not_matter() {
         let nodes = Key::new(Kind::SecurityGroup, "nodes");
-        let mut wanted = spec("tcp", Some((1, 1)), Peer::Group(nodes.clone().into()));
-        wanted.group = nodes.clone().into();
-        assert_eq!(resolved("x", &wanted, &Ids::new()).unwrap_err().class, Class::Invalid);
+        let mut desired = spec("tcp", Some((1, 1)), Peer::Group(nodes.clone().into()));
+        desired.group = nodes.clone().into();
+        assert_eq!(resolved("x", &desired, &Ids::new()).unwrap_err().class, Class::Invalid);
         let ids = Ids::from([(nodes, "sg-1".to_owned())]);
-        let resolved = resolved("x", &wanted, &ids).unwrap();
+        let resolved = resolved("x", &desired, &ids).unwrap();
         let mut seen = spec("tcp", Some((1, 1)), Peer::Group(Reference::Id("sg-1".to_owned())));
         seen.description = String::new();
         assert!(same_packets(&seen, &resolved));

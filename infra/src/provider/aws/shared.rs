@@ -1,7 +1,7 @@
 //! A document that the operators of a cluster share, in encrypted parameters outside the cluster's own path.
 //!
 //! Its pieces are named by its digest, and one more parameter says which revision counts. That one is written last, so a
-//! writer that is killed leaves the earlier revision whole. What the document says is not known here.
+//! manager that is killed leaves the earlier revision whole. What the document says is not known here.
 
 use aws_sdk_ssm::types::ParameterType;
 use aws_smithy_types::base64;

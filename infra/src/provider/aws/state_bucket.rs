@@ -76,7 +76,7 @@ impl StateBucket {
     ///
     /// # Errors
     /// It is somebody else's, or could not be looked at.
-    pub async fn look(&self, clients: &Clients) -> Result<StateBucketStanding, StateBucketError> {
+    pub async fn observe(&self, clients: &Clients) -> Result<StateBucketStanding, StateBucketError> {
         let tags = match bucket::owner(clients, &self.name).await? {
             Owner::Nobody => return Ok(StateBucketStanding::Absent),
             Owner::Other => return Err(StateBucketError::Foreign { name: self.name.clone() }),
@@ -120,9 +120,9 @@ impl StateBucket {
     /// Makes what is missing. Calling it again goes on.
     ///
     /// # Errors
-    /// As [`StateBucket::look`], or a call failed.
+    /// As [`StateBucket::observation`], or a call failed.
     pub async fn ensure(&self, clients: &Clients) -> Result<(), StateBucketError> {
-        let lacks = match self.look(clients).await? {
+        let lacks = match self.observe(clients).await? {
             StateBucketStanding::Complete => return Ok(()),
             StateBucketStanding::Absent => {
                 self.create(clients).await?;

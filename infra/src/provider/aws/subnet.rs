@@ -10,7 +10,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, tag_specification};
 use super::pages::{none_if_gone, translate};
 use super::scope::Scope;
-use super::tagged::{differs, found, mend_tags, of_resource};
+use super::tagged::{differs, found, of_resource, repair_tags};
 use super::verbs::Context;
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -87,7 +87,7 @@ pub(super) async fn configure(
         let call = cx.clients.ec2.modify_subnet_attribute().subnet_id(id).map_public_ip_on_launch(value).send();
         cx.clients.call("ec2:ModifySubnetAttribute", Effect::Idempotent, call).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subnet_is_told_in_full() {
+    fn a_subnet_is_reported_in_full() {
         let found = seen(&subnet("available")).unwrap();
         let vpc = Reference::Id("vpc-1".to_owned());
         let cidr = "10.0.96.0/19".parse().unwrap();

@@ -35,12 +35,12 @@ pub(super) fn untagged(id: String, spec: Spec, condition: Condition) -> Found {
     Found { id, name: String::new(), tags: Tags::new(), spec, condition }
 }
 
-/// Whether a field is among those to be mended. Nothing is after a create.
+/// Whether a field is among those to be repaired. Nothing is after a create.
 pub(super) fn differs(changes: Option<&[Difference]>, field: &str) -> bool {
     changes.unwrap_or_default().iter().any(|change| change.field == field)
 }
 
-/// The tags to be written again: those that differ, as they are wanted.
+/// The tags to be written again: those that differ, as they are desired.
 fn differing(resource: &Resource, changes: Option<&[Difference]>) -> Vec<Tag> {
     let names = changes.unwrap_or_default().iter().filter_map(|change| change.field.strip_prefix(TAG_FIELD));
     names.filter_map(|name| Some(Tag::builder().key(name).value(resource.tags.get(name)?).build())).collect()
@@ -59,7 +59,7 @@ pub(super) async fn set_tags(clients: &Clients, id: &str, tags: &Tags) -> Result
 ///
 /// # Errors
 /// What went wrong; writing them again gives the same.
-pub(super) async fn mend_tags(
+pub(super) async fn repair_tags(
     clients: &Clients,
     id: &str,
     resource: &Resource,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn only_wanted_tags_that_differ_are_written() {
+    fn only_desired_tags_that_differ_are_written() {
         for (changes, expected) in [
             (None, vec![]),
             (Some(vec![]), vec![]),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clouds_own_tags_are_not_told() {
+    fn the_clouds_own_tags_are_not_reported() {
         let tags = [("aws:cloudformation:stack-name", "x"), ("Name", "n"), ("Owner", "o")];
         let tags: Vec<Tag> = tags.iter().map(|(key, value)| Tag::builder().key(*key).value(*value).build()).collect();
         let found = found("eipalloc-1", &tags, Spec::ElasticIp(ElasticIp {}), Condition::Ready);

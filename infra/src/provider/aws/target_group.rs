@@ -5,7 +5,7 @@
 
 use aws_sdk_elasticloadbalancingv2::types::{self, Matcher, ProtocolEnum, TargetGroupAttribute, TargetTypeEnum};
 
-use super::balancer::{elb_tags, mend_tags, number, only_ours, tags_of_all};
+use super::balancer::{elb_tags, number, only_ours, repair_tags, tags_of_all};
 use super::changes::any_differs;
 use super::clients::Clients;
 use super::failure::Effect;
@@ -170,7 +170,7 @@ pub(super) async fn configure(
             .send();
         cx.clients.call("elasticloadbalancing:ModifyTargetGroup", Effect::Idempotent, call).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_told() {
+    fn a_group_is_reported() {
         let group = types::TargetGroup::builder()
             .target_group_arn("arn:tg")
             .target_group_name("kvstore-dev-tg-nodes")

@@ -1,4 +1,4 @@
-//! Registrations: the machines of a target group, recognised by group, machine and port.
+//! Registrations: the instances of a target group, recognised by group, instance and port.
 //!
 //! One becomes ready only when the load balancer's health checks pass, that is when the cluster works. One that
 //! leaves finishes its requests first.
@@ -20,7 +20,7 @@ use crate::resource::{Reference, Spec, TargetRegistration};
 
 const DESCRIBE: &str = "elasticloadbalancing:DescribeTargetHealth";
 
-/// What an id is made of: group, machine, port.
+/// What an id is made of: group, instance, port.
 type Parts<'a> = (&'a str, &'a str, i32);
 
 fn id_of(group: &str, instance: &str, port: i32) -> String {
@@ -114,7 +114,7 @@ pub(super) async fn create(cx: Context<'_>, spec: &TargetRegistration, _token: &
     let (group, instance) = (cx.resolve(action, &spec.target_group)?, cx.resolve(action, &spec.instance)?);
     let call =
         cx.clients.elb.register_targets().target_group_arn(group).targets(target(instance, spec.port.into())).send();
-    // A machine that EC2 calls running may not be known as such here for a while.
+    // An instance that EC2 calls running may not be known as such here for a while.
     let answer = cx.clients.call(action, Effect::Idempotent, call).await;
     answer.map_err(|failure| invalid_target(failure, Class::NotYet))?;
     Ok(id_of(group, instance, spec.port.into()))

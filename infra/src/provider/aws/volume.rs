@@ -12,7 +12,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
-use super::tagged::{found, mend_tags, of_resource};
+use super::tagged::{found, of_resource, repair_tags};
 use super::verbs::Context;
 use super::volume_attachment;
 use crate::observed::{Condition, Found};
@@ -108,7 +108,7 @@ pub(super) async fn configure(
         let call = cx.clients.ec2.modify_volume().volume_id(id).size(size(spec)).volume_type(kind).send();
         cx.clients.call("ec2:ModifyVolume", Effect::Idempotent, call).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_told() {
+    fn a_disk_is_reported() {
         let Spec::Volume(spec) = translate(&volume("available")).unwrap().spec else { panic!("another kind") };
         let expected = Volume {
             zone: "us-east-1a".to_owned(),

@@ -1,6 +1,6 @@
-//! Disks in machines, recognised by the disk: it is in one machine at most.
+//! Disks in instances, recognised by the disk: it is in one instance at most.
 //!
-//! A disk that is in the wrong machine is taken out, and put into the right one by a later attempt: waiting in
+//! A disk that is in the wrong instance is taken out, and put into the right one by a later attempt: waiting in
 //! between is not done here. It is observed together with its disk.
 
 use aws_sdk_ec2::types::{self, VolumeAttachmentState};
@@ -54,13 +54,13 @@ fn standing(one: &types::VolumeAttachment) -> Condition {
     match one.state().map_or("unknown", VolumeAttachmentState::as_str) {
         "attached" => Condition::Ready,
         "detached" => Condition::Gone,
-        // Busy: it is to be taken out, but the machine still uses it.
+        // Busy: it is to be taken out, but the instance still uses it.
         state @ ("detaching" | "busy") => Condition::Deleting { state: state.to_owned() },
         state => Condition::Pending { state: state.to_owned() },
     }
 }
 
-/// The attachment of a disk as it is now; none if it is in no machine, or there is no such disk.
+/// The attachment of a disk as it is now; none if it is in no instance, or there is no such disk.
 async fn current(clients: &Clients, volume: &str) -> Result<Option<types::VolumeAttachment>, Failure> {
     let attachments = by_id(clients, volume).await?.and_then(|volume| volume.attachments).unwrap_or_default();
     Ok(attachments.into_iter().find(|one| standing(one) != Condition::Gone))
@@ -89,7 +89,7 @@ pub(super) async fn find(cx: Context<'_>, spec: &VolumeAttachment) -> Result<Vec
     Ok(there.then(|| id_of(volume, instance)).into_iter().collect())
 }
 
-/// Moves the disk into the right machine. While it is on its way out of the wrong one this fails with
+/// Moves the disk into the right instance. While it is on its way out of the wrong one this fails with
 /// [`Class::InUse`]: to be tried again.
 pub(super) async fn configure(
     cx: Context<'_>,
@@ -105,7 +105,7 @@ pub(super) async fn configure(
     let Some(there) = current(cx.clients, volume).await? else {
         return attach(cx.clients, volume, instance, &spec.device).await;
     };
-    let holder = there.instance_id().unwrap_or("another machine");
+    let holder = there.instance_id().unwrap_or("another instance");
     if holder == instance {
         return Ok(());
     }
@@ -117,7 +117,7 @@ pub(super) async fn configure(
     Err(failure(ATTACH, "still attached", message, Class::InUse))
 }
 
-/// Where the disk's attachment stands, whichever machine it is to: an attachment that was moved keeps its old id in
+/// Where the disk's attachment stands, whichever instance it is to: an attachment that was moved keeps its old id in
 /// the plan that moved it.
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
     let (volume, _) = parts(DESCRIBE, id)?;
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn only_attachments_that_last_are_told() {
+    fn only_attachments_that_last_are_reported() {
         let volume = types::Volume::builder()
             .volume_id("vol-1")
             .attachments(attachment("detached"))

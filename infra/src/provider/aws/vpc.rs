@@ -15,7 +15,7 @@ use super::failure::Effect;
 use super::identity::{incomplete, tag_specification};
 use super::pages::none_if_gone;
 use super::scope::Scope;
-use super::tagged::{differs, found, mend_tags, of_resource};
+use super::tagged::{differs, found, of_resource, repair_tags};
 use super::verbs::{Context, MAX_FILTER_VALUES};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
@@ -55,7 +55,7 @@ async fn attribute(clients: &Clients, id: &str, name: &VpcAttributeName) -> Resu
 }
 
 /// The network as it is; none if it went between the calls.
-async fn look(clients: &Clients, vpc: &types::Vpc) -> Result<Option<Found>, Failure> {
+async fn describe(clients: &Clients, vpc: &types::Vpc) -> Result<Option<Found>, Failure> {
     let id = vpc.vpc_id().ok_or_else(|| incomplete(DESCRIBE, "vpc id", Class::Transient))?;
     let (support, hostnames) = (VpcAttributeName::EnableDnsSupport, VpcAttributeName::EnableDnsHostnames);
     match try_join(attribute(clients, id, &support), attribute(clients, id, &hostnames)).await {
@@ -68,7 +68,7 @@ async fn look(clients: &Clients, vpc: &types::Vpc) -> Result<Option<Found>, Fail
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut all = Vec::new();
     for vpc in scope.vpcs(clients).await? {
-        all.extend(look(clients, vpc).await?);
+        all.extend(describe(clients, vpc).await?);
     }
     Ok(all)
 }
@@ -121,15 +121,15 @@ pub(super) async fn find(cx: Context<'_>, spec: &Vpc) -> Result<Vec<String>, Fai
 
 /// The attributes to set, in an order the cloud takes: names need support.
 fn attributes(spec: &Vpc, changes: Option<&[Difference]>) -> Vec<(VpcAttributeName, bool)> {
-    let wanted = |field: &str, is: bool, new: bool| match changes {
+    let desired = |field: &str, is: bool, new: bool| match changes {
         None => is != new,
         Some(_) => differs(changes, field),
     };
     let mut set = Vec::new();
-    if wanted("dns support", spec.dns_support, NEW.0) {
+    if desired("dns support", spec.dns_support, NEW.0) {
         set.push((VpcAttributeName::EnableDnsSupport, spec.dns_support));
     }
-    if wanted("dns hostnames", spec.dns_hostnames, NEW.1) {
+    if desired("dns hostnames", spec.dns_hostnames, NEW.1) {
         set.push((VpcAttributeName::EnableDnsHostnames, spec.dns_hostnames));
     }
     if !spec.dns_support {
@@ -153,7 +153,7 @@ pub(super) async fn configure(
         };
         cx.clients.call("ec2:ModifyVpcAttribute", Effect::Idempotent, call.send()).await?;
     }
-    mend_tags(cx.clients, id, cx.resource, changes).await
+    repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
 pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, Failure> {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_told_in_full() {
+    fn a_network_is_reported_in_full() {
         let found = translate(&vpc("available"), (true, false)).unwrap();
         let spec = Vpc {
             cidr: "10.0.0.0/16".parse().unwrap(),

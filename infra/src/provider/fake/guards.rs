@@ -122,9 +122,9 @@ pub(super) fn configuration(world: &World, action: &str, id: &str, spec: &Spec) 
     if world.things.get(id).is_some_and(|thing| thing.gone.is_some()) {
         return Err(refusal(action, "IncorrectState", Class::InUse));
     }
-    let Spec::InternetGateway(wanted) = spec else { return Ok(()) };
+    let Spec::InternetGateway(desired) = spec else { return Ok(()) };
     let taken = world.things.values().any(|thing| {
-        matches!(&thing.spec, Spec::InternetGateway(other) if thing.id != id && other.vpc.is_some() && other.vpc == wanted.vpc)
+        matches!(&thing.spec, Spec::InternetGateway(other) if thing.id != id && other.vpc.is_some() && other.vpc == desired.vpc)
     });
     match taken {
         true => Err(refusal(action, "Resource.AlreadyAssociated", Class::InUse)),

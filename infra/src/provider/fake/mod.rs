@@ -51,8 +51,8 @@ impl FakeCloud {
 }
 
 impl Cloud for FakeCloud {
-    async fn observe(&self, cluster: &str, wanted: &[Resource]) -> Result<Observed, Failure> {
-        self.world().observe(cluster, wanted)
+    async fn observe(&self, cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
+        self.world().observe(cluster, desired)
     }
 
     async fn create(&self, resource: &Resource, ids: &Ids, token: &str) -> Result<String, Failure> {

@@ -17,7 +17,7 @@ impl World {
     /// # Errors
     ///
     /// As a cloud would.
-    pub fn observe(&mut self, cluster: &str, wanted: &[Resource]) -> Result<Observed, Failure> {
+    pub fn observe(&mut self, cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
         let mut observed = Observed { cluster: cluster.to_owned(), found: Vec::new(), unseen: Vec::new() };
         // One chance to fail for all of it: with one for each of 30 calls hardly any observation would succeed.
         self.call("Observe", Effect::Read, |_| Ok(()))?;
@@ -29,14 +29,14 @@ impl World {
             }
         }
         let hidden: Vec<Kind> = observed.unseen.iter().flat_map(|unseen| unseen.kinds.clone()).collect();
-        observed.found = self.ours(cluster, wanted);
+        observed.found = self.ours(cluster, desired);
         observed.found.retain(|found| !hidden.contains(&found.kind()));
         Ok(observed)
     }
 
-    fn ours(&mut self, cluster: &str, wanted: &[Resource]) -> Vec<Found> {
+    fn ours(&mut self, cluster: &str, desired: &[Resource]) -> Vec<Found> {
         let optional = optional(cluster);
-        let names: BTreeSet<(Kind, &str)> = wanted
+        let names: BTreeSet<(Kind, &str)> = desired
             .iter()
             .filter(|resource| resource.key.kind.identity() == Identity::Name)
             .map(|resource| (resource.key.kind, resource.name.as_str()))

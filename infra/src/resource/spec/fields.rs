@@ -1,6 +1,6 @@
 //! Each specification as fields, and the roles of resources that are recognised by what they say.
 //!
-//! This is the one table that says which difference can be mended in place and which needs a new resource. Every
+//! This is the one table that says which difference can be repaired in place and which needs a new resource. Every
 //! specification is taken apart whole, so that an attribute which nobody compares does not compile. Fields that are part
 //! of a derived role never differ between two resources with the same key.
 
@@ -238,7 +238,7 @@ fn instance(instance: &Instance) -> Fields {
         subnet,
         address,
         instance_type,
-        // Matters at creation only: a running machine keeps its image and its root disk.
+        // Matters at creation only: a running instance keeps its image and its root disk.
         image: _,
         kms_key: _,
         groups,
@@ -258,9 +258,9 @@ fn instance(instance: &Instance) -> Fields {
         CONFIGURE("groups", groups.into()),
         CONFIGURE("profile", profile.as_ref().into()),
         LEAVE("user data", user_data_digest.into()),
-        REPLACE("ports", Value::if_known(started_with.map(|told| told.ports()))),
-        LEAVE("replicas", Value::if_known(started_with.map(|told| u32::from(told.replicas)))),
-        LEAVE("partitions", Value::if_known(started_with.map(|told| told.partitions))),
+        REPLACE("ports", Value::if_known(started_with.map(|reported| reported.ports()))),
+        LEAVE("replicas", Value::if_known(started_with.map(|reported| u32::from(reported.replicas)))),
+        LEAVE("partitions", Value::if_known(started_with.map(|reported| reported.partitions))),
         CONFIGURE("metadata tokens required", (*metadata_tokens_required).into()),
         REPLACE("public address", (*public_address).into()),
         CONFIGURE("running", (*running).into()),
@@ -313,7 +313,7 @@ pub(super) fn derived_role(spec: &Spec) -> Option<String> {
         Spec::SecurityGroupRule(rule) => {
             let other = match &rule.peer {
                 Peer::Cidr(cidr) => cidr.clone(),
-                // A group that is not ours is named by its id: such a rule is never wanted, but it has a key.
+                // A group that is not ours is named by its id: such a rule is never desired, but it has a key.
                 Peer::Group(group) => role(group).unwrap_or_else(|| group.to_string()),
                 Peer::PrefixList(id) => id.clone(),
             };
@@ -328,7 +328,7 @@ pub(super) fn derived_role(spec: &Spec) -> Option<String> {
         Spec::Object(object) => Some(format!("{}/{}", role(&object.bucket)?, object.path)),
         Spec::VolumeAttachment(attachment) => role(&attachment.volume),
         Spec::TargetRegistration(registration) => {
-            // A machine that is not ours is named by its id, as above.
+            // An instance that is not ours is named by its id, as above.
             let instance = role(&registration.instance).unwrap_or_else(|| registration.instance.to_string());
             Some(format!("{}/{instance}/{}", role(&registration.target_group)?, registration.port))
         }

@@ -1,11 +1,11 @@
-//! What a machine's daemon was told at the machine's first start, the only one that runs user data.
+//! What an instance's daemon was told at the instance's first start, the only one that runs user data.
 //!
 //! Both sides of a comparison read it out of the script, where it stands as lines of the daemon's configuration. So a
-//! machine that runs is known to listen where it does, whatever is wanted by now.
+//! instance that runs is known to listen where it does, whatever is desired by now.
 
 use serde::{Deserialize, Serialize};
 
-/// Settings that a running machine keeps.
+/// Settings that a running instance keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartedWith {
     /// Port of the API.

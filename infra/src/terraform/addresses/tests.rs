@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::network::{Draft, RouteDraft, RuleDraft};
-use crate::plan::tests::wanted;
+use crate::plan::tests::desired;
 use crate::plan::tests::world::World;
 use crate::resource::Kind;
 
@@ -12,9 +12,9 @@ use crate::resource::Kind;
 const PLANNED: &str = include_str!("../fixtures/addresses.txt");
 
 /// Addresses by key and place in it.
-fn mapped(wanted: &[Resource]) -> BTreeMap<String, Vec<(Key, bool)>> {
+fn mapped(desired: &[Resource]) -> BTreeMap<String, Vec<(Key, bool)>> {
     let mut mapped: BTreeMap<String, Vec<(Key, bool)>> = BTreeMap::new();
-    for place in wanted.iter().flat_map(places) {
+    for place in desired.iter().flat_map(places) {
         let importable = place.is_importable();
         mapped.entry(place.address).or_default().push((place.key, importable));
     }
@@ -23,8 +23,8 @@ fn mapped(wanted: &[Resource]) -> BTreeMap<String, Vec<(Key, bool)>> {
 
 #[test]
 fn every_address_that_terraform_plans_is_one_resource_of_the_model() {
-    let wanted = wanted(Draft::default());
-    let mapped = mapped(&wanted);
+    let desired = desired(Draft::default());
+    let mapped = mapped(&desired);
     let planned: Vec<&str> = PLANNED.lines().collect();
     let ours: Vec<&str> = mapped.keys().map(String::as_str).collect();
     assert_eq!(ours, planned);
@@ -33,7 +33,7 @@ fn every_address_that_terraform_plans_is_one_resource_of_the_model() {
         let named = NOT_IMPORTED.iter().any(|(kind, _)| Some(*kind) == type_of(address));
         assert_eq!(!keys[0].1, named, "{address} is imported, or named as one that is not");
     }
-    for resource in &wanted {
+    for resource in &desired {
         assert!(!places(resource).is_empty(), "{}", resource.key);
     }
 }
@@ -47,9 +47,9 @@ fn every_other_network_has_one_address_for_each_resource_too() {
     let given =
         Draft { certificate: Some("arn:aws:acm:us-east-1:123456789012:certificate/1".to_owned()), ..Draft::default() };
     for draft in [one_zone, many_nodes, given] {
-        let wanted = wanted(draft);
-        let mapped = mapped(&wanted);
-        assert!(mapped.len() > wanted.len(), "roles and buckets have parts");
+        let desired = desired(draft);
+        let mapped = mapped(&desired);
+        assert!(mapped.len() > desired.len(), "roles and buckets have parts");
         assert!(mapped.values().all(|keys| keys.len() == 1), "{mapped:#?}");
     }
 }
@@ -68,8 +68,8 @@ fn a_rule_stands_where_terraform_puts_what_it_says() {
         rule("nodes", "in", "tcp", "9200-9300", "monitoring"),
         rule("monitoring", "out", "udp", "514", "10.9.0.0/24"),
     ];
-    let before = mapped(&wanted(Draft::default()));
-    let after = mapped(&wanted(Draft { rules, ..Draft::default() }));
+    let before = mapped(&desired(Draft::default()));
+    let after = mapped(&desired(Draft { rules, ..Draft::default() }));
     let new: Vec<&str> = after.keys().filter(|address| !before.contains_key(*address)).map(String::as_str).collect();
     assert_eq!(
         new,
@@ -88,8 +88,8 @@ fn a_rule_stands_where_terraform_puts_what_it_says() {
 #[test]
 fn routes_to_other_networks_stand_with_the_tables() {
     let route = RouteDraft { destination: "172.16.0.0/12".to_owned(), target: "pcx-01234567".to_owned() };
-    let before = mapped(&wanted(Draft::default()));
-    let after = mapped(&wanted(Draft { routes: vec![route], ..Draft::default() }));
+    let before = mapped(&desired(Draft::default()));
+    let after = mapped(&desired(Draft { routes: vec![route], ..Draft::default() }));
     let new: Vec<&str> = after.keys().filter(|address| !before.contains_key(*address)).map(String::as_str).collect();
     assert_eq!(
         new,
@@ -110,18 +110,18 @@ fn without_number(word: &str) -> String {
 
 #[test]
 fn ids_have_the_forms_that_the_provider_takes() {
-    let wanted = wanted(Draft::default());
-    let world = World::of(&wanted);
+    let desired = desired(Draft::default());
+    let world = World::of(&desired);
     let subnets = world.observed.of(Kind::Subnet).map(|subnet| subnet.id.clone());
     let lists: ListAssociations = subnets.map(|subnet| (subnet.clone(), format!("aclassoc-of-{subnet}"))).collect();
-    let all = imports(&Comparison::of(&wanted, &world.observed), &lists);
-    let registrations = wanted.iter().filter(|one| one.key.kind == Kind::TargetRegistration).count();
+    let all = imports(&Comparison::of(&desired, &world.observed), &lists);
+    let registrations = desired.iter().filter(|one| one.key.kind == Kind::TargetRegistration).count();
     assert_eq!(all.len(), PLANNED.lines().count() - registrations, "everything but what cannot be imported");
     let id = |address: &str| {
         let one = all.iter().find(|one| one.address == address).unwrap_or_else(|| panic!("{address}"));
         one.id.split('-').map(without_number).collect::<Vec<_>>().join("-")
     };
-    for (address, wanted) in [
+    for (address, desired) in [
         ("module.vpc.aws_vpc.main", "vpc-N"),
         (r#"module.vpc.aws_subnet.private["us-east-1a"]"#, "subnet-N"),
         ("module.vpc.aws_route.public", "route-table-N_0.0.0.0/0"),
@@ -139,7 +139,7 @@ fn ids_have_the_forms_that_the_provider_takes() {
         (r#"module.nodes.aws_volume_attachment.data["a1"]"#, "/dev/sdf:volume-N:instance-N"),
         (r#"module.alb["main"].aws_lb_listener_rule.main["8080"]"#, "listener-rule-N"),
     ] {
-        assert_eq!(id(address), wanted, "{address}");
+        assert_eq!(id(address), desired, "{address}");
     }
 }
 

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::network::Draft;
-use crate::plan::tests::wanted;
+use crate::plan::tests::desired;
 use crate::plan::tests::world::World;
 use crate::resource::MANAGED_BY;
 use crate::terraform::places;
 
 /// A cluster, and what Terraform's state knows of it.
 struct Bed {
-    wanted: Vec<Resource>,
+    desired: Vec<Resource>,
     world: World,
     lists: ListAssociations,
     known: BTreeSet<String>,
@@ -21,16 +21,16 @@ struct Bed {
 impl Bed {
     /// Whole, and written by kvctl.
     fn whole() -> Self {
-        let wanted = wanted(Draft::default());
-        let world = World::of(&wanted);
+        let desired = desired(Draft::default());
+        let world = World::of(&desired);
         let subnets = world.observed.of(Kind::Subnet).map(|subnet| subnet.id.clone());
         let lists = subnets.map(|subnet| (subnet.clone(), format!("aclassoc-of-{subnet}"))).collect();
-        Self { wanted, world, lists, known: BTreeSet::new(), lock: None }
+        Self { desired, world, lists, known: BTreeSet::new(), lock: None }
     }
 
     fn seen(&self) -> Seen<'_> {
         Seen {
-            wanted: &self.wanted,
+            desired: &self.desired,
             observed: &self.world.observed,
             lists: &self.lists,
             known: &self.known,
@@ -47,23 +47,23 @@ impl Bed {
             self.write(&one.key, TERRAFORM);
         }
         if wholly {
-            self.known.extend(self.wanted.iter().flat_map(places).map(|place| place.address));
+            self.known.extend(self.desired.iter().flat_map(places).map(|place| place.address));
         }
     }
 
-    fn write(&mut self, key: &Key, writer: &str) {
-        let ids: BTreeMap<Key, String> = Plan::between(&self.wanted, &self.world.observed).ids.into_iter().collect();
+    fn write(&mut self, key: &Key, manager: &str) {
+        let ids: BTreeMap<Key, String> = Plan::between(&self.desired, &self.world.observed).ids.into_iter().collect();
         let found = self.world.get_mut(key.kind, &ids[key]);
         if let Some(tag) = found.tags.get_mut(MANAGED_BY) {
-            writer.clone_into(tag);
+            manager.clone_into(tag);
         }
     }
 
-    fn writers(&self) -> BTreeSet<&str> {
+    fn managers(&self) -> BTreeSet<&str> {
         self.world.observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).map(String::as_str).collect()
     }
 
-    /// The network's writer: by it kvctl tells whether Terraform may write.
+    /// The network's manager: by it kvctl tells whether Terraform may write.
     fn of_network(&self) -> &str {
         let network = self.world.observed.of(Kind::Vpc).next().expect("a network");
         &network.tags[MANAGED_BY]
@@ -74,7 +74,7 @@ impl Bed {
 fn everything_is_imported_once_and_tagged() {
     let mut bed = Bed::whole();
     bed.terraform_does(usize::MAX);
-    assert_eq!(bed.writers(), BTreeSet::from([TERRAFORM]));
+    assert_eq!(bed.managers(), BTreeSet::from([TERRAFORM]));
     assert_eq!(to_terraform(&bed.seen()), Ok(Vec::new()));
 }
 
@@ -87,7 +87,7 @@ fn a_takeover_that_ended_anywhere_goes_on_either_way() {
         let left = to_terraform(&bed.seen()).expect("allowed");
         assert_eq!(left.len(), whole - ended, "what is known is not imported again");
         bed.terraform_does(usize::MAX);
-        assert_eq!(bed.writers(), BTreeSet::from([TERRAFORM]), "after {ended}");
+        assert_eq!(bed.managers(), BTreeSet::from([TERRAFORM]), "after {ended}");
 
         let mut bed = Bed::whole();
         bed.terraform_does(ended);
@@ -105,13 +105,13 @@ fn finish_to_kvctl(bed: &mut Bed) {
             }
         }
     }
-    assert_eq!((bed.writers(), bed.known.len()), (BTreeSet::from([KVCTL]), 0));
-    assert!(Plan::between(&bed.wanted, &bed.world.observed).is_empty(), "kvctl's own engine has nothing to do");
+    assert_eq!((bed.managers(), bed.known.len()), (BTreeSet::from([KVCTL]), 0));
+    assert!(Plan::between(&bed.desired, &bed.world.observed).is_empty(), "kvctl's own engine has nothing to do");
     assert_eq!(to_kvctl(&bed.seen()), Ok(Vec::new()));
 }
 
 #[test]
-fn until_the_last_tag_terraform_is_the_writer_for_those_who_look_at_the_network() {
+fn until_the_last_tag_terraform_is_the_manager_for_those_who_look_at_the_network() {
     let mut bed = Bed::whole();
     bed.terraform_does(usize::MAX);
     let steps = to_kvctl(&bed.seen()).expect("allowed");
@@ -120,10 +120,10 @@ fn until_the_last_tag_terraform_is_the_writer_for_those_who_look_at_the_network(
     for ended in 0..plan.steps.len() {
         let mut world = bed.world.clone();
         world.apply_first(plan, ended);
-        let blocked = !Plan::between(&bed.wanted, &world.observed).blockers.is_empty();
+        let blocked = !Plan::between(&bed.desired, &world.observed).blockers.is_empty();
         assert!(blocked, "kvctl's own engine does not write before step {ended}");
         let half =
-            Bed { world, wanted: bed.wanted.clone(), lists: bed.lists.clone(), known: bed.known.clone(), lock: None };
+            Bed { world, desired: bed.desired.clone(), lists: bed.lists.clone(), known: bed.known.clone(), lock: None };
         assert_eq!(half.of_network(), TERRAFORM);
     }
     // Ended before the state forgot: the rest is done by calling again.
@@ -133,7 +133,7 @@ fn until_the_last_tag_terraform_is_the_writer_for_those_who_look_at_the_network(
 }
 
 #[test]
-fn what_is_not_whole_or_not_ours_keeps_its_writer() {
+fn what_is_not_whole_or_not_ours_keeps_its_manager() {
     type Spoil = fn(&mut Bed);
     let cases: [(&str, Spoil); 7] = [
         ("nothing of the cluster exists", |bed| bed.world = World::empty()),
@@ -144,11 +144,11 @@ fn what_is_not_whole_or_not_ours_keeps_its_writer() {
                 ..LockInfo::default()
             });
         }),
-        ("the cluster is not as wanted: nat-gateway/us-east-1a is missing", |bed| {
+        ("the cluster is not as desired: nat-gateway/us-east-1a is missing", |bed| {
             let (kind, id) = bed.world.ids(|one| one.kind() == Kind::NatGateway).remove(0);
             bed.world.remove(kind, &id);
         }),
-        ("the cluster is not as wanted: vpc/main differs in dns hostnames", |bed| {
+        ("the cluster is not as desired: vpc/main differs in dns hostnames", |bed| {
             let (kind, id) = bed.world.ids(|one| one.kind() == Kind::Vpc).remove(0);
             let crate::resource::Spec::Vpc(vpc) = &mut bed.world.get_mut(kind, &id).spec else { panic!("{id}") };
             vpc.dns_hostnames = false;
@@ -172,7 +172,7 @@ fn what_is_not_whole_or_not_ours_keeps_its_writer() {
             ));
         }),
     ];
-    for (told, spoil) in cases {
+    for (reported, spoil) in cases {
         for (way, before) in [("to Terraform", KVCTL), ("to kvctl", TERRAFORM)] {
             let mut bed = Bed::whole();
             if before == TERRAFORM {
@@ -184,7 +184,7 @@ fn what_is_not_whole_or_not_ours_keeps_its_writer() {
                 _ => to_kvctl(&bed.seen()).map(drop),
             };
             let refused = refused.map_or_else(|refusal| refusal.to_string(), |()| "nothing".to_owned());
-            assert!(refused.contains(told), "{way}: {refused}, expected {told}");
+            assert!(refused.contains(reported), "{way}: {refused}, expected {reported}");
         }
     }
 }

@@ -17,8 +17,8 @@ fn judge(address: &str, change: &Value) -> Takeover {
 /// Asserts what is said against one change; nothing for an empty text.
 #[track_caller]
 fn check(address: &str, change: &Value, offence: &str) {
-    let told: Vec<String> = judge(address, change).offences.into_iter().map(|one| one.what).collect();
-    assert_eq!(told.join("; "), offence, "{address}: {change}");
+    let reported: Vec<String> = judge(address, change).offences.into_iter().map(|one| one.what).collect();
+    assert_eq!(reported.join("; "), offence, "{address}: {change}");
 }
 
 #[track_caller]
@@ -48,8 +48,8 @@ fn nothing_is_destroyed_made_anew_or_made() {
 }
 
 #[test]
-fn only_the_writer_changes_in_the_tags() {
-    let tags = |writer: &str, name: &str| json!({ "ManagedBy": writer, "Name": name });
+fn only_the_manager_changes_in_the_tags() {
+    let tags = |manager: &str, name: &str| json!({ "ManagedBy": manager, "Name": name });
     let both = |tags: &Value| json!({ "id": "vpc-1", "tags": tags, "tags_all": tags });
     let (ours, theirs) = (both(&tags("kvctl", "n")), both(&tags("terraform", "n")));
     check_update("module.vpc.aws_vpc.main", &ours, &theirs, "");
@@ -59,15 +59,15 @@ fn only_the_writer_changes_in_the_tags() {
     // What others added is taken away by Terraform.
     let more = both(&json!({ "ManagedBy": "kvctl", "Name": "n", "Owner": "bob" }));
     check_update("module.vpc.aws_vpc.main", &more, &theirs, "would change in tags.Owner, tags_all.Owner");
-    // The disk of a machine carries them too.
-    let disk = |writer: &str, size: u32| json!({ "root_block_device": [{ "volume_size": size, "tags": tags(writer, "n"), "tags_all": tags("kvctl", "n") }] });
+    // The disk of an instance carries them too.
+    let disk = |manager: &str, size: u32| json!({ "root_block_device": [{ "volume_size": size, "tags": tags(manager, "n"), "tags_all": tags("kvctl", "n") }] });
     check_update("module.nodes.aws_instance.node", &disk("kvctl", 15), &disk("terraform", 15), "");
     let larger = "would change in root_block_device.0.volume_size";
     check_update("module.nodes.aws_instance.node", &disk("kvctl", 15), &disk("terraform", 20), larger);
 }
 
 #[test]
-fn attributes_that_the_cloud_does_not_tell_are_harmless_as_long_as_they_were_not_told() {
+fn attributes_that_the_cloud_does_not_tell_are_harmless_as_long_as_they_were_not_reported() {
     for (address, attribute, before, after, offence) in [
         ("aws_s3_bucket.b", "force_destroy", json!(null), json!(true), ""),
         ("aws_s3_bucket.b", "acl", json!(null), json!("public"), "would change in acl"),
@@ -116,7 +116,7 @@ fn what_is_known_only_afterwards_is_a_change() {
 }
 
 #[test]
-fn values_are_never_told() {
+fn values_are_never_reported() {
     let before = json!({ "password": "old-secret" });
     let after = json!({ "password": "new-secret" });
     let takeover = judge("aws_vpc.main", &json!({ "actions": ["update"], "before": before, "after": after }));
@@ -127,14 +127,14 @@ fn values_are_never_told() {
 fn a_plan_that_says_nothing_is_empty_and_what_is_no_plan_is_refused() {
     let judge = |text: &str| Takeover::judge(text, "terraform");
     assert!(judge(r#"{"planned_values":{}}"#).is_ok_and(|takeover| takeover.is_empty()));
-    for (text, told) in [
+    for (text, reported) in [
         ("{}", "it is no plan: it lists no changes"),
         ("[]", "it is no plan: it lists no changes"),
         ("{", "it is not the JSON that `terraform show -json` writes"),
         (r#"{"planned_values":{},"errored":true}"#, "Terraform could not plan everything"),
         (r#"{"planned_values":{},"complete":false}"#, "Terraform could not plan everything"),
     ] {
-        assert_eq!(judge(text).expect_err("refused").to_string(), told);
+        assert_eq!(judge(text).expect_err("refused").to_string(), reported);
     }
     let data = json!({ "planned_values": {}, "resource_changes": [
         { "address": "data.aws_ami.image", "mode": "data", "change": { "actions": ["read"] } }, {}, 7,

@@ -41,7 +41,7 @@ pub(super) const CHECKS: &[Check] = &[
         id: "KV-CLUSTER-003",
         severity: Severity::High,
         title: "the cluster exists",
-        rationale: "Of a cluster that does not exist nothing else can be told.",
+        rationale: "Of a cluster that does not exist nothing else can be determined.",
         fix: "kvctl cluster up makes it. If it should be there: look at account, region, project and environment.",
         example: "the cluster kvstore-dev does not exist",
         kinds: &[Kind::Vpc],
@@ -57,8 +57,8 @@ fn failed(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     });
     let owned = failed.filter(|(kept, _)| owners::of_failed(kept.found.kind()) == Owner::Check(check.id));
     let tell = |(kept, reason): (&Kept<'_>, &String)| {
-        let wanted = vec![kept.resource.key.clone()];
-        Finding { wanted, ..of_kept(check, kept, "failed", &format!("failed: {reason}")) }
+        let desired = vec![kept.resource.key.clone()];
+        Finding { desired, ..of_kept(check, kept, "failed", &format!("failed: {reason}")) }
     };
     owned.map(tell).collect()
 }

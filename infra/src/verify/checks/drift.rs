@@ -1,4 +1,4 @@
-//! From differences to findings: what a check owns of what is missing, differs, is there twice or is not wanted.
+//! From differences to findings: what a check owns of what is missing, differs, is there twice or is not desired.
 //!
 //! Who owns what is said in `owners`. One defect is one finding: what is missing or different only because something
 //! that it names is missing is left out here, and so is everything about a cluster that does not exist. Packets are
@@ -51,15 +51,15 @@ fn differing<'c>(check: &'c Check, context: &'c Context<'_>) -> impl Iterator<It
 }
 
 /// Differences that the check owns, of resources that none of its findings names yet.
-pub(super) fn untold(check: &Check, context: &Context<'_>, told: &[Finding]) -> Vec<Finding> {
+pub(super) fn untold(check: &Check, context: &Context<'_>, reported: &[Finding]) -> Vec<Finding> {
     let names = |kept: &Kept<'_>, one: &Finding| {
-        one.because.contains(&kept.found.id) || one.wanted.contains(&kept.resource.key)
+        one.because.contains(&kept.found.id) || one.desired.contains(&kept.resource.key)
     };
-    let rest = differing(check, context).filter(|(kept, _)| !told.iter().any(|one| names(kept, one)));
+    let rest = differing(check, context).filter(|(kept, _)| !reported.iter().any(|one| names(kept, one)));
     rest.map(|(_, finding)| finding).collect()
 }
 
-/// Wanted resources that do not exist, without those that cannot exist because what they name does not.
+/// Desired resources that do not exist, without those that cannot exist because what they name does not.
 pub(super) fn missing<'a>(context: &Context<'a>) -> Vec<&'a Resource> {
     let hidden: BTreeSet<Kind> =
         context.snapshot.observed.unseen.iter().flat_map(|unseen| unseen.kinds.iter().copied()).collect();
@@ -70,11 +70,11 @@ pub(super) fn missing<'a>(context: &Context<'a>) -> Vec<&'a Resource> {
         .collect()
 }
 
-/// Wanted names that something has which does not say it is ours: key, name, id, and how we know.
+/// Desired names that something has which does not say it is ours: key, name, id, and how we know.
 pub(super) fn foreign<'c>(context: &'c Context<'_>) -> impl Iterator<Item = (&'c Key, &'c str, &'c str, &'c str)> {
     context.drift.blockers.iter().filter_map(|blocker| match blocker {
         Blocker::Foreign { key, name, id, why } => Some((key, name.as_str(), id.as_str(), why.as_str())),
-        Blocker::Unseen(_) | Blocker::OtherWriter { .. } | Blocker::Fixed { .. } => None,
+        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } => None,
     })
 }
 
@@ -101,8 +101,8 @@ pub(super) fn changes<'k>(
 fn follows(context: &Context<'_>, kept: &Kept<'_>, difference: &Difference) -> bool {
     let field = difference.field.as_str();
     let differs = |other: &str| kept.differences.iter().any(|one| one.field == other);
-    let wanted = kept.resource.spec.fields().into_iter().find(|one| one.name == field).map(|one| one.value);
-    let names_missing = match wanted {
+    let desired = kept.resource.spec.fields().into_iter().find(|one| one.name == field).map(|one| one.value);
+    let names_missing = match desired {
         Some(Value::Reference(one)) => !exists(context, &one),
         Some(Value::References(several)) => several.iter().any(|one| !exists(context, one)),
         _ => false,
@@ -124,28 +124,28 @@ pub(super) fn extras<'c, 'a>(context: &'c Context<'a>) -> Vec<&'c Extra<'a>> {
     all.filter(|extra| !instead.contains(extra.found.id.as_str())).collect()
 }
 
-/// Whether it is the registration of a machine that does not exist any more, which the cloud takes away by itself:
-/// targets are machines of the network, and no interface there is its.
+/// Whether it is the registration of an instance that does not exist any more, which the cloud takes away by itself:
+/// targets are instances of the network, and no interface there is its.
 fn is_of_gone(context: &Context<'_>, spec: &Spec) -> bool {
     let (Spec::TargetRegistration(registration), Some(interfaces)) = (spec, &context.snapshot.surroundings.interfaces)
     else {
         return false;
     };
-    let Reference::Id(machine) = &registration.instance else { return false };
-    !interfaces.iter().any(|one| one.instance.as_ref() == Some(machine))
+    let Reference::Id(instance) = &registration.instance else { return false };
+    !interfaces.iter().any(|one| one.instance.as_ref() == Some(instance))
 }
 
 /// The unwanted resource that is there instead of a missing one: the same in another place.
 fn twin<'c, 'a>(context: &'c Context<'a>, missing: &Resource) -> Option<&'c Extra<'a>> {
     let same = |extra: &&Extra<'_>| match (&missing.spec, &extra.spec) {
-        (Spec::Listener(wanted), Spec::Listener(found)) => wanted.load_balancer == found.load_balancer,
-        (Spec::ListenerRule(wanted), Spec::ListenerRule(found)) => {
-            wanted.listener == found.listener
-                && wanted.paths == found.paths
-                && wanted.target_group == found.target_group
+        (Spec::Listener(desired), Spec::Listener(found)) => desired.load_balancer == found.load_balancer,
+        (Spec::ListenerRule(desired), Spec::ListenerRule(found)) => {
+            desired.listener == found.listener
+                && desired.paths == found.paths
+                && desired.target_group == found.target_group
         }
-        (Spec::TargetRegistration(wanted), Spec::TargetRegistration(found)) => {
-            wanted.target_group == found.target_group && wanted.instance == found.instance
+        (Spec::TargetRegistration(desired), Spec::TargetRegistration(found)) => {
+            desired.target_group == found.target_group && desired.instance == found.instance
         }
         _ => false,
     };
@@ -156,7 +156,7 @@ fn of_missing(check: &Check, context: &Context<'_>, resource: &Resource) -> Find
     let key = &resource.key;
     let summary = format!("{} {} does not exist", key.kind.noun(), resource.name);
     let finding = check.finding(Subject::missing(resource), &[format!("{key}/missing")], summary);
-    let finding = Finding { wanted: vec![key.clone()], ..finding };
+    let finding = Finding { desired: vec![key.clone()], ..finding };
     let Some(twin) = twin(context, resource) else { return finding };
     Finding {
         summary: words::instead(resource, &twin.spec),
@@ -173,7 +173,7 @@ fn of_changes(check: &Check, kept: &Kept<'_>, changes: &[&Difference]) -> Findin
     let thing = format!("{key}/{}", fields.join("+"));
     Finding {
         because: vec![kept.found.id.clone()],
-        wanted: vec![key.clone()],
+        desired: vec![key.clone()],
         severity: severity(check, key, changes),
         ..check.finding(Subject::kept(kept), &[thing], words::differs(kept, changes))
     }
@@ -237,7 +237,7 @@ mod tests {
         [Topic::Tags, Topic::FlowLogs, Topic::LoadBalancer, Topic::Buckets, Topic::Instances, Topic::Cluster];
 
     fn report(bed: &Bed, topics: &[Topic]) -> Report {
-        verify(&bed.network, &bed.wanted, &bed.snapshot, &topics.iter().copied().collect())
+        verify(&bed.network, &bed.desired, &bed.snapshot, &topics.iter().copied().collect())
     }
 
     fn ids(report: &Report) -> Vec<&str> {
@@ -245,9 +245,9 @@ mod tests {
     }
 
     #[test]
-    fn each_resource_that_is_missing_is_told_once_by_its_owner() {
+    fn each_resource_that_is_missing_is_reported_once_by_its_owner() {
         let healthy = Bed::healthy();
-        for resource in &healthy.wanted {
+        for resource in &healthy.desired {
             let mut bed = healthy.clone();
             let (kind, name) = (resource.key.kind, resource.name.clone());
             let gone = bed.find(|one| one.kind() == kind && one.name == name).id.clone();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_does_not_exist_is_told_whatever_is_asked() {
+    fn a_cluster_that_does_not_exist_is_reported_whatever_is_asked() {
         let mut bed = Bed::healthy();
         let _count = bed.remove(|_| true);
         for topic in TOPICS {

@@ -1,6 +1,6 @@
-//! Checks of machines by the interfaces of the network: further addresses of ours, and machines of others.
+//! Checks of instances by the interfaces of the network: further addresses of ours, and instances of others.
 //!
-//! What a machine says of itself is told by the rows of `attributes`. What is no machine (a gateway's interface) is not
+//! What an instance says of itself is told by the rows of `attributes`. What is no instance (a gateway's interface) is not
 //! told at all.
 
 use std::collections::BTreeSet;
@@ -9,44 +9,44 @@ use super::drift::{judge, of_kept};
 use crate::resource::{Key, Kind, Spec};
 use crate::verify::check::{Check, Context, Topic};
 use crate::verify::finding::{Finding, Severity, Subject};
-use crate::verify::snapshot::Look;
+use crate::verify::snapshot::Query;
 
-const MACHINE: Check = Check::base(Topic::Instances, &[Kind::Instance], judge);
+const INSTANCE: Check = Check::base(Topic::Instances, &[Kind::Instance], judge);
 
 /// All of them, by id.
 pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-EC2-010",
         severity: Severity::Critical,
-        title: "no further interface of a machine has a public address",
-        rationale: "A second interface with an Elastic IP is a way in that the machine's own description does not \
+        title: "no further interface of an instance has a public address",
+        rationale: "A second interface with an Elastic IP is a way in that the instance's own description does not \
             show.",
         fix: "Detach the interface, or disassociate its address, by hand: it is not the cluster's.",
         example: "instance kvstore-dev-node-a1 has the public address 198.51.100.9 on eni-0a1",
-        looks: &[Look::Interfaces],
+        queries: &[Query::Interfaces],
         run: further_addresses,
-        ..MACHINE
+        ..INSTANCE
     },
     Check {
         id: "KV-EC2-011",
         severity: Severity::Medium,
-        title: "only the cluster's machines are in its private subnets",
-        rationale: "A foreign machine there reaches the nodes' api port, leaves through the cluster's NAT gateways, \
+        title: "only the cluster's instances are in its private subnets",
+        rationale: "A foreign instance there reaches the nodes' api port, leaves through the cluster's NAT gateways, \
             and takes addresses.",
         fix: "Move it to a subnet of its own; it is not the cluster's, so kvctl leaves it alone.",
-        example: "machine i-0b2 (10.0.3.4 on eni-0c3) is in private-us-east-1a and is not the cluster's",
+        example: "instance i-0b2 (10.0.3.4 on eni-0c3) is in private-us-east-1a and is not the cluster's",
         kinds: &[Kind::Subnet, Kind::Instance],
-        looks: &[Look::Interfaces],
-        run: strangers,
-        ..MACHINE
+        queries: &[Query::Interfaces],
+        run: unmanaged,
+        ..INSTANCE
     },
 ];
 
 fn further_addresses(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let mut all = Vec::new();
     for kept in context.compared.kept.values() {
-        // A machine's own public address is told as a difference.
-        if !matches!(&kept.found.spec, Spec::Instance(machine) if !machine.public_address) {
+        // An instance's own public address is told as a difference.
+        if !matches!(&kept.found.spec, Spec::Instance(instance) if !instance.public_address) {
             continue;
         }
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
@@ -60,7 +60,7 @@ fn further_addresses(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     all
 }
 
-fn strangers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
+fn unmanaged(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let ours: BTreeSet<&str> = context.snapshot.observed.of(Kind::Instance).map(|found| found.id.as_str()).collect();
     let mut all = Vec::new();
     for zone in context.network.zones() {
@@ -68,13 +68,13 @@ fn strangers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         let Some(subnet) = context.compared.kept.get(&key).map(|kept| &kept.found.id) else { continue };
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
         for interface in interfaces.filter(|one| one.subnet == *subnet) {
-            let Some(machine) = interface.instance.as_deref().filter(|machine| !ours.contains(machine)) else {
+            let Some(instance) = interface.instance.as_deref().filter(|instance| !ours.contains(instance)) else {
                 continue;
             };
             let addresses: Vec<String> = interface.addresses.iter().map(ToString::to_string).collect();
             let (addresses, id, role) = (addresses.join(", "), &interface.id, &key.role);
-            let summary = format!("machine {machine} ({addresses} on {id}) is in {role} and is not the cluster's");
-            let subject = Subject { kind: None, id: machine.to_owned(), name: String::new() };
+            let summary = format!("instance {instance} ({addresses} on {id}) is in {role} and is not the cluster's");
+            let subject = Subject { kind: None, id: instance.to_owned(), name: String::new() };
             let finding = check.finding(subject, &[format!("{key}/{addresses}")], summary);
             all.push(Finding { because: vec![id.clone()], ..finding });
         }

@@ -1,6 +1,6 @@
 //! The check of the targets' health, as the load balancer sees it.
 //!
-//! Where a machine does not run, or the way to it is not as wanted, that is told by the check of it, and the health that
+//! Where an instance does not run, or the way to it is not as desired, that is told by the check of it, and the health that
 //! follows is not told again. What the load balancer is itself is told by the rows of `attributes`.
 
 use super::drift::of_kept;
@@ -9,7 +9,7 @@ use crate::plan::Kept;
 use crate::resource::{Kind, Reference, Spec};
 use crate::verify::check::{Check, Context, Topic};
 use crate::verify::finding::{Finding, Severity};
-use crate::verify::snapshot::Look;
+use crate::verify::snapshot::Query;
 
 /// What leads to a target.
 const WAY: &[Kind] = &[
@@ -25,12 +25,12 @@ const WAY: &[Kind] = &[
 pub(super) const CHECKS: &[Check] = &[Check {
     id: "KV-LB-011",
     severity: Severity::High,
-    title: "every registered machine is healthy",
+    title: "every registered instance is healthy",
     rationale: "The load balancer sends nothing to a target that is not; when none is, it sends to all of them and \
         clients see errors.",
     fix: "kvctl cluster status tells how the daemon is; kvctl logs tells why.",
     example: "target registration kvstore-dev-target-nodes-a1-8080 is unhealthy",
-    looks: &[Look::TargetHealth],
+    queries: &[Query::TargetHealth],
     ..Check::base(Topic::LoadBalancer, WAY, health)
 }];
 
@@ -44,9 +44,9 @@ fn health(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         (wrong(&[Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule]), wrong(&[Kind::TargetGroup]));
     let mut all = Vec::new();
     for kept in context.compared.kept.values() {
-        let Spec::TargetRegistration(wanted) = &kept.resource.spec else { continue };
+        let Spec::TargetRegistration(desired) = &kept.resource.spec else { continue };
         let Some(state) = health.get(&kept.found.id).filter(|state| *state != "healthy") else { continue };
-        if asked_wrongly || (state == UNUSED && way) || !runs(context, &wanted.instance) {
+        if asked_wrongly || (state == UNUSED && way) || !runs(context, &desired.instance) {
             continue;
         }
         let severity = if state == "initial" { Severity::Low } else { check.severity };
@@ -63,7 +63,7 @@ fn is_wrong(context: &Context<'_>, kinds: &[Kind]) -> bool {
         || compared.kept.values().any(|kept| kinds.contains(&kept.found.kind()) && differs(kept))
 }
 
-/// Whether the machine is there, runs, and is no longer being made.
+/// Whether the instance is there, runs, and is no longer being made.
 fn runs(context: &Context<'_>, instance: &Reference) -> bool {
     let kept = instance.key().and_then(|key| context.compared.kept.get(key));
     kept.is_some_and(|kept| {

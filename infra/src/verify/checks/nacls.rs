@@ -1,6 +1,6 @@
 //! Checks of network ACLs: whether intended flows pass them, whether more passes, and which subnet uses which list.
 //!
-//! Lists are compared as sets of packets, however their entries are written and numbered. What a wanted list blocks by
+//! Lists are compared as sets of packets, however their entries are written and numbered. What a desired list blocks by
 //! design is no finding here.
 
 use std::collections::BTreeMap;
@@ -15,8 +15,8 @@ use crate::verify::finding::{Finding, Severity, Subject, Witness};
 use crate::verify::layers::acls::{AccessList, Line, list_of, name};
 use crate::verify::layers::flows::{self, Side, without};
 use crate::verify::layers::lookup::Lookup;
-use crate::verify::layers::walls::{WAYS, Wall, crossing, demand, hops, recognisable, walls};
-use crate::verify::layers::ways::subnets;
+use crate::verify::layers::subnet_acls::{DIRECTIONS, SubnetAcl, crossing, demand, hops, recognisable, subnet_acls};
+use crate::verify::layers::subnet_routes::subnets;
 use packets::{Block, ICMP, Packet, PacketSet, TCP, UDP, everywhere};
 
 /// What they look at.
@@ -32,7 +32,7 @@ pub(super) const CHECKS: &[Check] = &[
         id: "KV-NACL-001",
         severity: Severity::High,
         title: "network ACLs let every intended flow begin",
-        rationale: "A network ACL is a second wall: what it denies does not pass, whatever security groups allow. A \
+        rationale: "A network ACL is a second filter: what it denies does not pass, whatever security groups allow. A \
             denied first packet shows as a timeout, and only between some subnets, because traffic inside a subnet \
             never meets the list.",
         fix: "make the missing entries, or delete the entry that denies",
@@ -44,7 +44,7 @@ pub(super) const CHECKS: &[Check] = &[
         severity: Severity::High,
         title: "network ACLs let the answers of every intended flow pass",
         rationale: "Network ACLs are stateless: the answer to an allowed packet needs an entry of its own, for the \
-            ports that the other side chose (32768-60999 of our machines, 1024-65535 of load balancers, NAT gateways \
+            ports that the other side chose (32768-60999 of our instances, 1024-65535 of load balancers, NAT gateways \
             and clients). Without it connections are opened and never answered.",
         fix: "make the missing entries for answers, or delete the entry that denies them",
         example: "acl-07 (private) blocks tcp 203.0.113.9:443 -> 10.0.0.11:40000 coming in: no entry allows it",
@@ -54,8 +54,8 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-NACL-003",
         severity: Severity::Medium,
-        title: "network ACLs let nothing pass that the wanted lists do not",
-        rationale: "The lists are the wall that still stands when a security group is opened by mistake. An entry that \
+        title: "network ACLs let nothing pass that the desired lists do not",
+        rationale: "The lists are the filter that still stands when a security group is opened by mistake. An entry that \
             lets more pass takes it away without anybody noticing.",
         fix: "delete the entries that are too wide, or change them back",
         example: "acl-07 (private) lets tcp 203.0.113.9:40000 -> 10.0.0.11:7946 pass coming in, by acl-07/in/90",
@@ -67,7 +67,7 @@ pub(super) const CHECKS: &[Check] = &[
         severity: Severity::Medium,
         title: "each subnet uses its own network ACL",
         rationale: "A subnet that is given to another list, or falls back to the network's default one, is no longer \
-            guarded by the wall that was built for it.",
+            guarded by the filter that was built for it.",
         fix: "associate the subnet with its own list",
         example: "private-us-east-1a uses acl-of-the-vpc, not kvstore-dev-acl-private",
         run: another_list,
@@ -120,52 +120,56 @@ pub(super) const CHECKS: &[Check] = &[
     },
 ];
 
-/// What is found in each list and direction that is not as wanted.
+/// What is found in each list and direction that is not as desired.
 fn each<F: IntoIterator<Item = Finding>>(
     context: &Context<'_>,
-    find: impl Fn(&Lookup<'_>, &Wall<'_>, Direction) -> F,
+    find: impl Fn(&Lookup<'_>, &SubnetAcl<'_>, Direction) -> F,
 ) -> Vec<Finding> {
     let lookup = Lookup::of(context);
     let mut found = Vec::new();
-    for wall in walls(context, &lookup) {
-        for way in WAYS.into_iter().filter(|way| !wall.is_as_wanted(*way)) {
-            found.extend(find(&lookup, &wall, way));
+    for acl in subnet_acls(context, &lookup) {
+        for direction in DIRECTIONS.into_iter().filter(|direction| !acl.is_as_desired(*direction)) {
+            found.extend(find(&lookup, &acl, direction));
         }
     }
     found
 }
 
 fn blocked_first(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(context, |lookup, wall, way| {
-        let blocked = wall.missing(way, &demand(context.network, wall.side, way).first);
+    each(context, |lookup, acl, direction| {
+        let blocked = acl.missing(direction, &demand(context.network, acl.side, direction).first);
         let packet = recognisable(context.network, &blocked)?;
-        let finding = blocks(check, context, wall, way, packet, &format!("/{}", service(&packet)));
-        Some(Finding { wanted: wall.mending(lookup, way, &blocked), ..finding })
+        let finding = blocks(check, context, acl, direction, packet, &format!("/{}", service(&packet)));
+        Some(Finding { desired: acl.repairing(lookup, direction, &blocked), ..finding })
     })
 }
 
 /// Where the same list also blocks first packets in the same direction, that is told instead.
 fn blocked_replies(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(context, |lookup, wall, way| {
-        let demand = demand(context.network, wall.side, way);
-        let blocked = wall.missing(way, &demand.replies);
-        let packet = recognisable(context.network, &blocked).filter(|_| wall.missing(way, &demand.first).is_empty())?;
+    each(context, |lookup, acl, direction| {
+        let demand = demand(context.network, acl.side, direction);
+        let blocked = acl.missing(direction, &demand.replies);
+        let packet =
+            recognisable(context.network, &blocked).filter(|_| acl.missing(direction, &demand.first).is_empty())?;
         // Answers are told apart by their way only: their ports are anybody's choice.
-        Some(Finding { wanted: wall.mending(lookup, way, &blocked), ..blocks(check, context, wall, way, packet, "") })
+        Some(Finding {
+            desired: acl.repairing(lookup, direction, &blocked),
+            ..blocks(check, context, acl, direction, packet, "")
+        })
     })
 }
 
 /// What intended flows do not show: messages of ICMP. Where flows are blocked as well, that is told instead.
 fn blocked_messages(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let messages = PacketSet::of(&[Block { protocols: ICMP..=ICMP, ..Block::between(everywhere(), everywhere()) }]);
-    each(context, |lookup, wall, way| {
-        let demand = demand(context.network, wall.side, way);
+    each(context, |lookup, acl, direction| {
+        let demand = demand(context.network, acl.side, direction);
         let flows = demand.first.union(&demand.replies);
-        let blocked = wall.missing(way, &crossing(context.network, wall.side, way).intersection(&messages));
-        let packet = recognisable(context.network, &blocked).filter(|_| wall.missing(way, &flows).is_empty())?;
+        let blocked = acl.missing(direction, &crossing(context.network, acl.side, direction).intersection(&messages));
+        let packet = recognisable(context.network, &blocked).filter(|_| acl.missing(direction, &flows).is_empty())?;
         Some(Finding {
-            wanted: wall.mending(lookup, way, &blocked),
-            ..blocks(check, context, wall, way, packet, "/icmp")
+            desired: acl.repairing(lookup, direction, &blocked),
+            ..blocks(check, context, acl, direction, packet, "/icmp")
         })
     })
 }
@@ -174,39 +178,39 @@ fn blocked_messages(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 fn blocks(
     check: &Check,
     context: &Context<'_>,
-    wall: &Wall<'_>,
-    way: Direction,
+    acl: &SubnetAcl<'_>,
+    direction: Direction,
     packet: Packet,
     what: &str,
 ) -> Finding {
-    let decides = wall.list.deciding(way, &packet);
+    let decides = acl.list.deciding(direction, &packet);
     let by = decides.map_or_else(|| "no entry allows it".to_owned(), |line| format!("entry {} denies it", line.number));
-    let summary = format!("{} ({}) blocks {packet} {}: {by}", wall.found.id, wall.side.role(), moving(way));
-    let thing = format!("{}/{}{what}", wall.side.role(), name(way));
+    let summary = format!("{} ({}) blocks {packet} {}: {by}", acl.found.id, acl.side.role(), moving(direction));
+    let thing = format!("{}/{}{what}", acl.side.role(), name(direction));
     Finding {
         witness: Some(Witness::of(packet, false)),
-        because: wall.because(way, &packet),
-        intended: reason(context, wall, &packet),
-        ..check.finding(Subject::of(wall.found), &[thing], summary)
+        because: acl.because(direction, &packet),
+        intended: reason(context, acl, &packet),
+        ..check.finding(Subject::of(acl.found), &[thing], summary)
     }
 }
 
-const fn moving(way: Direction) -> &'static str {
-    match way {
+const fn moving(direction: Direction) -> &'static str {
+    match direction {
         Direction::In => "coming in",
         Direction::Out => "going out",
     }
 }
 
 /// The flow that a packet belongs to.
-fn reason(context: &Context<'_>, wall: &Wall<'_>, packet: &Packet) -> String {
+fn reason(context: &Context<'_>, acl: &SubnetAcl<'_>, packet: &Packet) -> String {
     let flows = flows::all(context.network);
     let belongs = |flow: &&flows::Flow| {
-        let mut hops = hops(context.network, flow, wall.side).into_iter();
+        let mut hops = hops(context.network, flow, acl.side).into_iter();
         hops.any(|(_, block, _)| holds(&block, packet))
     };
     let reason = flows.iter().find(belongs).map(|flow| flow.reason.clone());
-    reason.unwrap_or_else(|| format!("{} {} passes", Kind::NetworkAcl.noun(), wall.side.role()))
+    reason.unwrap_or_else(|| format!("{} {} passes", Kind::NetworkAcl.noun(), acl.side.role()))
 }
 
 /// Whether a block holds a packet.
@@ -228,9 +232,9 @@ fn wider_v6(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 
 fn wider(check: &Check, context: &Context<'_>, family: IpNet) -> Vec<Finding> {
     let family = PacketSet::of(&[Block::between(vec![family], vec![family])]);
-    each(context, |lookup, wall, way| {
-        let extra = wall.extra(context.network, way).intersection(&family);
-        lets_pass(check, context, lookup, wall, way, &extra)
+    each(context, |lookup, acl, direction| {
+        let extra = acl.extra(context.network, direction).intersection(&family);
+        lets_pass(check, context, lookup, acl, direction, &extra)
     })
 }
 
@@ -239,33 +243,33 @@ fn lets_pass(
     check: &Check,
     context: &Context<'_>,
     lookup: &Lookup<'_>,
-    wall: &Wall<'_>,
-    way: Direction,
+    acl: &SubnetAcl<'_>,
+    direction: Direction,
     extra: &PacketSet,
 ) -> Option<Finding> {
-    let world = world_to_nodes(context, wall, way).intersection(extra);
+    let world = world_to_nodes(context, acl, direction).intersection(extra);
     let shown = if world.is_empty() { extra } else { &world };
     let packet = recognisable(context.network, shown)?;
-    let decided = wall.list.decided(way);
+    let decided = acl.list.decided(direction);
     let guilty = decided.iter().filter(|(line, takes)| line.allow && !takes.intersection(extra).is_empty());
     let because: Vec<String> = guilty.map(|(line, _)| line.id.clone()).collect();
-    let (list, role, by) = (&wall.found.id, wall.side.role(), because.join(", "));
-    let summary = format!("{list} ({role}) lets {packet} pass {}, by {by}", moving(way));
+    let (list, role, by) = (&acl.found.id, acl.side.role(), because.join(", "));
+    let summary = format!("{list} ({role}) lets {packet} pass {}, by {by}", moving(direction));
     let severity = if world.is_empty() { check.severity } else { check.severity.max(Severity::High) };
-    let about = format!("{}/{}/{}", wall.side.role(), name(way), service(&packet));
+    let about = format!("{}/{}/{}", acl.side.role(), name(direction), service(&packet));
     Some(Finding {
         severity,
         witness: Some(Witness::of(packet, true)),
-        wanted: wall.changed(lookup, &because),
+        desired: acl.changed(lookup, &because),
         because,
-        intended: format!("{} {} blocks it", Kind::NetworkAcl.noun(), wall.side.role()),
-        ..check.finding(Subject::of(wall.found), &[about], summary)
+        intended: format!("{} {} blocks it", Kind::NetworkAcl.noun(), acl.side.role()),
+        ..check.finding(Subject::of(acl.found), &[about], summary)
     })
 }
 
 /// What the world sends to the ports of nodes.
-fn world_to_nodes(context: &Context<'_>, wall: &Wall<'_>, way: Direction) -> PacketSet {
-    if wall.side == Side::Public || way == Direction::Out {
+fn world_to_nodes(context: &Context<'_>, acl: &SubnetAcl<'_>, direction: Direction) -> PacketSet {
+    if acl.side == Side::Public || direction == Direction::Out {
         return PacketSet::none();
     }
     let ports = context.network.ports();
@@ -279,32 +283,35 @@ fn world_to_nodes(context: &Context<'_>, wall: &Wall<'_>, way: Direction) -> Pac
 }
 
 fn unreachable(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(context, |_, wall, way| {
-        let wanted = wall.wanted.decided(way);
-        // The wanted list itself has such entries where an extra rule repeats what is allowed anyway.
-        let as_wanted = |number: u16| wanted.iter().any(|(line, takes)| line.number == number && takes.is_empty());
-        let idle =
-            wall.list.decided(way).into_iter().filter(|(line, takes)| takes.is_empty() && !as_wanted(line.number));
+    each(context, |_, acl, direction| {
+        let desired = acl.desired.decided(direction);
+        // The desired list itself has such entries where an extra rule repeats what is allowed anyway.
+        let as_desired = |number: u16| desired.iter().any(|(line, takes)| line.number == number && takes.is_empty());
+        let idle = acl
+            .list
+            .decided(direction)
+            .into_iter()
+            .filter(|(line, takes)| takes.is_empty() && !as_desired(line.number));
         let tell = |(line, _): (&Line, PacketSet)| {
             let summary = format!("{} never decides: earlier entries match all its packets", line.id);
-            let thing = format!("{}/{}/{}", wall.side.role(), name(way), line.number);
-            Finding { because: vec![line.id.clone()], ..check.finding(Subject::of(wall.found), &[thing], summary) }
+            let thing = format!("{}/{}/{}", acl.side.role(), name(direction), line.number);
+            Finding { because: vec![line.id.clone()], ..check.finding(Subject::of(acl.found), &[thing], summary) }
         };
         idle.map(tell).collect::<Vec<_>>()
     })
 }
 
-/// A list that is as long as it is wanted is never too long: what is wanted was checked when it was asked for.
+/// A list that is as long as it is desired is never too long: what is desired was checked when it was asked for.
 fn nearly_full(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(context, |_, wall, way| {
-        let (lines, wanted) = (wall.list.lines(way), wall.wanted.lines(way));
+    each(context, |_, acl, direction| {
+        let (lines, desired) = (acl.list.lines(direction), acl.desired.lines(direction));
         let count = lines.len();
-        let unwanted = lines.iter().filter(|line| wanted.iter().all(|wanted| wanted.number != line.number));
+        let unwanted = lines.iter().filter(|line| desired.iter().all(|desired| desired.number != line.number));
         let because = unwanted.map(|line| line.id.clone()).collect();
-        let (list, role, way) = (&wall.found.id, wall.side.role(), name(way));
-        let summary = format!("{list} ({role}) has {count} of {MAX_ENTRIES} entries for packets going {way}");
-        let finding = check.finding(Subject::of(wall.found), &[format!("{role}/{way}")], summary);
-        (count + ROOM >= MAX_ENTRIES && count > wanted.len()).then_some(Finding { because, ..finding })
+        let (list, role, direction) = (&acl.found.id, acl.side.role(), name(direction));
+        let summary = format!("{list} ({role}) has {count} of {MAX_ENTRIES} entries for packets going {direction}");
+        let finding = check.finding(Subject::of(acl.found), &[format!("{role}/{direction}")], summary);
+        (count + ROOM >= MAX_ENTRIES && count > desired.len()).then_some(Finding { because, ..finding })
     })
 }
 
@@ -343,7 +350,7 @@ fn finding(
     let key = Key::new(Kind::NetworkAcl, side.role());
     let names: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
     let other = AccessList::seen(context.snapshot, acl);
-    let own = AccessList::wanted(context.wanted, &key);
+    let own = AccessList::desired(context.desired, &key);
     let witness = other.as_ref().and_then(|other| difference(context, side, &own, other));
     let same = other.is_some() && witness.is_none();
     let resource = match (lookup.found(&key), context.resource(Kind::NetworkAcl, side.role())) {
@@ -354,13 +361,13 @@ fn finding(
         Some(found) if lookup.found(&key).is_some() => Subject::of(found),
         _ => resource,
     };
-    let list = |kind: Kind| lookup.mending(kind).filter(move |step| step.key.role.starts_with(side.role()));
-    let mut mending: Vec<Key> = list(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
-    if !mending.is_empty() {
-        mending.extend(list(Kind::NetworkAclEntry).map(|step| step.key.clone()));
+    let list = |kind: Kind| lookup.repairing(kind).filter(move |step| step.key.role.starts_with(side.role()));
+    let mut repairing: Vec<Key> = list(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
+    if !repairing.is_empty() {
+        repairing.extend(list(Kind::NetworkAclEntry).map(|step| step.key.clone()));
     }
     let associations = names.iter().map(|role| Key::new(Kind::NetworkAclAssociation, *role));
-    mending.extend(associations.filter(|key| lookup.mends(key).is_some()));
+    repairing.extend(associations.filter(|key| lookup.repairs(key).is_some()));
     let summary =
         format!("{} uses {acl}, not {}", names.join(", "), context.network.name(&format!("acl-{}", side.role())));
     Finding {
@@ -368,18 +375,18 @@ fn finding(
         witness: witness.map(|(packet, passes)| Witness::of(packet, passes)),
         because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
         intended: format!("{} is the list of every {} subnet", key.role, side.role()),
-        wanted: mending,
+        desired: repairing,
         ..check.finding(resource, &names, summary)
     }
 }
 
 /// A packet that the two lists treat differently, and whether the one in use lets it pass.
 fn difference(context: &Context<'_>, side: Side, own: &AccessList, other: &AccessList) -> Option<(Packet, bool)> {
-    let compare = |way: Direction, passes: bool| {
-        let here = crossing(context.network, side, way);
+    let compare = |direction: Direction, passes: bool| {
+        let here = crossing(context.network, side, direction);
         let (more, less) = if passes { (other, own) } else { (own, other) };
-        more.admitted(way).difference(&less.admitted(way)).intersection(&here).witness()
+        more.admitted(direction).difference(&less.admitted(direction)).intersection(&here).witness()
     };
-    let passing = WAYS.into_iter().find_map(|way| Some((compare(way, true)?, true)));
-    passing.or_else(|| WAYS.into_iter().find_map(|way| Some((compare(way, false)?, false))))
+    let passing = DIRECTIONS.into_iter().find_map(|direction| Some((compare(direction, true)?, true)));
+    passing.or_else(|| DIRECTIONS.into_iter().find_map(|direction| Some((compare(direction, false)?, false))))
 }

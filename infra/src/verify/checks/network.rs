@@ -12,8 +12,8 @@ use crate::verify::check::{Check, Context, Topic};
 use crate::verify::finding::{Finding, Severity, Subject};
 use crate::verify::layers::flows::Side;
 use crate::verify::layers::lookup::Lookup;
-use crate::verify::layers::ways::{id_of, subnets};
-use crate::verify::snapshot::Look;
+use crate::verify::layers::subnet_routes::{id_of, subnets};
+use crate::verify::snapshot::Query;
 
 const PLACE: Check = Check::base(Topic::Network, &[Kind::Vpc, Kind::Subnet], vpc);
 const ROUTE: Check = Check::base(Topic::Network, ROUTING, vpc);
@@ -27,7 +27,7 @@ pub(super) const CHECKS: &[Check] = &[
         rationale: "Every rule, list and route is written for one block of addresses. Without DNS support nodes find \
             neither the cloud's services nor the load balancer.",
         fix: "kvctl cluster up sets DNS attributes; another block of addresses needs a new network",
-        example: "kvstore-dev-vpc (vpc-0a1): dns support is false, wanted true",
+        example: "kvstore-dev-vpc (vpc-0a1): dns support is false, desired true",
         kinds: &[Kind::Vpc],
         ..PLACE
     },
@@ -38,7 +38,7 @@ pub(super) const CHECKS: &[Check] = &[
         rationale: "Copies of data are kept in different zones. A subnet in another zone than it says puts two copies \
             behind one failure; one with other addresses is not covered by rules and lists.",
         fix: "kvctl cluster up makes it; a subnet that is elsewhere is made anew with everything in it",
-        example: "private-us-east-1a (subnet-0a1) is in us-east-1b, wanted us-east-1a",
+        example: "private-us-east-1a (subnet-0a1) is in us-east-1b, desired us-east-1a",
         run: subnet,
         ..PLACE
     },
@@ -113,7 +113,7 @@ pub(super) const CHECKS: &[Check] = &[
         id: "KV-NET-009",
         severity: Severity::Medium,
         title: "every route in use was intended",
-        rationale: "A route through a peering or a machine sends the cluster's packets past everything that guards \
+        rationale: "A route through a peering or an instance sends the cluster's packets past everything that guards \
             them, and lets answers come back from networks nobody thought of.",
         fix: "delete the route",
         example: "private-us-east-1a sends 172.16.0.0/12 to pcx-0a1, which nobody intended",
@@ -134,10 +134,10 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-NET-011",
         severity: Severity::Medium,
-        title: "no subnet gives machines public addresses by itself",
-        rationale: "The next machine that is started there has a public address, and nobody asked for it.",
-        fix: "kvctl cluster up switches it off; machines keep the addresses that they have",
-        example: "private-us-east-1a (subnet-0a1) gives machines public addresses",
+        title: "no subnet gives instances public addresses by itself",
+        rationale: "The next instance that is started there has a public address, and nobody asked for it.",
+        fix: "kvctl cluster up switches it off; instances keep the addresses that they have",
+        example: "private-us-east-1a (subnet-0a1) gives instances public addresses",
         kinds: &[Kind::Subnet],
         run: public_addresses,
         ..PLACE
@@ -150,7 +150,7 @@ pub(super) const CHECKS: &[Check] = &[
             far. And the network cannot be deleted while somebody else is in it.",
         fix: "move it to a network of its own; kvctl never touches what is not the cluster's",
         example: "subnet-0b7 (10.0.200.0/24) is in the cluster's network and is not the cluster's",
-        looks: &[Look::Neighbours],
+        queries: &[Query::Neighbours],
         run: neighbour,
         ..PLACE
     },
@@ -186,7 +186,7 @@ fn vpc(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let Some(found) = lookup.found(key) else {
         let summary = format!("{} does not exist", resource.name);
         let finding = check.finding(Subject::missing(resource), &["missing"], summary);
-        return vec![Finding { wanted: vec![key.clone()], ..finding }];
+        return vec![Finding { desired: vec![key.clone()], ..finding }];
     };
     let mut all = added(check, found);
     all.extend(changed(check, context, resource, found));
@@ -213,17 +213,17 @@ fn added(check: &Check, found: &Found) -> Vec<Finding> {
 
 fn changed(check: &Check, context: &Context<'_>, resource: &Resource, found: &Found) -> Vec<Finding> {
     let (lookup, key) = (Lookup::of(context), &resource.key);
-    let Some(step) = lookup.mends(key) else { return Vec::new() };
+    let Some(step) = lookup.repairs(key) else { return Vec::new() };
     let because = vec![found.id.clone()];
     let summary = match (&step.action, &found.spec) {
         (Action::Update { .. }, _) => format!("{} ({}): {}", found.name, found.id, step.because),
         (_, Spec::Vpc(vpc)) => {
-            format!("{} ({}) has {}, wanted {}", found.name, found.id, vpc.cidr, context.network.vpc())
+            format!("{} ({}) has {}, desired {}", found.name, found.id, vpc.cidr, context.network.vpc())
         }
         _ => return Vec::new(),
     };
     let about = if matches!(step.action, Action::Update { .. }) { "dns" } else { "cidr" };
-    vec![Finding { because, wanted: vec![key.clone()], ..check.finding(Subject::of(found), &[about], summary) }]
+    vec![Finding { because, desired: vec![key.clone()], ..check.finding(Subject::of(found), &[about], summary) }]
 }
 
 fn subnet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -239,16 +239,17 @@ fn subnet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             let key = vec![resource.key.clone()];
             let Some(found) = lookup.found(&resource.key) else {
                 let summary = format!("{} does not exist in {}", resource.name, zone.name);
-                findings.push(Finding { wanted: key, ..check.finding(Subject::missing(resource), &[&role], summary) });
+                findings.push(Finding { desired: key, ..check.finding(Subject::missing(resource), &[&role], summary) });
                 continue;
             };
-            if let (Spec::Subnet(is), Spec::Subnet(wish)) = (&found.spec, &resource.spec)
-                && (is.cidr, &is.zone) != (wish.cidr, &wish.zone)
+            if let (Spec::Subnet(is), Spec::Subnet(expected)) = (&found.spec, &resource.spec)
+                && (is.cidr, &is.zone) != (expected.cidr, &expected.zone)
             {
-                let (there, wish) = (format!("{} in {}", is.cidr, is.zone), format!("{} in {}", wish.cidr, wish.zone));
-                let summary = format!("{role} ({}) is {there}, wanted {wish}", found.id);
+                let (there, expected) =
+                    (format!("{} in {}", is.cidr, is.zone), format!("{} in {}", expected.cidr, expected.zone));
+                let summary = format!("{role} ({}) is {there}, desired {expected}", found.id);
                 let because = vec![found.id.clone()];
-                findings.push(Finding { because, wanted: key, ..check.finding(Subject::of(found), &[role], summary) });
+                findings.push(Finding { because, desired: key, ..check.finding(Subject::of(found), &[role], summary) });
             }
         }
     }
@@ -259,17 +260,17 @@ fn internet_gateway(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let lookup = Lookup::of(context);
     let Some(vpc) = lookup.role(Kind::Vpc, "main") else { return Vec::new() };
     let Some(resource) = context.resource(Kind::InternetGateway, "main") else { return Vec::new() };
-    let route = lookup.mending(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
-    let wanted: Vec<_> = std::iter::once(resource.key.clone()).chain(route.map(|step| step.key.clone())).collect();
+    let route = lookup.repairing(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
+    let desired: Vec<_> = std::iter::once(resource.key.clone()).chain(route.map(|step| step.key.clone())).collect();
     let Some(found) = lookup.found(&resource.key) else {
         let summary = format!("{} does not exist", resource.name);
-        return vec![Finding { wanted, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
+        return vec![Finding { desired, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
     };
     match &found.spec {
         Spec::InternetGateway(gateway) if gateway.vpc != Some(Reference::Id(vpc.id.clone())) => {
             let summary = format!("{} ({}) is not attached to the network", resource.name, found.id);
             let because = vec![found.id.clone()];
-            vec![Finding { because, wanted, ..check.finding(Subject::of(found), &["detached"], summary) }]
+            vec![Finding { because, desired, ..check.finding(Subject::of(found), &["detached"], summary) }]
         }
         _ => Vec::new(),
     }
@@ -285,10 +286,10 @@ fn in_zone(check: &Check, context: &Context<'_>, lookup: &Lookup<'_>, zone: &Zon
     // Without its subnet it cannot be there, which is told for itself.
     let subnet = lookup.role(Kind::Subnet, &zone.public_role())?;
     let resource = context.resource(Kind::NatGateway, zone.name.as_str())?;
-    let wanted = made_anew(lookup, zone);
+    let desired = made_anew(lookup, zone);
     let Some(found) = lookup.found(&resource.key) else {
         let summary = format!("{} has no NAT gateway: nodes there do not reach the internet", zone.name);
-        return Some(Finding { wanted, ..check.finding(Subject::missing(resource), &[zone.name.as_str()], summary) });
+        return Some(Finding { desired, ..check.finding(Subject::missing(resource), &[zone.name.as_str()], summary) });
     };
     let Spec::NatGateway(gateway) = &found.spec else { return None };
     let elsewhere = lookup.id(Kind::Subnet, id_of(&gateway.subnet)).filter(|one| one.id != subnet.id);
@@ -298,7 +299,7 @@ fn in_zone(check: &Check, context: &Context<'_>, lookup: &Lookup<'_>, zone: &Zon
         (_, None) => return None,
     };
     let because = vec![found.id.clone()];
-    Some(Finding { because, wanted, ..check.finding(Subject::of(found), &[zone.name.as_str()], summary) })
+    Some(Finding { because, desired, ..check.finding(Subject::of(found), &[zone.name.as_str()], summary) })
 }
 
 /// A gateway that is made anew, with what it needs and the route that has to lead to it.
@@ -306,7 +307,7 @@ fn made_anew(lookup: &Lookup<'_>, zone: &Zone) -> Vec<Key> {
     let name = zone.name.as_str();
     let route = Key::new(Kind::Route, format!("{}/0.0.0.0/0", zone.private_role()));
     let keys = [Key::new(Kind::ElasticIp, name), Key::new(Kind::NatGateway, name), route];
-    keys.into_iter().filter(|key| lookup.mends(key).is_some()).collect()
+    keys.into_iter().filter(|key| lookup.repairs(key).is_some()).collect()
 }
 
 fn elastic_ip(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -326,7 +327,7 @@ fn elastic_ip(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             format!("the NAT gateway of {name} ({}) uses {}, not {}", gateway.id, spec.address, resource.name);
         findings.push(Finding {
             because: vec![gateway.id.clone()],
-            wanted: made_anew(&lookup, zone),
+            desired: made_anew(&lookup, zone),
             ..check.finding(own.map_or_else(|| Subject::missing(resource), Subject::of), &[name], summary)
         });
     }
@@ -339,11 +340,11 @@ fn public_addresses(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     for (side, zone, found) in subnets(context.network, &lookup) {
         if matches!(&found.spec, Spec::Subnet(subnet) if subnet.public_addresses) {
             let role = side.subnet(zone);
-            let summary = format!("{role} ({}) gives machines public addresses", found.id);
+            let summary = format!("{role} ({}) gives instances public addresses", found.id);
             findings.push(Finding {
                 severity: if side == Side::Private { check.severity } else { Severity::Low },
                 because: vec![found.id.clone()],
-                wanted: vec![Key::new(Kind::Subnet, role.clone())],
+                desired: vec![Key::new(Kind::Subnet, role.clone())],
                 ..check.finding(Subject::of(found), &[role], summary)
             });
         }
@@ -373,22 +374,22 @@ fn endpoint(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let keys = vec![resource.key.clone()];
     let Some(found) = lookup.found(&resource.key) else {
         let summary = format!("{} does not exist", resource.name);
-        return vec![Finding { wanted: keys, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
+        return vec![Finding { desired: keys, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
     };
-    let (Spec::GatewayEndpoint(is), Spec::GatewayEndpoint(wish)) = (&found.spec, &resource.spec) else {
+    let (Spec::GatewayEndpoint(is), Spec::GatewayEndpoint(expected)) = (&found.spec, &resource.spec) else {
         return Vec::new();
     };
     let because = vec![found.id.clone()];
-    if is.service != wish.service {
-        let summary = format!("{} ({}) leads to {}, not to {}", resource.name, found.id, is.service, wish.service);
-        return vec![Finding { because, wanted: keys, ..check.finding(Subject::of(found), &["service"], summary) }];
+    if is.service != expected.service {
+        let summary = format!("{} ({}) leads to {}, not to {}", resource.name, found.id, is.service, expected.service);
+        return vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &["service"], summary) }];
     }
-    let tables = wish.tables.iter().filter_map(Reference::key);
+    let tables = expected.tables.iter().filter_map(Reference::key);
     let served = |key: &&Key| lookup.found(key).is_none_or(|table| is.tables.iter().any(|one| id_of(one) == table.id));
     let left_out: Vec<&str> = tables.filter(|key| !served(key)).map(|key| key.role.as_str()).collect();
     if left_out.is_empty() {
         return Vec::new();
     }
     let summary = format!("{} ({}) does not serve {}", resource.name, found.id, left_out.join(", "));
-    vec![Finding { because, wanted: keys, ..check.finding(Subject::of(found), &left_out, summary) }]
+    vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &left_out, summary) }]
 }

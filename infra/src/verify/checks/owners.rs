@@ -1,4 +1,4 @@
-//! Which check tells what of each kind: that one is missing, differs, is there twice, or is not wanted.
+//! Which check tells what of each kind: that one is missing, differs, is there twice, or is not desired.
 //!
 //! One table, so that nothing is told twice and nothing is forgotten; a test walks it over all kinds. What is judged
 //! as packets is named by its topic only: its rows, missing or extra, prove nothing.
@@ -22,7 +22,7 @@ use Owner::{Check, Nobody, Topic as In};
 /// Role of the role that flow logs are written by.
 const FLOW_LOGS: &str = "flow-logs";
 
-/// Of a wanted one that does not exist.
+/// Of a desired one that does not exist.
 pub(super) fn of_missing(key: &Key) -> Owner {
     match key.kind {
         Kind::SecurityGroup | Kind::SecurityGroupRule => In(Topic::SgRules),
@@ -134,7 +134,7 @@ mod tests {
     use crate::verify::checks::all;
     use crate::verify::tests::fixture::Bed;
 
-    fn told(owner: Owner) -> String {
+    fn reported(owner: Owner) -> String {
         match owner {
             Check(id) => id.to_owned(),
             In(topic) => topic.name().to_owned(),
@@ -149,7 +149,7 @@ mod tests {
         for kind in Kind::ALL {
             let key = Key::new(kind, "nodes");
             let owners = [of_missing(&key), of_change(&key, "any"), of_second(kind), of_extra(kind), of_failed(kind)];
-            let owners = owners.map(|owner| format!("{:<14}", told(owner))).join(" ");
+            let owners = owners.map(|owner| format!("{:<14}", reported(owner))).join(" ");
             writeln!(table, "{:<24} {}", kind.noun(), owners.trim_end()).expect("a text takes all");
         }
         insta::assert_snapshot!(table, @r"
@@ -196,7 +196,7 @@ mod tests {
                 assert!(seen.contains(&(id, kind)), "{id} tells of a {kind} but does not ask to see it");
             }
         };
-        for resource in &Bed::healthy().wanted {
+        for resource in &Bed::healthy().desired {
             let key = &resource.key;
             asserted(of_missing(key), key.kind);
             for field in resource.spec.fields() {

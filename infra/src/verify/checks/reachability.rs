@@ -1,7 +1,7 @@
 //! Checks of whole paths: intended flows pass end to end, and nothing else does.
 //!
 //! What one layer explains is that layer's finding and is not told again: only what is left when each of them is as
-//! wanted.
+//! desired.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub(super) const CHECKS: &[Check] = &[
         severity: Severity::High,
         title: "every intended flow passes end to end, there and back",
         rationale: "A packet passes the security group, the network ACL and the routes of both sides, and its answer \
-            all of them again. Each layer may be as wanted and the flow may still not pass, for example an extra rule \
+            all of them again. Each layer may be as desired and the flow may still not pass, for example an extra rule \
             for a port below 1024 that the other subnet's list does not let out.",
         fix: "ask for a rule that every layer on the way lets pass: a port from 1024 up",
         example: "\"metrics\" from nodes to the internet is blocked at acl-07: tcp 10.0.0.11:40000 -> 203.0.113.9:25",
@@ -49,7 +49,7 @@ pub(super) const CHECKS: &[Check] = &[
         severity: Severity::High,
         title: "nothing that was not intended passes end to end",
         rationale: "What nobody asked for is denied. A packet that passes every layer though no rule intends it \
-            reaches a machine that trusts whoever comes through.",
+            reaches an instance that trusts whoever comes through.",
         fix: "close one of the layers that let it pass",
         example: "tcp 203.0.113.9:40000 -> 10.0.0.11:7946 passes from the internet to nodes",
         run: open,
@@ -69,10 +69,10 @@ fn blocked(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let blocked: Vec<(&Row, &Stop)> = rows.iter().filter_map(|row| Some((row, row.stop.as_ref()?))).collect();
     let topics = [Topic::SgRules, Topic::Nacls, Topic::Network, Topic::Cluster, Topic::Instances, Topic::LoadBalancer];
     let blamed = blocked.iter().any(|(_, stop)| !stop.by_design) && explained(context, &topics);
-    let mut told: BTreeSet<&str> = BTreeSet::new();
+    let mut reported: BTreeSet<&str> = BTreeSet::new();
     let unexplained = blocked.into_iter().filter(|(_, stop)| stop.by_design || !blamed);
     // A rule has a row for each pair of sides; one of them proves that it does not do what it says.
-    unexplained.filter(|(row, _)| told.insert(&row.reason)).map(|(row, stop)| finding(check, row, stop)).collect()
+    unexplained.filter(|(row, _)| reported.insert(&row.reason)).map(|(row, stop)| finding(check, row, stop)).collect()
 }
 
 fn finding(check: &Check, row: &Row, stop: &Stop) -> Finding {

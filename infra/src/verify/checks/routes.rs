@@ -14,7 +14,7 @@ use crate::verify::finding::{Finding, Severity, Subject, Witness};
 use crate::verify::layers::flows::Side;
 use crate::verify::layers::lookup::Lookup;
 use crate::verify::layers::routes::{Lane, table_of};
-use crate::verify::layers::ways::{Judge, Leads, Way, is_alive, routing, subnets, ways};
+use crate::verify::layers::subnet_routes::{Judge, Leads, SubnetRoutes, is_alive, routing, subnet_routes, subnets};
 use packets::Packet;
 
 /// What they look at.
@@ -29,32 +29,32 @@ pub(super) const ROUTING: &[Kind] = &[
 ];
 
 pub(super) fn other_zone(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |way, lane, leads| match leads {
+    each(check, context, |routes, lane, leads| match leads {
         Leads::OtherZone(zone) => {
-            Some(format!("{} sends {} through the NAT gateway of {zone}", way.key.role, lane.destination))
+            Some(format!("{} sends {} through the NAT gateway of {zone}", routes.key.role, lane.destination))
         }
         _ => None,
     })
 }
 
 pub(super) fn nowhere(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |way, lane, leads| {
+    each(check, context, |routes, lane, leads| {
         let nowhere = *leads == Leads::Nowhere;
-        nowhere.then(|| format!("{} sends {} to nothing: its target is gone", way.key.role, lane.destination))
+        nowhere.then(|| format!("{} sends {} to nothing: its target is gone", routes.key.role, lane.destination))
     })
 }
 
 pub(super) fn internet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |way, lane, leads| {
+    each(check, context, |routes, lane, leads| {
         let straight = *leads == Leads::Internet;
-        straight.then(|| format!("{} sends {} straight to the internet", way.key.role, lane.destination))
+        straight.then(|| format!("{} sends {} straight to the internet", routes.key.role, lane.destination))
     })
 }
 
 pub(super) fn unintended(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |way, lane, leads| match leads {
+    each(check, context, |routes, lane, leads| match leads {
         Leads::Unintended(to) => {
-            Some(format!("{} sends {} to {to}, which nobody intended", way.key.role, lane.destination))
+            Some(format!("{} sends {} to {to}, which nobody intended", routes.key.role, lane.destination))
         }
         _ => None,
     })
@@ -65,19 +65,19 @@ pub(super) fn unintended(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 fn each(
     check: &Check,
     context: &Context<'_>,
-    text: impl Fn(&Way<'_>, &Lane, &Leads) -> Option<String>,
+    text: impl Fn(&SubnetRoutes<'_>, &Lane, &Leads) -> Option<String>,
 ) -> Vec<Finding> {
     let lookup = Lookup::of(context);
     let mut findings = Vec::new();
-    for way in ways(context, &lookup) {
-        let judge = Judge { context, lookup: &lookup, side: way.side, zone: way.zone };
-        for lane in &way.routing.lanes {
+    for routes in subnet_routes(context, &lookup) {
+        let judge = Judge { context, lookup: &lookup, side: routes.side, zone: routes.zone };
+        for lane in &routes.routing.lanes {
             // A route that others take everything from does nothing.
             if lane.takes.is_empty() {
                 continue;
             }
-            if let Some(summary) = text(&way, lane, &judge.leads(lane)) {
-                findings.push(of_lane(check, &lookup, &way, &judge, lane, summary));
+            if let Some(summary) = text(&routes, lane, &judge.leads(lane)) {
+                findings.push(of_lane(check, &lookup, &routes, &judge, lane, summary));
             }
         }
     }
@@ -87,39 +87,39 @@ fn each(
 fn of_lane(
     check: &Check,
     lookup: &Lookup<'_>,
-    way: &Way<'_>,
+    routes: &SubnetRoutes<'_>,
     judge: &Judge<'_, '_>,
     lane: &Lane,
     summary: String,
 ) -> Finding {
     let packet = judge.witness(&lane.takes);
-    let about = format!("{}/{}", way.key.role, lane.destination);
+    let about = format!("{}/{}", routes.key.role, lane.destination);
     let key = Key::new(Kind::Route, about.clone());
-    let changed = lookup.mends(&key).is_some();
+    let changed = lookup.repairs(&key).is_some();
     // A route of another destination hides the default one; that is made too if it is missing.
-    let default = Key::new(Kind::Route, format!("{}/0.0.0.0/0", way.key.role));
-    let keys = if changed || lookup.mends(&default).is_none() { vec![key] } else { vec![default] };
+    let default = Key::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
+    let keys = if changed || lookup.repairs(&default).is_none() { vec![key] } else { vec![default] };
     Finding {
         witness: packet.map(|packet| Witness::of(packet, is_alive(lookup, lane))),
         because: vec![lane.id.clone()],
-        wanted: keys.into_iter().filter(|key| lookup.mends(key).is_some()).collect(),
-        ..check.finding(Subject::of(way.found), &[about], summary)
+        desired: keys.into_iter().filter(|key| lookup.repairs(key).is_some()).collect(),
+        ..check.finding(Subject::of(routes.found), &[about], summary)
     }
 }
 
 pub(super) fn no_default(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let lookup = Lookup::of(context);
     let mut findings = Vec::new();
-    for way in ways(context, &lookup) {
-        let judge = Judge { context, lookup: &lookup, side: way.side, zone: way.zone };
-        let Some(packet) = judge.witness(&judge.gap(&way.routing)) else { continue };
-        let summary = format!("{} has no route for {packet}", way.key.role);
-        let key = Key::new(Kind::Route, format!("{}/0.0.0.0/0", way.key.role));
+    for routes in subnet_routes(context, &lookup) {
+        let judge = Judge { context, lookup: &lookup, side: routes.side, zone: routes.zone };
+        let Some(packet) = judge.witness(&judge.gap(&routes.routing)) else { continue };
+        let summary = format!("{} has no route for {packet}", routes.key.role);
+        let key = Key::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
         findings.push(Finding {
             witness: Some(Witness::of(packet, false)),
-            because: vec![way.found.id.clone()],
-            wanted: vec![key],
-            ..check.finding(Subject::of(way.found), &[&way.key.role], summary)
+            because: vec![routes.found.id.clone()],
+            desired: vec![key],
+            ..check.finding(Subject::of(routes.found), &[&routes.key.role], summary)
         });
     }
     findings
@@ -164,7 +164,7 @@ fn finding(
     let mut keys: Vec<Key> = Vec::new();
     if table.is_none() {
         let missing_table = Reference::Key(resource.key.clone());
-        let inside = lookup.mending(Kind::Route).filter(|step| step.key.role.starts_with(&format!("{own}/")));
+        let inside = lookup.repairing(Kind::Route).filter(|step| step.key.role.starts_with(&format!("{own}/")));
         keys.push(resource.key.clone());
         keys.extend(inside.map(|step| step.key.clone()));
         // The endpoint has lost the table too; that is not told for itself.
@@ -172,10 +172,10 @@ fn finding(
             matches!(&step.action, Action::Create { resource } | Action::Update { resource, .. }
             if resource.spec.references().contains(&missing_table))
         };
-        keys.extend(lookup.mending(Kind::GatewayEndpoint).filter(names).map(|step| step.key.clone()));
+        keys.extend(lookup.repairing(Kind::GatewayEndpoint).filter(names).map(|step| step.key.clone()));
     }
     let associations = roles.iter().map(|role| Key::new(Kind::RouteTableAssociation, role.clone()));
-    keys.extend(associations.filter(|key| lookup.mends(key).is_some()));
+    keys.extend(associations.filter(|key| lookup.repairs(key).is_some()));
     let summary = format!("{} uses {used}, not {}", roles.join(", "), resource.name);
     let subject = if table.is_none() { Subject::missing(resource) } else { Subject::of(first.found) };
     Some(Finding {
@@ -183,7 +183,7 @@ fn finding(
         witness: evidence.map(|(packet, passes)| Witness::of(packet, passes)),
         because: strays.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
         intended: format!("{} is the table of {}", resource.name, roles.join(", ")),
-        wanted: keys,
+        desired: keys,
         ..check.finding(subject, &roles, summary)
     })
 }

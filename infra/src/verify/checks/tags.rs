@@ -1,4 +1,4 @@
-//! Checks of tags: the cluster's own, names, the one writer, duplicates and orphans.
+//! Checks of tags: the cluster's own, names, the one manager, duplicates and orphans.
 //!
 //! Tags that others added are their business. What has a name of ours and no tag of ours is told by the first check,
 //! because its owner cannot be known.
@@ -24,7 +24,7 @@ pub(super) const CHECKS: &[Check] = &[
             deleted with the cluster, is not found in the bill, and kvctl refuses to touch it.",
         fix: "kvctl verify tags --fix sets them. What has a name of ours and no tag kvstore:cluster is tagged or \
             renamed by its owner.",
-        example: "subnet kvstore-dev-subnet-private-us-east-1a: tag Environment is none, wanted dev",
+        example: "subnet kvstore-dev-subnet-private-us-east-1a: tag Environment is none, desired dev",
         run: wrong,
         ..TAG
     },
@@ -35,18 +35,18 @@ pub(super) const CHECKS: &[Check] = &[
         rationale: "People choose by name in the console, at night; a wrong one is the start of deleting the wrong \
             thing.",
         fix: "kvctl verify tags --fix sets it.",
-        example: "vpc kvstore-dev-vpc: tag Name is old, wanted kvstore-dev-vpc",
+        example: "vpc kvstore-dev-vpc: tag Name is old, desired kvstore-dev-vpc",
         ..TAG
     },
     Check {
         id: "KV-TAG-003",
         severity: Severity::Medium,
-        title: "the cluster has one writer, and everything says which",
+        title: "the cluster has one manager, and everything says which",
         rationale: "Two engines that both believe the cluster is theirs undo each other's changes, or delete what the \
             other made.",
         fix: "Decide for one: kvctl cluster adopt --engine sdk, or --engine terraform, changes all of them to it.",
         example: "2 of 80 resources say terraform, all others kvctl",
-        run: writers,
+        run: managers,
         ..TAG
     },
     Check {
@@ -82,9 +82,9 @@ fn wrong(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     taken.chain(judge(check, context)).collect()
 }
 
-/// One finding for all resources that name another writer than the rest, one for all that name none. Which of two
-/// writers is the right one is for people to say, so the first is never mended by kvctl.
-fn writers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
+/// One finding for all resources that name another manager than the rest, one for all that name none. Which of two
+/// managers is the right one is for people to say, so the first is never repaired by kvctl.
+fn managers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let owned = |owner| owner == Owner::Check(check.id);
     let of = |kept| changes(context, kept, &owned).first().map(|change| (kept, change.from.as_str()));
     let odd: Vec<(&Kept<'_>, &str)> = context.compared.kept.values().filter_map(of).collect();
@@ -97,14 +97,14 @@ fn writers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         let because = all.iter().map(|(kept, _)| kept.found.id.clone()).collect();
         Some(Finding { because, ..check.finding(Subject::kept(first), &[thing], summary) })
     };
-    let names: BTreeSet<&str> = other.iter().map(|(_, writer)| *writer).collect();
+    let names: BTreeSet<&str> = other.iter().map(|(_, manager)| *manager).collect();
     let names = names.into_iter().collect::<Vec<_>>().join(" or ");
     let summary = format!("{} of {total} resources say that {names} writes them, others do not", other.len());
     let mut all: Vec<Finding> = of_cluster(&other, "writers", summary).into_iter().collect();
     let summary = format!("{} of {total} resources do not say who writes them", silent.len());
     all.extend(of_cluster(&silent, "no-writer", summary).map(|finding| {
-        let wanted = silent.iter().map(|(kept, _)| kept.resource.key.clone()).collect();
-        Finding { wanted, severity: Severity::Low, ..finding }
+        let desired = silent.iter().map(|(kept, _)| kept.resource.key.clone()).collect();
+        Finding { desired, severity: Severity::Low, ..finding }
     }));
     all
 }
@@ -114,12 +114,12 @@ fn writers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 fn duplicates(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let keys = keys(context);
     let owned = |second: &&Second<'_>| owners::of_second(second.found.kind()) == Owner::Check(check.id);
-    let told = |second: &Second<'_>| {
+    let reported = |second: &Second<'_>| {
         let (kind, found, kept) = (second.found.kind(), second.found, second.kept);
         let key = keys.get(&(kind, kept.id.as_str()))?;
         let summary = format!("{} {} is a second {}; {} is kept", kind.noun(), found.id, kept.name, kept.id);
         let subject = Subject::named(found, &kept.name);
         Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], summary) })
     };
-    context.compared.seconds.iter().filter(owned).filter_map(told).collect()
+    context.compared.seconds.iter().filter(owned).filter_map(reported).collect()
 }

@@ -11,29 +11,29 @@ use packets::{ICMP, ICMP_V6, Packet, TCP, UDP};
 /// Longest value that is told in full: a line of a terminal takes two of them.
 const MAX_VALUE: usize = 80;
 
-/// `flow log kvstore-dev-fl-vpc: traffic is REJECT, wanted ALL`.
+/// `flow log kvstore-dev-fl-vpc: traffic is REJECT, desired ALL`.
 pub(super) fn differs(kept: &Kept<'_>, changes: &[&Difference]) -> String {
-    let told: Vec<String> = changes.iter().map(|change| one(kept, change)).collect();
-    format!("{} {}: {}", kept.found.kind().noun(), kept.resource.name, told.join("; "))
+    let reported: Vec<String> = changes.iter().map(|change| one(kept, change)).collect();
+    format!("{} {}: {}", kept.found.kind().noun(), kept.resource.name, reported.join("; "))
 }
 
 fn one(kept: &Kept<'_>, change: &Difference) -> String {
     match (&kept.found.spec, &kept.resource.spec, change.field.as_str()) {
         (Spec::Role(_), Spec::Role(_), "trust") => "others than intended may take it on".to_owned(),
-        (Spec::Role(found), Spec::Role(wanted), "policies") => policies(&found.policies, &wanted.policies),
-        (_, _, field) => format!("{field} is {}, wanted {}", short(&change.from), short(&change.to)),
+        (Spec::Role(found), Spec::Role(desired), "policies") => policies(&found.policies, &desired.policies),
+        (_, _, field) => format!("{field} is {}, desired {}", short(&change.from), short(&change.to)),
     }
 }
 
-fn policies(found: &BTreeMap<String, String>, wanted: &BTreeMap<String, String>) -> String {
-    let names: BTreeSet<&String> = found.keys().chain(wanted.keys()).collect();
-    let told = names.into_iter().filter_map(|name| match (found.get(name), wanted.get(name)) {
+fn policies(found: &BTreeMap<String, String>, desired: &BTreeMap<String, String>) -> String {
+    let names: BTreeSet<&String> = found.keys().chain(desired.keys()).collect();
+    let reported = names.into_iter().filter_map(|name| match (found.get(name), desired.get(name)) {
         (Some(_), None) => Some(format!("policy {} is not intended", short(name))),
         (None, Some(_)) => Some(format!("policy {name} is missing")),
         (Some(one), Some(other)) if one != other => Some(format!("policy {name} allows something else")),
         _ => None,
     });
-    told.collect::<Vec<_>>().join(", ")
+    reported.collect::<Vec<_>>().join(", ")
 }
 
 fn short(text: &str) -> String {
@@ -48,14 +48,14 @@ fn short(text: &str) -> String {
 pub(super) fn instead(missing: &Resource, found: &Spec) -> String {
     let (noun, name) = (missing.key.kind.noun(), &missing.name);
     match (&missing.spec, found) {
-        (Spec::Listener(wanted), Spec::Listener(found)) => {
-            format!("{noun} {name}: port is {}, wanted {}", found.port, wanted.port)
+        (Spec::Listener(desired), Spec::Listener(found)) => {
+            format!("{noun} {name}: port is {}, desired {}", found.port, desired.port)
         }
-        (Spec::ListenerRule(wanted), Spec::ListenerRule(found)) => {
-            format!("{noun} {name}: priority is {}, wanted {}", found.priority, wanted.priority)
+        (Spec::ListenerRule(desired), Spec::ListenerRule(found)) => {
+            format!("{noun} {name}: priority is {}, desired {}", found.priority, desired.priority)
         }
-        (Spec::TargetRegistration(wanted), Spec::TargetRegistration(found)) => {
-            format!("{noun} {name}: port is {}, wanted {}", found.port, wanted.port)
+        (Spec::TargetRegistration(desired), Spec::TargetRegistration(found)) => {
+            format!("{noun} {name}: port is {}, desired {}", found.port, desired.port)
         }
         _ => format!("{noun} {name} does not exist"),
     }
@@ -89,13 +89,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policies_are_told_by_name() {
+    fn policies_are_reported_by_name() {
         let of =
             |all: &[(&str, &str)]| all.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
         let found = of(&[("read", "1"), ("write", "2")]);
-        let wanted = of(&[("read", "0"), ("tell", "3")]);
-        let told = "policy read allows something else, policy tell is missing, policy write is not intended";
-        assert_eq!(policies(&found, &wanted), told);
+        let desired = of(&[("read", "0"), ("tell", "3")]);
+        let reported = "policy read allows something else, policy tell is missing, policy write is not intended";
+        assert_eq!(policies(&found, &desired), reported);
     }
 
     #[test]

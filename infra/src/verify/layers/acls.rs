@@ -15,7 +15,7 @@ use packets::{Block, ICMP, ICMP_V6, Packet, PacketSet, TCP, UDP, everywhere};
 /// One entry.
 #[derive(Debug, Clone)]
 pub(crate) struct Line {
-    /// `Found::id` of it; of a wanted one its role.
+    /// `Found::id` of it; of a desired one its role.
     pub(crate) id: String,
     pub(crate) number: u16,
     pub(crate) allow: bool,
@@ -47,18 +47,18 @@ impl AccessList {
         if let Some(entries) = neighbours.and_then(|neighbours| neighbours.lists.get(id)) {
             known = true;
             for entry in entries {
-                let way = name(entry.direction);
-                list.add(&format!("{id}/{way}/{}", entry.number), entry.direction, &Matcher::of_other(entry));
+                let direction = name(entry.direction);
+                list.add(&format!("{id}/{direction}/{}", entry.number), entry.direction, &Matcher::of_other(entry));
             }
         }
         list.sort();
         known.then_some(list)
     }
 
-    /// The list as it is wanted.
-    pub(crate) fn wanted(wanted: &[Resource], key: &Key) -> Self {
+    /// The list as it is desired.
+    pub(crate) fn desired(desired: &[Resource], key: &Key) -> Self {
         let mut list = Self::default();
-        for resource in wanted {
+        for resource in desired {
             if let Spec::NetworkAclEntry(entry) = &resource.spec
                 && entry.acl.key() == Some(key)
             {
@@ -81,7 +81,7 @@ impl AccessList {
     fn sort(&mut self) {
         for lines in [&mut self.incoming, &mut self.outgoing] {
             lines.sort_by(|one, other| (one.number, &one.id).cmp(&(other.number, &other.id)));
-            // One entry may have been seen in two looks.
+            // One entry may have been seen in two queries.
             lines.dedup_by(|one, other| one.number == other.number && one.packets == other.packets);
         }
     }

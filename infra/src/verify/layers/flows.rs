@@ -60,7 +60,7 @@ impl Side {
         }
     }
 
-    /// Ports that its machines choose.
+    /// Ports that its instances choose.
     fn chosen(self) -> RangeInclusive<u16> {
         match self {
             Self::Private => EPHEMERAL,
@@ -214,7 +214,7 @@ fn chosen(end: &End) -> RangeInclusive<u16> {
     }
 }
 
-/// Where the members of a group are. Monitoring is carried by machines beside the nodes.
+/// Where the members of a group are. Monitoring is carried by instances beside the nodes.
 fn members(network: &Network, group: Group) -> Vec<End> {
     let side = if group == Group::LoadBalancer { Side::Public } else { Side::Private };
     let end = |(index, zone): (usize, &Zone)| End {

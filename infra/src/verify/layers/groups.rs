@@ -29,7 +29,7 @@ const OTHER_NETWORK: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 1);
 pub(crate) enum PeerIs<'a> {
     /// A block of addresses.
     Addresses,
-    /// A group that is wanted and exists.
+    /// A group that is desired and exists.
     Own(Group),
     /// Somebody else's group, or one of ours that nobody wants, by its name.
     Foreign(&'a str),
@@ -73,7 +73,7 @@ pub(crate) struct Row<'a> {
 /// Groups that guard the same interfaces.
 #[derive(Debug, Clone)]
 pub(crate) struct Unit<'a> {
-    /// The groups that are wanted there.
+    /// The groups that are desired there.
     pub(crate) groups: Vec<Group>,
     /// Those that exist, with their ids.
     pub(crate) ids: Vec<(Group, &'a str)>,
@@ -119,7 +119,7 @@ pub(crate) enum Members {
 }
 
 impl<'a> Groups<'a> {
-    /// Of what was seen; the plan says which found group is which wanted one.
+    /// Of what was seen; the plan says which found group is which desired one.
     pub(crate) fn of(network: &'a Network, snapshot: &'a Snapshot, drift: &'a Plan) -> Self {
         Self::with(Members::Today, network, snapshot, drift)
     }
@@ -151,7 +151,7 @@ impl<'a> Groups<'a> {
         groups
     }
 
-    /// The id of a group that is wanted, if it exists.
+    /// The id of a group that is desired, if it exists.
     pub(crate) fn id(&self, group: Group) -> Option<&'a str> {
         self.ids.get(&group).copied()
     }
@@ -209,10 +209,10 @@ impl<'a> Groups<'a> {
         Form { protocols, ports, remotes }
     }
 
-    /// Groups that are wanted together on an interface, and each other one alone.
-    pub(crate) fn units(&self, wanted: &[Resource]) -> Vec<Unit<'a>> {
+    /// Groups that are desired together on an interface, and each other one alone.
+    pub(crate) fn units(&self, desired: &[Resource]) -> Vec<Unit<'a>> {
         let mut sets: BTreeSet<BTreeSet<Group>> = BTreeSet::new();
-        for resource in wanted {
+        for resource in desired {
             let groups = match &resource.spec {
                 Spec::Instance(instance) => &instance.groups,
                 Spec::LoadBalancer(balancer) => &balancer.groups,
@@ -264,7 +264,7 @@ impl<'a> Groups<'a> {
         all.chain([self.network.vpc().broadcast(), OTHER_NETWORK]).map(|one| IpAddr::V4(one).into()).collect()
     }
 
-    /// Name of a group that exists and is not wanted, and whether it is in the cluster's network.
+    /// Name of a group that exists and is not desired, and whether it is in the cluster's network.
     fn foreign(&self, id: &str) -> Option<(&'a str, bool)> {
         let observed = self.snapshot.observed.of(Kind::SecurityGroup).find(|one| one.id == id);
         if let Some(found) = observed {
@@ -323,7 +323,7 @@ fn reserved(network: &Network, place: usize) -> Ipv4Addr {
     network.vpc().hosts().nth(place).unwrap_or(OTHER_NETWORK)
 }
 
-/// An address of a block that a machine can have: the cloud keeps the first four of a subnet.
+/// An address of a block that an instance can have: the cloud keeps the first four of a subnet.
 fn first_host(block: &IpNet) -> IpAddr {
     if block.prefix_len() == block.max_prefix_len() {
         block.addr()
@@ -332,7 +332,7 @@ fn first_host(block: &IpNet) -> IpAddr {
     }
 }
 
-/// Addresses by group: of interfaces where they were seen, else of machines and of the load balancer's subnets.
+/// Addresses by group: of interfaces where they were seen, else of instances and of the load balancer's subnets.
 fn members(snapshot: &Snapshot) -> BTreeMap<&str, Vec<IpNet>> {
     let mut all: BTreeMap<&str, Vec<IpNet>> = BTreeMap::new();
     if let Some(interfaces) = &snapshot.surroundings.interfaces {

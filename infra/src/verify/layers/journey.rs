@@ -12,8 +12,8 @@ use super::flows::{Place, Side};
 use super::groups::Groups;
 use super::lookup::Lookup;
 use super::routes::{Lane, Target, of_subnet};
-use super::walls::address_in;
-use super::ways::is_alive;
+use super::subnet_acls::address_in;
+use super::subnet_routes::is_alive;
 use crate::network::Zone;
 use crate::resource::{Direction, Kind};
 use crate::verify::check::Context;
@@ -35,7 +35,7 @@ impl<'a> Journey<'a> {
         Self { context, lookup: Lookup::of(context), groups }
     }
 
-    /// Whether it arrives, or who stops it first; none if that cannot be told.
+    /// Whether it arrives, or who stops it first; none if that cannot be determined.
     pub(crate) fn follow(&self, packet: &Packet) -> Option<Stopped> {
         let (from, to) = (self.place(packet.source)?, self.place(packet.destination)?);
         Some(self.leaves(from, to, packet).and_then(|()| self.enters(from, to, packet)))

@@ -1,6 +1,6 @@
-//! Which found resource is which wanted one, as the planner sees it, and the other way round.
+//! Which found resource is which desired one, as the planner sees it, and the other way round.
 //!
-//! Also those that the planner would make anew: they exist, only not as wanted. What is going away counts as absent.
+//! Also those that the planner would make anew: they exist, only not as desired. What is going away counts as absent.
 //! Nothing is compared here.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use crate::plan::{Action, Plan, Step};
 use crate::resource::{Key, Kind, Reference, Resource};
 use crate::verify::check::Context;
 
-/// Wanted and found resources by each other.
+/// Desired and found resources by each other.
 pub(crate) struct Lookup<'a> {
     by_key: BTreeMap<&'a Key, &'a Found>,
     by_id: BTreeMap<(Kind, &'a str), &'a Found>,
@@ -20,16 +20,16 @@ pub(crate) struct Lookup<'a> {
 
 impl<'a> Lookup<'a> {
     pub(crate) fn of(context: &Context<'a>) -> Self {
-        Self::between(context.wanted, &context.snapshot.observed, context.drift)
+        Self::between(context.desired, &context.snapshot.observed, context.drift)
     }
 
     /// `plan` is the one between these two.
-    pub(crate) fn between(wanted: &'a [Resource], observed: &'a Observed, plan: &'a Plan) -> Self {
+    pub(crate) fn between(desired: &'a [Resource], observed: &'a Observed, plan: &'a Plan) -> Self {
         let there = observed.found.iter().filter(|found| !matches!(found.condition, Condition::Deleting { .. }));
         let by_id: BTreeMap<_, _> = there.map(|found| ((found.kind(), found.id.as_str()), found)).collect();
-        let known: BTreeSet<&Key> = wanted.iter().map(|resource| &resource.key).collect();
+        let known: BTreeSet<&Key> = desired.iter().map(|resource| &resource.key).collect();
         let kept = plan.ids.iter().map(|(key, id)| (key, id.as_str()));
-        // One that is to be made anew is deleted under the key of the wanted one.
+        // One that is to be made anew is deleted under the key of the desired one.
         let anew = plan.steps.iter().filter_map(|step| match &step.action {
             Action::Delete { found } if known.contains(&step.key) => Some((&step.key, found.id.as_str())),
             _ => None,
@@ -55,12 +55,12 @@ impl<'a> Lookup<'a> {
         self.by_id.get(&(kind, id)).copied()
     }
 
-    /// The wanted resource that this one is.
+    /// The desired resource that this one is.
     pub(crate) fn key(&self, kind: Kind, id: &str) -> Option<&'a Key> {
         self.keys.get(&(kind, id)).copied()
     }
 
-    /// The role of the wanted resource that a reference names.
+    /// The role of the desired resource that a reference names.
     pub(crate) fn role_of(&self, kind: Kind, reference: &Reference) -> Option<&'a str> {
         match reference {
             Reference::Id(id) => self.key(kind, id).map(|key| key.role.as_str()),
@@ -68,8 +68,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// The steps that make or change a wanted resource of a kind. Steps that only set tags are left out.
-    pub(crate) fn mending(&self, kind: Kind) -> impl Iterator<Item = &'a Step> + use<'a> {
+    /// The steps that make or change a desired resource of a kind. Steps that only set tags are left out.
+    pub(crate) fn repairing(&self, kind: Kind) -> impl Iterator<Item = &'a Step> + use<'a> {
         self.plan.steps.iter().filter(move |step| step.kind() == kind).filter(|step| match &step.action {
             Action::Create { .. } => true,
             Action::Update { changes, .. } => changes.iter().any(|change| !change.field.starts_with("tag ")),
@@ -77,8 +77,8 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    /// The step that makes or changes this wanted resource.
-    pub(crate) fn mends(&self, key: &Key) -> Option<&'a Step> {
-        self.mending(key.kind).find(|step| step.key == *key)
+    /// The step that makes or changes this desired resource.
+    pub(crate) fn repairs(&self, key: &Key) -> Option<&'a Step> {
+        self.repairing(key.kind).find(|step| step.key == *key)
     }
 }

@@ -9,5 +9,5 @@ pub(crate) mod journey;
 pub(crate) mod lookup;
 pub(crate) mod paths;
 pub(crate) mod routes;
-pub(crate) mod walls;
-pub(crate) mod ways;
+pub(crate) mod subnet_acls;
+pub(crate) mod subnet_routes;

@@ -12,8 +12,8 @@ use super::flows::{self, Flow, Place, Side, answers};
 use super::groups::Groups;
 use super::lookup::Lookup;
 use super::routes::{Routing, Target, of_subnet};
-use super::walls::recognisable;
-use super::ways::is_alive;
+use super::subnet_acls::recognisable;
+use super::subnet_routes::is_alive;
 use crate::network::{Group, Network, Zone};
 use crate::plan::Plan;
 use crate::resource::{Direction, Key, Kind, Resource};
@@ -53,7 +53,7 @@ pub struct Stop {
     pub id: String,
     /// A packet that does not pass there.
     pub packet: Packet,
-    /// Whether it would not pass either if everything were as wanted.
+    /// Whether it would not pass either if everything were as desired.
     pub by_design: bool,
 }
 
@@ -87,17 +87,17 @@ enum Gate {
     World(Side, usize),
 }
 
-/// What passes a gate, and what would if everything were as wanted.
+/// What passes a gate, and what would if everything were as desired.
 struct Opening {
     layer: Layer,
     id: String,
     passes: PacketSet,
-    wanted: PacketSet,
+    desired: PacketSet,
 }
 
 struct Paths<'a> {
     network: &'a Network,
-    wanted: &'a [Resource],
+    desired: &'a [Resource],
     snapshot: &'a Snapshot,
     lookup: Lookup<'a>,
     groups: Groups<'a>,
@@ -105,29 +105,29 @@ struct Paths<'a> {
 
 /// The whole intent against what was seen: what must pass first, then what must not.
 #[must_use]
-pub fn matrix(network: &Network, snapshot: &Snapshot, wanted: &[Resource]) -> Vec<Row> {
-    let plan = Plan::between(wanted, &snapshot.observed);
-    let paths = Paths::of(network, snapshot, wanted, &plan);
+pub fn matrix(network: &Network, snapshot: &Snapshot, desired: &[Resource]) -> Vec<Row> {
+    let plan = Plan::between(desired, &snapshot.observed);
+    let paths = Paths::of(network, snapshot, desired, &plan);
     let mut rows = paths.allowed();
     rows.extend(paths.denied());
     rows
 }
 
-/// The rows that must pass, where the plan between wanted and found is at hand.
+/// The rows that must pass, where the plan between desired and found is at hand.
 pub(crate) fn allowed(context: &Context<'_>) -> Vec<Row> {
-    Paths::of(context.network, context.snapshot, context.wanted, context.drift).allowed()
+    Paths::of(context.network, context.snapshot, context.desired, context.drift).allowed()
 }
 
 /// The rows that must not pass.
 pub(crate) fn denied(context: &Context<'_>) -> Vec<Row> {
-    Paths::of(context.network, context.snapshot, context.wanted, context.drift).denied()
+    Paths::of(context.network, context.snapshot, context.desired, context.drift).denied()
 }
 
 impl<'a> Paths<'a> {
-    fn of(network: &'a Network, snapshot: &'a Snapshot, wanted: &'a [Resource], plan: &'a Plan) -> Self {
-        let lookup = Lookup::between(wanted, &snapshot.observed, plan);
+    fn of(network: &'a Network, snapshot: &'a Snapshot, desired: &'a [Resource], plan: &'a Plan) -> Self {
+        let lookup = Lookup::between(desired, &snapshot.observed, plan);
         let groups = Groups::of(network, snapshot, plan);
-        Self { network, wanted, snapshot, lookup, groups }
+        Self { network, desired, snapshot, lookup, groups }
     }
 }
 
@@ -150,7 +150,7 @@ impl Paths<'_> {
             for (number, block) in blocks {
                 let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&opening.passes);
                 if let Some(packet) = recognisable(self.network, &blocked) {
-                    let by_design = !opening.wanted.contains(&packet);
+                    let by_design = !opening.desired.contains(&packet);
                     let stop = Stop { layer: opening.layer, id: opening.id.clone(), packet, by_design };
                     let _first = stops.entry(*number).or_insert(stop);
                 }
@@ -168,7 +168,7 @@ impl Paths<'_> {
     /// Rules whose own group does not admit all that they intend.
     fn guards(&self) -> BTreeMap<usize, Stop> {
         let mut stops = BTreeMap::new();
-        for unit in self.groups.units(self.wanted) {
+        for unit in self.groups.units(self.desired) {
             let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
             let locals = unit.locals();
             for direction in [Direction::In, Direction::Out] {
@@ -249,14 +249,14 @@ impl Paths<'_> {
                 let (_, id) = list_of(self.snapshot, &subnet)?;
                 let passes = AccessList::seen(self.snapshot, id)?.admitted(*direction);
                 let key = Key::new(Kind::NetworkAcl, side.role());
-                let wanted = AccessList::wanted(self.wanted, &key).admitted(*direction);
-                Some(Opening { layer: Layer::NetworkAcl, id: id.to_owned(), passes, wanted })
+                let desired = AccessList::desired(self.desired, &key).admitted(*direction);
+                Some(Opening { layer: Layer::NetworkAcl, id: id.to_owned(), passes, desired })
             }
             Gate::Inside(side, zone) => {
                 let routing = self.routing(*side, *zone)?;
                 let passes = takes(&routing, |lane| lane.target == Target::Local);
-                let wanted = PacketSet::all();
-                Some(Opening { layer: Layer::Route, id: routing.table, passes, wanted })
+                let desired = PacketSet::all();
+                Some(Opening { layer: Layer::Route, id: routing.table, passes, desired })
             }
             Gate::World(side, zone) => {
                 let routing = self.routing(*side, *zone)?;
@@ -268,7 +268,7 @@ impl Paths<'_> {
                     };
                     gateway && is_alive(&self.lookup, lane)
                 });
-                Some(Opening { layer: Layer::Route, id: routing.table, passes, wanted: PacketSet::all() })
+                Some(Opening { layer: Layer::Route, id: routing.table, passes, desired: PacketSet::all() })
             }
         }
     }
@@ -276,12 +276,12 @@ impl Paths<'_> {
     fn guarded(&self, group: Group, direction: Direction) -> Option<Opening> {
         let id = self.groups.id(group)?;
         let passes = self.groups.admitted(&self.together(group), direction, &self.blocks(group));
-        Some(Opening { layer: Layer::SecurityGroup, id: id.to_owned(), passes, wanted: PacketSet::all() })
+        Some(Opening { layer: Layer::SecurityGroup, id: id.to_owned(), passes, desired: PacketSet::all() })
     }
 
     /// The groups that guard the same interfaces as this one.
     fn together(&self, group: Group) -> Vec<&str> {
-        let units = self.groups.units(self.wanted);
+        let units = self.groups.units(self.desired);
         let unit = units.into_iter().find(|unit| unit.groups.contains(&group));
         unit.map(|unit| unit.ids.iter().map(|(_, id)| *id).collect()).unwrap_or_default()
     }
@@ -300,12 +300,12 @@ impl Paths<'_> {
         Some(of_subnet(self.snapshot, IpNet::V4(self.network.vpc()), &self.subnet(side, zone)?))
     }
 
-    /// What passes to machines though no rule intends it.
+    /// What passes to instances though no rule intends it.
     fn denied(&self) -> Vec<Row> {
         let mut rows = Vec::new();
         let inside = vec![IpNet::V4(self.network.vpc())];
         let outside = flows::without(Ipv4Net::default(), &[self.network.vpc()]);
-        for unit in self.groups.units(self.wanted) {
+        for unit in self.groups.units(self.desired) {
             let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
             let names: Vec<&str> = unit.groups.iter().map(|group| group.role()).collect();
             let Some(group) = unit.groups.first() else { continue };
@@ -334,7 +334,7 @@ impl Paths<'_> {
         rows
     }
 
-    /// What of some packets comes through lists and routes to machines of a side with these addresses.
+    /// What of some packets comes through lists and routes to instances of a side with these addresses.
     fn arrives(&self, side: Side, locals: &[IpNet], world: bool, packets: &PacketSet) -> PacketSet {
         let mut all = PacketSet::none();
         for (number, zone) in self.network.zones().iter().enumerate() {

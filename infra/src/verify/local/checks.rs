@@ -13,7 +13,7 @@ const DAEMON: &str = "kvnode";
 /// All of them, by id.
 pub(super) const CHECKS: &[LocalCheck] = &[
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-001",
             topic: Topic::Reachability,
             severity: Severity::High,
@@ -26,7 +26,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
         find: listening,
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-002",
             topic: Topic::Reachability,
             severity: Severity::High,
@@ -39,7 +39,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
         find: held_by_others,
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-003",
             topic: Topic::Reachability,
             severity: Severity::Medium,
@@ -50,10 +50,10 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "MEDIUM  KV-LOCAL-003  pid 4121 (python3) listens at tcp 127.0.1.1:9000",
         },
         dials: false,
-        find: strangers,
+        find: unauthenticated,
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-004",
             topic: Topic::Reachability,
             severity: Severity::High,
@@ -66,7 +66,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
         find: everywhere,
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-005",
             topic: Topic::Reachability,
             severity: Severity::High,
@@ -76,15 +76,15 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "HIGH  KV-LOCAL-005  the API of b1 does not answer over TLS (certificate expired)",
         },
         dials: true,
-        find: |told, machine, sockets| {
-            dialled(told, machine, sockets, &[Probe::ApiOverTls], |answer| match answer {
+        find: |reported, machine, sockets| {
+            dialled(reported, machine, sockets, &[Probe::ApiOverTls], |answer| match answer {
                 Answer::Refused(how) => Some(format!("does not answer over TLS ({how})")),
                 _ => None,
             })
         },
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-006",
             topic: Topic::Reachability,
             severity: Severity::Critical,
@@ -94,32 +94,32 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "CRITICAL  KV-LOCAL-006  the API of b1 answers in plain text",
         },
         dials: true,
-        find: |told, machine, sockets| {
-            dialled(told, machine, sockets, &[Probe::ApiInPlainText], |answer| {
+        find: |reported, machine, sockets| {
+            dialled(reported, machine, sockets, &[Probe::ApiInPlainText], |answer| {
                 (*answer == Answer::Served).then(|| "answers in plain text".to_owned())
             })
         },
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-007",
             topic: Topic::Reachability,
             severity: Severity::Critical,
             title: "peer ports serve nobody without a certificate of the cluster",
             rationale: "Peers read and write every key without a token; the certificate is all that guards that port.",
             fix: "stop the node and look at its configuration: kvctl logs",
-            example: "CRITICAL  KV-LOCAL-007  the peer port of b1 serves a stranger over TLS without a certificate",
+            example: "CRITICAL  KV-LOCAL-007  the peer port of b1 serves an unauthenticated client over TLS without a certificate",
         },
         dials: true,
-        find: |told, machine, sockets| {
+        find: |reported, machine, sockets| {
             let probes = [Probe::PeerInPlainText, Probe::PeerWithoutCertificate];
-            dialled(told, machine, sockets, &probes, |answer| {
-                (*answer == Answer::Served).then(|| "serves a stranger".to_owned())
+            dialled(reported, machine, sockets, &probes, |answer| {
+                (*answer == Answer::Served).then(|| "serves an unauthenticated client".to_owned())
             })
         },
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-008",
             topic: Topic::Reachability,
             severity: Severity::High,
@@ -129,14 +129,14 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "HIGH  KV-LOCAL-008  the gossip port of b1 answers a datagram that no key sealed",
         },
         dials: true,
-        find: |told, machine, sockets| {
-            dialled(told, machine, sockets, &[Probe::GossipWithoutKey], |answer| {
+        find: |reported, machine, sockets| {
+            dialled(reported, machine, sockets, &[Probe::GossipWithoutKey], |answer| {
                 (*answer == Answer::Served).then(|| "answers a datagram that no key sealed".to_owned())
             })
         },
     },
     LocalCheck {
-        told: Explanation {
+        reported: Explanation {
             id: "KV-LOCAL-009",
             topic: Topic::Cluster,
             severity: Severity::High,
@@ -159,16 +159,16 @@ fn missing<'a>(node: &'a Node, sockets: &'a [Socket]) -> impl Iterator<Item = St
     absent.map(|(service, address)| format!("{} {address}", if service.is_udp() { "udp" } else { "tcp" }))
 }
 
-fn listening(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
+fn listening(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
     let find = |node: &Node| {
         let absent: Vec<String> = missing(node, sockets).collect();
         let summary = format!("{} does not listen at {}", node.name, absent.join(", "));
-        (!absent.is_empty()).then(|| finding(told, &node.name, summary))
+        (!absent.is_empty()).then(|| finding(reported, &node.name, summary))
     };
     machine.nodes.iter().filter_map(find).collect()
 }
 
-fn held_by_others(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
+fn held_by_others(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
     let mut found = Vec::new();
     for node in &machine.nodes {
         for (service, address) in &node.sockets {
@@ -184,9 +184,9 @@ fn held_by_others(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> 
                 let one = match holder {
                     None if node.pid.is_some() => {
                         let summary = format!("could not be determined: whose socket {place} is");
-                        undetermined(told, &subject, summary)
+                        undetermined(reported, &subject, summary)
                     }
-                    _ => finding(told, &subject, summary),
+                    _ => finding(reported, &subject, summary),
                 };
                 found.push(Finding { because: vec![place], ..one });
             }
@@ -195,11 +195,11 @@ fn held_by_others(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> 
     found
 }
 
-fn strangers(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
-    let wanted: Vec<_> = machine.nodes.iter().flat_map(|node| &node.sockets).collect();
+fn unauthenticated(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
+    let desired: Vec<_> = machine.nodes.iter().flat_map(|node| &node.sockets).collect();
     let find = |socket: &Socket| {
-        let ours = wanted.iter().any(|(_, address)| socket.is_at(*address));
-        let expected = wanted.iter().any(|(service, address)| socket.takes(*address, service.is_udp()));
+        let ours = desired.iter().any(|(_, address)| socket.is_at(*address));
+        let expected = desired.iter().any(|(service, address)| socket.takes(*address, service.is_udp()));
         let beside = socket.process.as_ref().is_some_and(|(_, program)| program == DAEMON);
         if !ours || expected || beside {
             return None;
@@ -207,23 +207,23 @@ fn strangers(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<F
         let place = format!("{} {}", socket.protocol(), socket.address);
         let summary = format!("{} listens at {place}", socket.holder());
         let witness = Some(witness(socket, socket.address.ip().to_string()));
-        Some(Finding { witness, because: vec![place.clone()], ..finding(told, &place, summary) })
+        Some(Finding { witness, because: vec![place.clone()], ..finding(reported, &place, summary) })
     };
     sockets.iter().filter_map(find).collect()
 }
 
-fn everywhere(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
+fn everywhere(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
     let mut found = Vec::new();
     for socket in sockets.iter().filter(|socket| socket.is_everywhere()) {
-        let wanted = machine.nodes.iter().flat_map(|node| &node.sockets);
-        let Some((_, address)) = wanted.copied().find(|(service, at)| socket.takes(*at, service.is_udp())) else {
+        let desired = machine.nodes.iter().flat_map(|node| &node.sockets);
+        let Some((_, address)) = desired.copied().find(|(service, at)| socket.takes(*at, service.is_udp())) else {
             continue;
         };
         let place = format!("{} port {}", socket.protocol(), socket.address.port());
         let summary = format!("{} listens on all addresses at {place}", socket.holder());
         let witness = Some(witness(socket, address.ip().to_string()));
         let because = vec![format!("{} {}", socket.protocol(), socket.address)];
-        found.push(Finding { witness, because, ..finding(told, &place, summary) });
+        found.push(Finding { witness, because, ..finding(reported, &place, summary) });
     }
     found
 }
@@ -252,7 +252,7 @@ fn listens(node: &Node, sockets: &[Socket]) -> bool {
 }
 
 fn dialled(
-    told: &Explanation,
+    reported: &Explanation,
     machine: &Machine,
     sockets: &[Socket],
     probes: &[Probe],
@@ -266,15 +266,15 @@ fn dialled(
             let answer = machine.dials.iter().flatten().find(one).map(|dial| &dial.answer);
             let what = format!("the {} of {}", port_of(*probe), node.name);
             match answer {
-                None => found.push(undetermined(told, &subject, format!("could not be determined: {what}"))),
+                None => found.push(undetermined(reported, &subject, format!("could not be determined: {what}"))),
                 Some(Answer::Failed(why)) => {
-                    found.push(undetermined(told, &subject, format!("could not be determined: {what}: {why}")));
+                    found.push(undetermined(reported, &subject, format!("could not be determined: {what}: {why}")));
                 }
                 Some(answer) => {
                     let how =
                         if *probe == Probe::PeerWithoutCertificate { " over TLS without a certificate" } else { "" };
                     let text = wrong(answer).map(|text| format!("{what} {text}{how}"));
-                    found.extend(text.map(|text| finding(told, &subject, text)));
+                    found.extend(text.map(|text| finding(reported, &subject, text)));
                 }
             }
         }
@@ -290,11 +290,11 @@ const fn port_of(probe: Probe) -> &'static str {
     }
 }
 
-fn ready(told: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
+fn ready(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
     let find = |node: &Node| match &node.state {
-        State::NotReady(why) => Some(finding(told, &node.name, format!("{} is not ready: {why}", node.name))),
+        State::NotReady(why) => Some(finding(reported, &node.name, format!("{} is not ready: {why}", node.name))),
         State::Unknown(why) => {
-            Some(undetermined(told, &node.name, format!("could not be determined: {} ({why})", node.name)))
+            Some(undetermined(reported, &node.name, format!("could not be determined: {} ({why})", node.name)))
         }
         State::Ready | State::Down => None,
     };

@@ -1,4 +1,4 @@
-//! Verification of a cluster of one machine: who listens where, and what the ports answer to a stranger.
+//! Verification of a cluster of one machine: who listens where, and what the ports answer to an unauthenticated client.
 //!
 //! Pure: what was read of the machine and what was answered go in, the same report as for a cluster in AWS comes out.
 //! There are no groups or lists between processes of one machine, so the sockets themselves are the evidence.
@@ -56,7 +56,7 @@ pub enum State {
     Unknown(String),
 }
 
-/// A node as wanted, and what is known of its process.
+/// A node as desired, and what is known of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// Its name.
@@ -80,7 +80,7 @@ pub struct Socket {
     pub process: Option<(u32, String)>,
 }
 
-/// What was tried as a stranger.
+/// What was tried as an unauthenticated client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Probe {
     /// The API over TLS, with the cluster's authority and token: it shall answer.
@@ -151,7 +151,7 @@ pub struct Machine {
 
 /// One check of a cluster of one machine.
 struct LocalCheck {
-    told: Explanation,
+    reported: Explanation,
     /// Whether it judges what was tried rather than what was read.
     dials: bool,
     find: fn(&Explanation, &Machine, &[Socket]) -> Vec<Finding>,
@@ -159,13 +159,13 @@ struct LocalCheck {
 
 /// All checks, told.
 pub(super) fn explanations() -> impl Iterator<Item = Explanation> {
-    checks::CHECKS.iter().map(|check| check.told)
+    checks::CHECKS.iter().map(|check| check.reported)
 }
 
 /// Topics that a cluster of one machine has.
 #[must_use]
 pub fn topics() -> BTreeSet<Topic> {
-    checks::CHECKS.iter().map(|check| check.told.topic).collect()
+    checks::CHECKS.iter().map(|check| check.reported.topic).collect()
 }
 
 /// Runs every check of the topics.
@@ -173,9 +173,9 @@ pub fn topics() -> BTreeSet<Topic> {
 pub fn verify(machine: &Machine, topics: &BTreeSet<Topic>) -> Report {
     let mut checked = Vec::new();
     let mut findings = Vec::new();
-    for check in checks::CHECKS.iter().filter(|check| topics.contains(&check.told.topic)) {
+    for check in checks::CHECKS.iter().filter(|check| topics.contains(&check.reported.topic)) {
         let (outcome, found) = run(check, machine);
-        let (id, title) = (check.told.id.to_owned(), check.told.title.to_owned());
+        let (id, title) = (check.reported.id.to_owned(), check.reported.title.to_owned());
         checked.push(Checked { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }
@@ -189,11 +189,11 @@ fn run(check: &LocalCheck, machine: &Machine) -> (Outcome, Vec<Finding>) {
         return (Outcome::Skipped, Vec::new());
     }
     let found = match &machine.sockets {
-        Ok(sockets) => (check.find)(&check.told, machine, sockets),
+        Ok(sockets) => (check.find)(&check.reported, machine, sockets),
         Err(why) => {
             let summary = format!("could not be determined: the machine's sockets cannot be read ({why})");
             let fix = "run it on Linux, with /proc, in the network namespace of the nodes".to_owned();
-            vec![Finding { fix, ..undetermined(&check.told, "machine", summary) }]
+            vec![Finding { fix, ..undetermined(&check.reported, "machine", summary) }]
         }
     };
     let outcome = if found.iter().any(|one| one.status == Status::Fail) {
@@ -207,14 +207,14 @@ fn run(check: &LocalCheck, machine: &Machine) -> (Outcome, Vec<Finding>) {
 }
 
 /// A finding about a node or an address.
-fn finding(told: &Explanation, subject: &str, summary: String) -> Finding {
+fn finding(reported: &Explanation, subject: &str, summary: String) -> Finding {
     let resource = Subject { kind: None, id: subject.to_owned(), name: String::new() };
-    told.finding(resource, &[subject], summary)
+    reported.finding(resource, &[subject], summary)
 }
 
 /// The want of an answer.
-fn undetermined(told: &Explanation, subject: &str, summary: String) -> Finding {
-    Finding { status: Status::Unknown, ..finding(told, subject, summary) }
+fn undetermined(reported: &Explanation, subject: &str, summary: String) -> Finding {
+    Finding { status: Status::Unknown, ..finding(reported, subject, summary) }
 }
 
 impl Socket {

@@ -49,7 +49,7 @@ fn sockets(machine: &mut Machine) -> &mut Vec<Socket> {
 }
 
 /// Everything that is told of a machine, one line each.
-fn told(machine: &Machine) -> Vec<String> {
+fn reported(machine: &Machine) -> Vec<String> {
     let report = verify(machine, &topics());
     let line = |one: &Finding| {
         let mark = if one.status == Status::Unknown { "?" } else { "" };
@@ -67,11 +67,11 @@ fn a_healthy_machine_passes_every_check() {
 }
 
 #[test]
-fn each_defect_is_told_once() {
+fn each_defect_is_reported_once() {
     let check = |spoil: fn(&mut Machine), expected: &[&str]| {
         let mut machine = healthy();
         spoil(&mut machine);
-        assert_eq!(told(&machine), expected);
+        assert_eq!(reported(&machine), expected);
     };
     check(
         |machine| sockets(machine).retain(|one| one.address.port() != 7947 || !one.address.to_string().contains(".2.")),
@@ -131,20 +131,20 @@ fn each_defect_is_told_once() {
 }
 
 #[test]
-fn each_wrong_answer_is_told_once() {
+fn each_wrong_answer_is_reported_once() {
     let check = |probe: Probe, given: Answer, expected: &str| {
         let mut machine = healthy();
         answer(&mut machine, "c1", probe, given);
-        assert_eq!(told(&machine), [expected]);
+        assert_eq!(reported(&machine), [expected]);
     };
     let refused = Answer::Refused("certificate expired".to_owned());
     check(Probe::ApiOverTls, refused, "KV-LOCAL-005 the API of c1 does not answer over TLS (certificate expired)");
     check(Probe::ApiInPlainText, Answer::Served, "KV-LOCAL-006 the API of c1 answers in plain text");
-    check(Probe::PeerInPlainText, Answer::Served, "KV-LOCAL-007 the peer port of c1 serves a stranger");
+    check(Probe::PeerInPlainText, Answer::Served, "KV-LOCAL-007 the peer port of c1 serves an unauthenticated client");
     check(
         Probe::PeerWithoutCertificate,
         Answer::Served,
-        "KV-LOCAL-007 the peer port of c1 serves a stranger over TLS without a certificate",
+        "KV-LOCAL-007 the peer port of c1 serves an unauthenticated client over TLS without a certificate",
     );
     check(
         Probe::GossipWithoutKey,
@@ -154,9 +154,12 @@ fn each_wrong_answer_is_told_once() {
     for probe in Probe::ALL {
         let mut machine = healthy();
         answer(&mut machine, "c1", probe, Answer::Failed("no route".to_owned()));
-        let told = told(&machine);
-        assert_eq!(told.len(), 1, "{told:?}");
-        assert!(told[0].contains("? could not be determined: the ") && told[0].ends_with("no route"), "{told:?}");
+        let reported = reported(&machine);
+        assert_eq!(reported.len(), 1, "{reported:?}");
+        assert!(
+            reported[0].contains("? could not be determined: the ") && reported[0].ends_with("no route"),
+            "{reported:?}"
+        );
     }
 }
 

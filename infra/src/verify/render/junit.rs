@@ -38,13 +38,13 @@ fn case(document: &Document, check: &Checked) -> String {
     match check.outcome {
         Outcome::Pass => format!("{open}/>\n"),
         Outcome::Skipped => format!("{open}>\n      <skipped message=\"this source cannot tell\"/>\n    </testcase>\n"),
-        Outcome::Fail => format!("{open}>\n{}    </testcase>\n", told(document, check, "failure")),
-        Outcome::Unknown => format!("{open}>\n{}    </testcase>\n", told(document, check, "error")),
+        Outcome::Fail => format!("{open}>\n{}    </testcase>\n", reported(document, check, "failure")),
+        Outcome::Unknown => format!("{open}>\n{}    </testcase>\n", reported(document, check, "error")),
     }
 }
 
 /// All findings of a check in one element: more than one is more than many readers take.
-fn told(document: &Document, check: &Checked, element: &str) -> String {
+fn reported(document: &Document, check: &Checked, element: &str) -> String {
     let findings: Vec<&Finding> = document.of(check).collect();
     let message = match findings[..] {
         [only] => only.summary.clone(),

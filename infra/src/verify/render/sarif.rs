@@ -49,12 +49,12 @@ pub fn sarif(document: &Document) -> String {
 
 fn rule(check: &Checked, known: &[Explanation]) -> Value {
     let mut rule = json!({ "id": check.id, "shortDescription": { "text": check.title } });
-    if let Some(told) = known.iter().find(|one| one.id == check.id) {
-        rule["fullDescription"] = json!({ "text": told.rationale });
-        rule["help"] = json!({ "text": told.fix });
-        rule["defaultConfiguration"] = json!({ "level": level(told.severity) });
+    if let Some(reported) = known.iter().find(|one| one.id == check.id) {
+        rule["fullDescription"] = json!({ "text": reported.rationale });
+        rule["help"] = json!({ "text": reported.fix });
+        rule["defaultConfiguration"] = json!({ "level": level(reported.severity) });
         rule["properties"] =
-            json!({ "tags": ["security", told.topic.name()], "security-severity": score(told.severity) });
+            json!({ "tags": ["security", reported.topic.name()], "security-severity": score(reported.severity) });
     }
     rule
 }

@@ -25,14 +25,14 @@ pub enum Mark {
 /// All of it.
 pub fn table(document: &Document, paint: &dyn Fn(Mark, &str) -> String) -> String {
     let mut text = headline(document, paint);
-    let mut told: Vec<&Finding> = Vec::new();
+    let mut reported: Vec<&Finding> = Vec::new();
     for finding in &document.findings {
         if finding.status == Status::Unknown {
             let same = |one: &&Finding| (&one.summary, &one.resource.id) == (&finding.summary, &finding.resource.id);
-            if told.iter().any(same) {
+            if reported.iter().any(same) {
                 continue;
             }
-            told.push(finding);
+            reported.push(finding);
             let ids = document.findings.iter().filter(same).map(|one| one.id.as_str());
             text.push_str(&unknown(finding, &ids_line(ids.collect()), paint));
         } else {

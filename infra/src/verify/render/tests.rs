@@ -29,7 +29,7 @@ fn open_port() -> Finding {
         because: vec!["sgr-0a1".to_owned(), "sgr-0a2".to_owned()],
         intended: "7946/tcp from kvstore-dev-sg-nodes only".to_owned(),
         fix: "revoke sgr-0a1, sgr-0a2".to_owned(),
-        wanted: Vec::new(),
+        desired: Vec::new(),
         fingerprint: "KV-SG-004/nodes/in/tcp/7946".to_owned(),
         things: Vec::new(),
         accepted: None,
@@ -47,7 +47,7 @@ fn hidden(id: &str) -> Finding {
         because: Vec::new(),
         intended: "the network's traffic is recorded".to_owned(),
         fix: "allow DescribeFlowLogs, then verify again".to_owned(),
-        wanted: Vec::new(),
+        desired: Vec::new(),
         fingerprint: format!("{id}/unseen/DescribeFlowLogs"),
         things: Vec::new(),
         accepted: None,
@@ -388,7 +388,7 @@ fn a_comment_is_markdown() {
 }
 
 #[test]
-fn witnesses_of_every_protocol_are_told() {
+fn witnesses_of_every_protocol_are_reported() {
     let check = |protocol: &str, source: &str, port: u16, expected: &str| {
         let (protocol, source) = (protocol.to_owned(), source.to_owned());
         let witness = Witness {

@@ -78,7 +78,7 @@ impl Snapshot {
         }
     }
 
-    /// The account that it is of: what names and policies of wanted resources must hold to be comparable. None where
+    /// The account that it is of: what names and policies of desired resources must hold to be comparable. None where
     /// nothing tells.
     #[must_use]
     pub fn account(&self) -> Option<String> {
@@ -90,7 +90,7 @@ impl Snapshot {
         [Kind::Bucket, Kind::LoadBalancer, Kind::TargetGroup].into_iter().find_map(named).map(str::to_owned)
     }
 
-    /// SHA-256 of the daemon's binary that machines fetch; none where none was seen, or several.
+    /// SHA-256 of the daemon's binary that instances fetch; none where none was seen, or several.
     #[must_use]
     pub fn artifact_sha256(&self) -> Option<String> {
         let digest = |spec: &Spec| match spec {

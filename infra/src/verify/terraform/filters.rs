@@ -85,8 +85,8 @@ fn rule(values: &Value, protocol_name: &str, group: Reference, direction: Direct
     }
 }
 
-fn protocol(told: &str) -> &str {
-    match told {
+fn protocol(reported: &str) -> &str {
+    match reported {
         "6" => "tcp",
         "17" => "udp",
         "1" => "icmp",
@@ -223,8 +223,8 @@ fn entry<'a>(
     reader.add_content(format!("{acl}/{way}/{place}"), Spec::NetworkAclEntry(spec), inline);
 }
 
-fn list_protocol(told: &str) -> &str {
-    match told {
+fn list_protocol(reported: &str) -> &str {
+    match reported {
         "tcp" => "6",
         "udp" => "17",
         "icmp" => "1",

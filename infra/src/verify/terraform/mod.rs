@@ -9,7 +9,7 @@ mod balancer;
 mod details;
 mod document;
 mod filters;
-mod machines;
+mod instances;
 mod reader;
 mod references;
 mod routing;
@@ -29,7 +29,7 @@ use reader::Reader;
 pub struct Reading {
     /// What would be, or is.
     pub snapshot: Snapshot,
-    /// What the file has that was not taken into account, or that deserves a look, one sentence each.
+    /// What the file has that was not taken into account, or that deserves a query, one sentence each.
     pub notes: Vec<String>,
     /// Where all of it stands, and what else the file tells.
     pub details: Details,
@@ -98,9 +98,9 @@ const TYPES: &[(&str, Translate)] = &[
     ("aws_alb_target_group", balancer::target_group),
     ("aws_lb_target_group_attachment", balancer::target_registration),
     ("aws_alb_target_group_attachment", balancer::target_registration),
-    ("aws_ebs_volume", machines::volume),
-    ("aws_instance", machines::instance),
-    ("aws_volume_attachment", machines::volume_attachment),
+    ("aws_ebs_volume", instances::volume),
+    ("aws_instance", instances::instance),
+    ("aws_volume_attachment", instances::volume_attachment),
 ];
 
 /// Types that are read with the resource that they belong to.

@@ -53,7 +53,7 @@ pub(super) struct Reader<'a> {
     /// The address that is being read.
     address: &'a str,
     notes: Vec<String>,
-    /// The certificate's host name if it is as wanted.
+    /// The certificate's host name if it is as desired.
     pub(super) domain: String,
     pub(super) ipv6: Vec<IpNet>,
 }
@@ -270,8 +270,8 @@ impl<'a> Reader<'a> {
     /// Takes inline content away that a resource of its own tells too, or that leaves with one.
     pub(super) fn settle(&mut self, leaving: &[Found], same: impl Fn(&Spec, &Spec) -> bool) {
         let Self { found, inline, .. } = self;
-        let told = |one: &Found| found.iter().chain(leaving).any(|other| same(&one.spec, &other.spec));
-        let kept: Vec<Found> = inline.drain(..).filter(|one| !told(one)).collect();
+        let reported = |one: &Found| found.iter().chain(leaving).any(|other| same(&one.spec, &other.spec));
+        let kept: Vec<Found> = inline.drain(..).filter(|one| !reported(one)).collect();
         self.found.extend(kept);
     }
 

@@ -1,5 +1,5 @@
 //! Reading what Terraform 1.11 and the AWS provider 5.100 wrote of the reference network in two zones, and small cases.
-//! The files were cut to what matters; the machines' groups, which the emulator does not tell, were filled in.
+//! The files were cut to what matters; the instances' groups, which the emulator does not tell, were filled in.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{ReadError, Reading, read};
 use crate::network::{Draft, Network};
-use crate::plan::tests::wanted;
+use crate::plan::tests::desired;
 use crate::plan::{Action, Difference, Plan, Step};
 use crate::resource::{Kind, MANAGED_BY, Reference, Resource, Spec};
 use crate::verify::snapshot::{Accounts, Snapshot, Source};
@@ -34,21 +34,21 @@ fn reading(text: &str) -> Reading {
     read(text, &network()).expect("reads")
 }
 
-/// What is wanted, as Terraform would say it.
-fn wanted_by_terraform() -> Vec<Resource> {
-    let mut wanted = wanted(draft());
-    for resource in &mut wanted {
-        if let Some(writer) = resource.tags.get_mut(MANAGED_BY) {
-            "terraform".clone_into(writer);
+/// What is desired, as Terraform would say it.
+fn desired_by_terraform() -> Vec<Resource> {
+    let mut desired = desired(draft());
+    for resource in &mut desired {
+        if let Some(manager) = resource.tags.get_mut(MANAGED_BY) {
+            "terraform".clone_into(manager);
         }
     }
-    wanted
+    desired
 }
 
-/// Every difference that the planner would mend, one line each. Rules in blocks of their group, and those of the older
+/// Every difference that the planner would repair, one line each. Rules in blocks of their group, and those of the older
 /// resource type, can carry no tags: that is left out.
 fn differences(reading: &Reading) -> Vec<String> {
-    let plan = Plan::between(&wanted_by_terraform(), &reading.snapshot.observed);
+    let plan = Plan::between(&desired_by_terraform(), &reading.snapshot.observed);
     let line = |step: &Step| match &step.action {
         Action::Update { changes, .. } => {
             let tags = |one: &&Difference| step.key.kind == Kind::SecurityGroupRule && one.field.starts_with("tag ");
@@ -176,7 +176,7 @@ fn every_change_of_a_state_is_a_difference() {
 }
 
 #[test]
-fn a_rule_that_only_its_group_tells_is_told() {
+fn a_rule_that_only_its_group_tells_is_reported() {
     let rule = json!({
         "protocol": "tcp", "from_port": 22, "to_port": 22, "cidr_blocks": ["0.0.0.0/0"],
         "ipv6_cidr_blocks": ["::/0"], "prefix_list_ids": ["pl-1"], "security_groups": ["sg-9"], "self": false,
@@ -199,7 +199,7 @@ fn a_rule_that_only_its_group_tells_is_told() {
 }
 
 #[test]
-fn what_a_plan_takes_away_is_not_told_by_its_group() {
+fn what_a_plan_takes_away_is_not_reported_by_its_group() {
     let rule = json!({
         "protocol": "tcp", "from_port": 22, "to_port": 22, "cidr_blocks": ["10.0.0.0/16"],
         "ipv6_cidr_blocks": [], "prefix_list_ids": [], "security_groups": [], "self": false,
@@ -364,7 +364,7 @@ fn outputs_of_modules_are_followed() {
 }
 
 #[test]
-fn the_machines_of_a_module_are_in_the_subnets_of_their_addresses() {
+fn the_instances_of_a_module_are_in_the_subnets_of_their_addresses() {
     let observed = reading(PLAN).snapshot.observed;
     let mut subnets: Vec<String> = observed
         .of(Kind::Instance)

@@ -136,7 +136,7 @@ pub(super) fn intends(bed: &Bed, interface: &Interface, direction: Direction, pa
             Packets::Tcp(range) => packet.protocol == 6 && range.from <= port && port <= range.to,
             Packets::Udp(range) => packet.protocol == 17 && range.from <= port && port <= range.to,
             Packets::Icmp(message) => {
-                let fits = |wanted: i32, is: i32| wanted == -1 || wanted == is;
+                let fits = |desired: i32, is: i32| desired == -1 || desired == is;
                 packet.protocol == 1 && fits(message.from, port / 256) && fits(message.to, port % 256)
             }
         };

@@ -1,6 +1,6 @@
 //! Decides about one packet from raw entries and routes, without sets: what confirms the witnesses of findings.
 //!
-//! It shares no code with the layers, and knows no intent beyond the wanted entries as they stand.
+//! It shares no code with the layers, and knows no intent beyond the desired entries as they stand.
 
 use std::net::IpAddr;
 
@@ -53,8 +53,8 @@ fn confirm_path(bed: &Bed, finding: &Finding, packet: &Packet) -> Result<(), Str
 fn confirm_list(bed: &Bed, finding: &Finding, witness: &Witness, packet: &Packet) -> Result<(), String> {
     let side = if finding.fingerprint.contains("private") { "private" } else { "public" };
     let seen = |direction| passes(&seen(bed, &list_of(bed, finding)), direction, packet);
-    let wanted = |direction| passes(&wanted(bed, side), direction, packet);
-    let wrong = |direction| seen(direction) == witness.passes && wanted(direction) != witness.passes;
+    let desired = |direction| passes(&desired(bed, side), direction, packet);
+    let wrong = |direction| seen(direction) == witness.passes && desired(direction) != witness.passes;
     let ways: &[Direction] = match finding.fingerprint.split('/').nth(2) {
         Some("in") => &[Direction::In],
         Some("out") => &[Direction::Out],
@@ -64,9 +64,9 @@ fn confirm_list(bed: &Bed, finding: &Finding, witness: &Witness, packet: &Packet
         Ok(())
     } else {
         Err(format!(
-            "{packet}: passes {:?}, wanted {:?}",
+            "{packet}: passes {:?}, desired {:?}",
             ways.iter().map(|way| seen(*way)).collect::<Vec<_>>(),
-            ways.iter().map(|way| wanted(*way)).collect::<Vec<_>>()
+            ways.iter().map(|way| desired(*way)).collect::<Vec<_>>()
         ))
     }
 }
@@ -113,9 +113,9 @@ fn seen(bed: &Bed, list: &str) -> Vec<Raw> {
     all
 }
 
-fn wanted(bed: &Bed, role: &str) -> Vec<Raw> {
+fn desired(bed: &Bed, role: &str) -> Vec<Raw> {
     let of_role = |entry: &&NetworkAclEntry| entry.acl.key().is_some_and(|key| key.role == role);
-    let entries = bed.wanted.iter().filter_map(|resource| match &resource.spec {
+    let entries = bed.desired.iter().filter_map(|resource| match &resource.spec {
         Spec::NetworkAclEntry(entry) => Some(entry),
         _ => None,
     });

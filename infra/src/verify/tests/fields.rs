@@ -59,7 +59,7 @@ fn with(spec: &Spec, name: &str) -> Option<Spec> {
 }
 
 #[test]
-fn every_attribute_that_differs_is_told() {
+fn every_attribute_that_differs_is_reported() {
     let healthy = Bed::healthy();
     let mut tried = BTreeSet::new();
     let mut silent = Vec::new();
@@ -78,7 +78,7 @@ fn every_attribute_that_differs_is_told() {
             let mut bed = healthy.clone();
             bed.change(|one| one.kind() == found.kind() && one.id == found.id, |one| one.spec = other);
             if found.kind() == Kind::Instance {
-                // Groups are read where machines carry them.
+                // Groups are read where instances carry them.
                 bed.snapshot.surroundings.interfaces = Some(bed.interfaces());
             }
             let expected = !MEANINGLESS.iter().any(|(of, known, _)| (*of, *known) == (kind.as_str(), name.as_str()));

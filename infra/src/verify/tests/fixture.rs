@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use crate::network::{Draft, Network};
 use crate::observed::Found;
-use crate::plan::tests::{wanted, world::World};
+use crate::plan::tests::{desired, world::World};
 use crate::resource::{Direction, Kind, ROLE_TAG, Reference, Resource, RouteTarget, Spec};
 use crate::verify::check::Topic;
 use crate::verify::finding::Report;
@@ -19,26 +19,26 @@ use crate::verify::verify;
 #[derive(Clone)]
 pub(crate) struct Bed {
     pub(crate) network: Network,
-    pub(crate) wanted: Vec<Resource>,
+    pub(crate) desired: Vec<Resource>,
     pub(crate) snapshot: Snapshot,
 }
 
 impl Bed {
-    /// The reference network, as wanted: three zones, one node in each.
+    /// The reference network, as desired: three zones, one node in each.
     pub(crate) fn healthy() -> Self {
         Self::of(Draft::default())
     }
 
-    /// Any network, as wanted.
+    /// Any network, as desired.
     pub(crate) fn of(draft: Draft) -> Self {
         let network = Network::parse(draft.clone()).expect("can be built");
-        let wanted = wanted(draft);
-        let observed = World::of(&wanted).observed;
+        let desired = desired(draft);
+        let observed = World::of(&desired).observed;
         let source = Source::Live { account: "123456789012".to_owned(), region: "us-east-1".to_owned() };
         let taken = "2026-01-01T00:00:00Z".to_owned();
         let surroundings = Surroundings::default();
         let snapshot = Snapshot { format: FORMAT, source, taken, calls: 0, observed, surroundings };
-        let mut bed = Self { network, wanted, snapshot };
+        let mut bed = Self { network, desired, snapshot };
         bed.snapshot.surroundings = bed.around();
         bed
     }
@@ -157,6 +157,6 @@ impl Bed {
     /// Everything verification has to say.
     pub(crate) fn report(&self) -> Report {
         let topics: BTreeSet<Topic> = Topic::ALL.into_iter().collect();
-        verify(&self.network, &self.wanted, &self.snapshot, &topics)
+        verify(&self.network, &self.desired, &self.snapshot, &topics)
     }
 }

@@ -11,12 +11,12 @@ use crate::plan::Risk;
 use crate::plan::tests::world::World;
 use crate::resource::{Kind, Reference, Spec};
 use crate::verify::finding::{Finding, Report, Severity, Status};
-use crate::verify::fix::{Repair, open_ways, repair};
+use crate::verify::fix::{Repair, open_paths, repair};
 use crate::verify::{drift, matrix};
 
 /// Flows that must pass and do.
 fn flows(bed: &Bed) -> BTreeSet<String> {
-    let rows = matrix(&bed.network, &bed.snapshot, &bed.wanted).into_iter();
+    let rows = matrix(&bed.network, &bed.snapshot, &bed.desired).into_iter();
     let open = rows.filter(|row| row.must_pass && row.stop.is_none());
     open.map(|row| format!("{} -> {}: {}", row.from, row.to, row.reason)).collect()
 }
@@ -27,7 +27,7 @@ fn fingerprints(report: &Report) -> BTreeSet<String> {
 }
 
 fn repair_of(bed: &Bed, report: &Report) -> Repair {
-    repair(&drift(&bed.wanted, &bed.snapshot), &report.findings, Risk::Disruptive)
+    repair(&drift(&bed.desired, &bed.snapshot), &report.findings, Risk::Disruptive)
 }
 
 /// One step in the world, and what follows from it around the cluster.
@@ -39,14 +39,14 @@ fn step(bed: &mut Bed, repair: &Repair) {
     around(bed);
 }
 
-/// Interfaces and health follow machines and registrations.
+/// Interfaces and health follow instances and registrations.
 fn around(bed: &mut Bed) {
-    let machines: Vec<_> = bed.snapshot.observed.of(Kind::Instance).cloned().collect();
+    let instances: Vec<_> = bed.snapshot.observed.of(Kind::Instance).cloned().collect();
     let registrations: Vec<_> = bed.snapshot.observed.of(Kind::TargetRegistration).map(|one| one.id.clone()).collect();
     let surroundings = &mut bed.snapshot.surroundings;
     for interface in surroundings.interfaces.iter_mut().flatten() {
-        let machine = machines.iter().find(|one| interface.instance.as_ref() == Some(&one.id));
-        if let Some(Spec::Instance(instance)) = machine.map(|one| &one.spec) {
+        let instance = instances.iter().find(|one| interface.instance.as_ref() == Some(&one.id));
+        if let Some(Spec::Instance(instance)) = instance.map(|one| &one.spec) {
             interface.groups = instance.groups.iter().map(Reference::to_string).collect();
         }
     }
@@ -77,7 +77,8 @@ fn faults(bed: &mut Bed) -> Vec<String> {
         if !cut.is_empty() {
             faults.push(format!("{key} cuts {}", cut.join("; ")));
         }
-        let open: Vec<String> = open_ways(&after.findings).difference(&open_ways(&report.findings)).cloned().collect();
+        let open: Vec<String> =
+            open_paths(&after.findings).difference(&open_paths(&report.findings)).cloned().collect();
         if !open.is_empty() {
             faults.push(format!("{key} opens {}", open.join("; ")));
         }
@@ -94,7 +95,7 @@ fn faults(bed: &mut Bed) -> Vec<String> {
 }
 
 /// Makes a defect and repairs it: what was wrong with that, and the findings that stay.
-fn mend(Defect { file, line, edits, .. }: &Defect) -> (Option<String>, BTreeSet<String>) {
+fn repair_fully(Defect { file, line, edits, .. }: &Defect) -> (Option<String>, BTreeSet<String>) {
     let mut bed = broken(edits);
     let faults = faults(&mut bed);
     let wrong = (!faults.is_empty()).then(|| format!("{file}: {line}\n  {}", faults.join("\n  ")));
@@ -102,23 +103,23 @@ fn mend(Defect { file, line, edits, .. }: &Defect) -> (Option<String>, BTreeSet<
 }
 
 #[test]
-fn every_defect_is_mended_step_by_step_and_no_flow_is_cut() {
-    // What nobody could see is not mended, and what is written differently needs no mending.
+fn every_defect_is_repaired_step_by_step_and_no_flow_is_cut() {
+    // What nobody could see is not repaired, and what is written differently needs no repairing.
     let seen = |defect: &Defect| !defect.expected.is_empty() && !defect.expected.contains('?');
     let defects: Vec<Defect> = defects().filter(seen).collect();
     // A second each without optimisation: as many at once as there are processors.
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let outcomes: Vec<_> = std::thread::scope(|scope| {
         let share = |worker| defects.iter().skip(worker).step_by(workers);
-        let work = |worker| scope.spawn(move || share(worker).map(mend).collect::<Vec<_>>());
+        let work = |worker| scope.spawn(move || share(worker).map(repair_fully).collect::<Vec<_>>());
         let running: Vec<_> = (0..workers).map(work).collect();
         running.into_iter().flat_map(|worker| worker.join().expect("no panic")).collect()
     });
     let wrong: Vec<&str> = outcomes.iter().filter_map(|(wrong, _)| wrong.as_deref()).collect();
-    let mended = outcomes.iter().filter(|(_, stays)| stays.is_empty()).count();
+    let repaired = outcomes.iter().filter(|(_, stays)| stays.is_empty()).count();
     let left: BTreeSet<&String> = outcomes.iter().flat_map(|(_, stays)| stays).collect();
     assert!(wrong.is_empty(), "{} repairs:\n{}", wrong.len(), wrong.join("\n"));
-    // What kvctl cannot mend alone is somebody else's, or takes a decision.
+    // What kvctl cannot repair alone is somebody else's, or takes a decision.
     insta::assert_debug_snapshot!(left.into_iter().map(String::as_str).collect::<Vec<_>>().join(" "), @r#""KV-CLUSTER-002 KV-CLUSTER-003 KV-EC2-002 KV-EC2-003 KV-EC2-005 KV-EC2-008 KV-EC2-009 KV-EC2-010 KV-EC2-011 KV-FLOW-003 KV-LB-002 KV-LB-003 KV-LB-005 KV-LB-007 KV-LB-009 KV-LB-011 KV-NET-001 KV-NET-002 KV-NET-004 KV-NET-012 KV-NET-014 KV-REACH-001 KV-SG-012 KV-SG-015 KV-SG-021 KV-TAG-001 KV-TAG-003 KV-TAG-004 KV-TAG-005""#);
-    assert!(mended > 150, "{mended} defects were mended whole");
+    assert!(repaired > 150, "{repaired} defects were repaired whole");
 }

@@ -7,7 +7,7 @@ use super::fixture::Bed;
 use crate::verify::{Layer, Row, matrix};
 
 fn rows(bed: &Bed) -> Vec<Row> {
-    matrix(&bed.network, &bed.snapshot, &bed.wanted)
+    matrix(&bed.network, &bed.snapshot, &bed.desired)
 }
 
 fn lines(rows: &[Row]) -> String {
@@ -85,7 +85,7 @@ fn a_blocked_row_names_the_layer_and_a_packet() {
 }
 
 #[test]
-fn what_must_not_pass_and_does_is_told_with_a_packet() {
+fn what_must_not_pass_and_does_is_reported_with_a_packet() {
     let mut bed = Bed::healthy();
     let passing =
         |bed: &Bed| -> Vec<String> { rows(bed).iter().filter_map(|row| Some(row.passes?.to_string())).collect() };

@@ -10,7 +10,7 @@ mod fields;
 pub(crate) mod fixture;
 mod heal;
 mod matrix;
-mod paths_mend;
+mod paths_repair;
 mod sg_laws;
 
 use std::collections::BTreeSet;
@@ -130,8 +130,8 @@ fn every_seeded_defect_is_found_and_nothing_else() {
 fn the_manuals_count_what_there_is() {
     let manual = include_str!("../../../../docs/verification.md");
     let all: Vec<&Check> = checks().collect();
-    let told = format!("all {} checks of a cluster in AWS", all.len());
-    assert!(manual.contains(&told), "docs/verification.md does not say: {told}");
+    let reported = format!("all {} checks of a cluster in AWS", all.len());
+    assert!(manual.contains(&reported), "docs/verification.md does not say: {reported}");
     for topic in Topic::ALL {
         let row =
             manual.lines().find(|line| line.starts_with(&format!("| `{topic}` |"))).expect("a row for each topic");
@@ -144,10 +144,10 @@ fn the_manuals_count_what_there_is() {
     let (found, silent): (Vec<Defect>, Vec<Defect>) = defects().partition(|defect| !defect.expected.is_empty());
     let ids = found.iter().flat_map(|defect| defect.expected.split_whitespace());
     let named: BTreeSet<&str> = ids.map(|id| id.trim_end_matches('?')).collect();
-    for told in [
+    for reported in [
         format!("{} lines expect findings and name {} of the {} checks", found.len(), named.len(), all.len()),
         format!("{} lines expect no finding", silent.len()),
     ] {
-        assert!(guarantees.contains(&told), "docs/guarantees.md does not say: {told}");
+        assert!(guarantees.contains(&reported), "docs/guarantees.md does not say: {reported}");
     }
 }

@@ -70,7 +70,7 @@ fn rule() -> impl Strategy<Value = String> {
         .prop_map(|(group, direction, packets, peer)| format!("sg-add {group} {direction} {packets} {peer}"))
 }
 
-/// Takes one of the wanted rules away.
+/// Takes one of the desired rules away.
 fn removal() -> impl Strategy<Value = String> {
     let rules = [
         "nodes in tcp 8080 10.0.0.0/16",
@@ -142,7 +142,7 @@ proptest! {
         for edit in &added {
             apply(&mut bed, edit);
         }
-        let drift = Plan::between(&bed.wanted, &bed.snapshot.observed);
+        let drift = Plan::between(&bed.desired, &bed.snapshot.observed);
         let groups = Groups::of(&bed.network, &bed.snapshot, &drift);
         for interface in bed.snapshot.surroundings.interfaces.iter().flatten() {
             let carried: Vec<&str> = interface.groups.iter().map(String::as_str).collect();
@@ -208,7 +208,7 @@ fn a_single_zone_has_a_group_for_the_load_balancer_and_nobody_in_it() {
 }
 
 #[test]
-fn a_finding_shows_its_evidence_and_what_mends_it() {
+fn a_finding_shows_its_evidence_and_what_repairs_it() {
     let mut bed = Bed::healthy();
     for edit in [
         "sg-remove nodes in tcp 8080 10.0.0.0/16",
@@ -222,7 +222,7 @@ fn a_finding_shows_its_evidence_and_what_mends_it() {
     let group = bed.id(Kind::SecurityGroup, "nodes");
     assert_eq!(finding.resource.id, group);
     assert_eq!(finding.because.len(), 2);
-    let keys: Vec<String> = finding.wanted.iter().map(ToString::to_string).collect();
+    let keys: Vec<String> = finding.desired.iter().map(ToString::to_string).collect();
     assert_eq!(keys, ["security-group-rule/nodes/in/tcp/8080/10.0.0.0/16"]);
     let packet = finding.witness.as_ref().and_then(|witness| witness.packet).expect("a packet");
     insta::assert_snapshot!(
@@ -236,16 +236,16 @@ fn a_finding_shows_its_evidence_and_what_mends_it() {
     );
 }
 
-/// Checks of who carries which group, and of groups as a whole: no rule mends what they find.
+/// Checks of who carries which group, and of groups as a whole: no rule repairs what they find.
 const NOT_BY_RULES: [&str; 6] = ["KV-SG-012", "KV-SG-013", "KV-SG-014", "KV-SG-015", "KV-SG-021", "KV-SG-022"];
 
-/// Makes the wanted rules that the findings name and takes the rules away that they blame; nothing else.
-fn mend(bed: &mut Bed) {
+/// Makes the desired rules that the findings name and takes the rules away that they blame; nothing else.
+fn repair(bed: &mut Bed) {
     let report = bed.report();
-    let drift = Plan::between(&bed.wanted, &bed.snapshot.observed);
+    let drift = Plan::between(&bed.desired, &bed.snapshot.observed);
     let above = report.findings.iter().filter(|one| one.severity > Severity::Info);
-    for (number, key) in above.clone().flat_map(|finding| &finding.wanted).enumerate() {
-        let resource = bed.wanted.iter().find(|resource| resource.key == *key).expect("is wanted");
+    for (number, key) in above.clone().flat_map(|finding| &finding.desired).enumerate() {
+        let resource = bed.desired.iter().find(|resource| resource.key == *key).expect("is desired");
         let spec = translate(&resource.spec, &mut |_, reference| {
             let id = drift.ids.iter().find(|(known, _)| Some(known) == reference.key()).map(|(_, id)| id.clone());
             Reference::Id(id.expect("exists"))
@@ -260,12 +260,12 @@ fn mend(bed: &mut Bed) {
 }
 
 #[test]
-fn what_a_finding_names_is_enough_to_mend_it() {
+fn what_a_finding_names_is_enough_to_repair_it() {
     let lines = include_str!("defects/sg.txt").lines();
     for line in lines.filter(|line| !line.starts_with('#') && !line.is_empty() && !line.contains('?')) {
         let (edits, _) = line.split_once("=>").expect("an arrow");
         let mut bed = broken(edits);
-        mend(&mut bed);
+        repair(&mut bed);
         let report = bed.report();
         let left: Vec<String> = ids(&report).into_iter().filter(|id| !NOT_BY_RULES.contains(&id.as_str())).collect();
         assert_eq!(left, Vec::<String>::new(), "{line}");
@@ -291,7 +291,7 @@ fn a_thousand_pieces_are_judged_as_what_they_are_together() {
 }
 
 #[test]
-fn what_the_specification_denies_by_name_is_told_with_its_reason() {
+fn what_the_specification_denies_by_name_is_reported_with_its_reason() {
     let denied = crate::network::DeniedDraft {
         from: "10.0.96.0/19".to_owned(),
         to: "nodes".to_owned(),
@@ -299,7 +299,7 @@ fn what_the_specification_denies_by_name_is_told_with_its_reason() {
         ports: "7946".to_owned(),
         reason: "public subnets are not trusted".to_owned(),
     };
-    for (edit, told) in [
+    for (edit, reported) in [
         ("sg-add nodes in tcp 7946 10.0.0.0/16", true),
         ("sg-add nodes in tcp 7946 10.0.0.0/19", false),
         ("sg-add nodes in tcp 7944 10.0.0.0/16", false),
@@ -308,8 +308,8 @@ fn what_the_specification_denies_by_name_is_told_with_its_reason() {
         apply(&mut bed, edit);
         let report = bed.report();
         let found: Vec<_> = report.findings.iter().filter(|one| one.id == "KV-SG-002").collect();
-        let expected = if told { Severity::High } else { Severity::Medium };
+        let expected = if reported { Severity::High } else { Severity::Medium };
         assert_eq!((found.len(), found[0].severity), (1, expected), "{edit}: {found:?}");
-        assert_eq!(found[0].intended.contains("public subnets are not trusted"), told, "{edit}: {found:?}");
+        assert_eq!(found[0].intended.contains("public subnets are not trusted"), reported, "{edit}: {found:?}");
     }
 }

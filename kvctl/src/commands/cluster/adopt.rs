@@ -1,4 +1,4 @@
-//! `kvctl cluster adopt`: changes the writer of a cluster in AWS, without making anything anew.
+//! `kvctl cluster adopt`: changes the manager of a cluster in AWS, without making anything anew.
 //!
 //! Only the command line is here; what is done is in `aws::terraform::adopt`.
 

@@ -123,8 +123,8 @@ mod tests {
     fn hosts_are_made_up_to_be_edited() {
         let made = init(Some("prod"), Provider::Hosts, None).expect("possible");
         let Specification::Hosts(hosts) = made else { panic!("not on hosts") };
-        let told = hosts.hosts().iter().map(|host| format!("{} {}", host.node.name, host.ssh_host));
-        assert_eq!(told.collect::<Vec<_>>(), ["a1 192.0.2.11", "b1 192.0.2.12"]);
+        let reported = hosts.hosts().iter().map(|host| format!("{} {}", host.node.name, host.ssh_host));
+        assert_eq!(reported.collect::<Vec<_>>(), ["a1 192.0.2.11", "b1 192.0.2.12"]);
         assert_eq!((hosts.cluster().as_str(), hosts.topology().draft().replicas), ("prod", 1));
     }
 

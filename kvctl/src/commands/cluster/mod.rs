@@ -17,19 +17,19 @@ mod network_target;
 pub mod plan;
 mod remember;
 mod remote;
+mod reported;
 mod reshape;
 mod serve;
 pub mod share;
 pub mod status;
 mod target;
-mod told;
 pub mod top;
 pub mod up;
 mod verdict;
 
 #[cfg(feature = "aws")]
 pub(super) use aws::{
-    Delivery, MOST_TUNNELS, Mending, Tunnels, instances, journals, share::around as sharing, shell, snapshot,
+    Delivery, MOST_TUNNELS, Repairer, Tunnels, instances, journals, share::around as sharing, shell, snapshot,
     terraform, tunnels,
 };
 pub(super) use hosts::{
@@ -39,10 +39,10 @@ pub(super) use local::existing;
 pub(super) use network_target::{Target as NetworkTarget, resolve as resolve_network};
 pub(super) use remember::{anew as context_anew, remember as remember_context};
 pub(super) use remote::checks as check_remote;
+pub(super) use reported::checks as check_reported;
 #[cfg(not(feature = "aws"))]
 pub(super) use target::without_aws;
 pub(super) use target::{Layout, Provider, provider};
-pub(super) use told::checks as check_told;
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -61,7 +61,7 @@ pub enum Command {
     Status(status::Status),
     /// Stop a cluster; its data stays
     Down(down::Down),
-    /// Change the writer of a cluster in AWS: kvctl itself or Terraform; nothing is made anew
+    /// Change the manager of a cluster in AWS: kvctl itself or Terraform; nothing is made anew
     Adopt(adopt::Adopt),
     /// Let colleagues operate a cluster in AWS, or fetch what one has shared
     Share(share::Share),

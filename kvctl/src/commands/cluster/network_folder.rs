@@ -155,12 +155,12 @@ fn home(folder: &Path, label: &str, contexts: &Contexts) -> Result<Option<Home>,
         }
         None => (contexts.contexts.get(label).and_then(|context| context.aws.clone()), true),
     };
-    let wish = remembered_file(&folder);
-    if pinned.is_none() && !wish.exists() {
+    let options = remembered_file(&folder);
+    if pinned.is_none() && !options.exists() {
         return Ok(None);
     }
-    let of_wish = || read(&wish).ok().map(|network| network.region().to_owned());
-    let region = pinned.as_ref().map(|place| place.region.clone()).or_else(of_wish);
+    let of_specification = || read(&options).ok().map(|network| network.region().to_owned());
+    let region = pinned.as_ref().map(|place| place.region.clone()).or_else(of_specification);
     Ok(Some(Home { label: label.to_owned(), folder, pinned, region, common, heir_of: None }))
 }
 
@@ -169,8 +169,8 @@ fn cluster_of(network: &Network) -> ClusterName {
 }
 
 fn several(cluster: &ClusterName, homes: &[&Home]) -> CommandError {
-    let told: Vec<String> = homes.iter().map(|home| format!("{} ({})", home.label, home.place())).collect();
-    CommandError::usage(format!("this machine knows {} clusters {cluster}: {}", homes.len(), told.join(", ")))
+    let reported: Vec<String> = homes.iter().map(|home| format!("{} ({})", home.label, home.place())).collect();
+    CommandError::usage(format!("this machine knows {} clusters {cluster}: {}", homes.len(), reported.join(", ")))
 }
 
 impl Home {
@@ -288,8 +288,8 @@ mod tests {
         assert_eq!(called("kvstore-dev").ok().flatten().as_deref(), Some("kvstore-dev.eu-west-1"));
         assert_eq!(called("shop-dev").ok().flatten(), None);
         put(state.path(), "kvstore-dev.us-west-2", "us-west-2", Some(ONE));
-        let told = called("kvstore-dev").expect_err("there are two").render();
-        assert!(told.contains("kvstore-dev.eu-west-1 (eu-west-1 111111111111)"), "{told}");
+        let reported = called("kvstore-dev").expect_err("there are two").render();
+        assert!(reported.contains("kvstore-dev.eu-west-1 (eu-west-1 111111111111)"), "{reported}");
         put(state.path(), "kvstore-dev", "us-east-1", None);
         assert_eq!(called("kvstore-dev").ok().flatten().as_deref(), Some("kvstore-dev"));
     }

@@ -30,7 +30,7 @@ pub(super) fn check(session: &Session, cluster: &str) -> Result<(), CommandError
     Ok(())
 }
 
-/// Writes a context and chooses it for later commands, unless that is not wanted. A change of the choice is said.
+/// Writes a context and chooses it for later commands, unless that is not desired. A change of the choice is said.
 ///
 /// # Errors
 /// The file cannot be written.

@@ -13,8 +13,8 @@ use kvnode::api::types::{ClusterDocument, NodeDocument, NodeState};
 use kvnode::client::{Client, Error};
 use kvnode::runtime::clock;
 
-use super::status::{self, Looked, Place, Seen};
-use super::told;
+use super::reported;
+use super::status::{self, Assessment, Place, Seen};
 use super::verdict::Belief;
 use crate::commands::certs::WARN_DAYS;
 use crate::commands::doctor::{Check, Grade};
@@ -42,7 +42,7 @@ struct View {
 
 /// How a cluster is, and whom to ask more.
 pub(super) struct Heard {
-    pub(super) looked: Looked,
+    pub(super) assessment: Assessment,
     /// Whether it has a ring.
     pub(super) formed: bool,
     /// The nodes that answered, each with the process that did.
@@ -51,17 +51,17 @@ pub(super) struct Heard {
 
 /// `cluster status`.
 pub(super) async fn status(session: &Session, context: &Context) -> Result<Exit, CommandError> {
-    let Heard { looked, formed, .. } = look(&context.cluster, &session.client_of(context, TIMEOUT)?).await?;
+    let Heard { assessment, formed, .. } = observe(&context.cluster, &session.client_of(context, TIMEOUT)?).await?;
     if session.machine() {
-        looked.document(session, formed, &[] as &[()])?;
+        assessment.document(session, formed, &[] as &[()])?;
     } else {
-        looked.draw_with(session, ADVICE)?;
+        assessment.draw_with(session, ADVICE)?;
     }
-    Ok(status::exit(&looked))
+    Ok(status::exit(&assessment))
 }
 
 /// Looks at a cluster through its API alone.
-pub(super) async fn look(cluster: &str, client: &Client) -> Result<Heard, Error> {
+pub(super) async fn observe(cluster: &str, client: &Client) -> Result<Heard, Error> {
     let views = views(client).await?;
     let own = join_all(views.iter().map(|view| async { (view.node.clone(), ask(view).await) })).await;
     let (mut partitions, mut change) = (None, None);
@@ -82,7 +82,7 @@ pub(super) async fn look(cluster: &str, client: &Client) -> Result<Heard, Error>
         observed.entry(place.name.clone()).or_insert_with(|| believed(seen.belief(place)));
     }
     let replicas = u8::try_from(replicas).unwrap_or(u8::MAX);
-    Ok(Heard { looked: Looked::of(cluster, replicas, &places, &observed, &seen), formed, nodes })
+    Ok(Heard { assessment: Assessment::of(cluster, replicas, &places, &observed, &seen), formed, nodes })
 }
 
 /// Asks every endpoint.
@@ -151,8 +151,8 @@ fn believed(belief: Option<Belief>) -> Observed {
 
 /// `doctor`: whether the API can be used from here, and what the nodes tell of their stores, clocks and certificates.
 pub(in crate::commands) async fn checks(session: &Session, context: &Context) -> Vec<Check> {
-    let looked = async { Ok::<_, CommandError>(views(&session.client_of(context, TIMEOUT)?).await?) };
-    let views = match looked.await {
+    let assessment = async { Ok::<_, CommandError>(views(&session.client_of(context, TIMEOUT)?).await?) };
+    let views = match assessment.await {
         Ok(views) => views,
         Err(error) => {
             let fix = "is it up? where it should be: kvctl context show";
@@ -167,7 +167,7 @@ pub(in crate::commands) async fn checks(session: &Session, context: &Context) ->
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     checks.extend(ends.min_by_key(|(_, end)| *end).map(|(node, end)| certificate(node, (end - now).div_euclid(DAY))));
     let views: Vec<_> = views.into_iter().map(|view| (view.node, Some(view.cluster))).collect();
-    checks.extend(told::checks(&views));
+    checks.extend(reported::checks(&views));
     checks
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Shapes<'a> {
     /// Nodes that can be asked, those that are to go among them.
     pub(super) asked: Asked<'a>,
     /// The nodes once all is done.
-    pub(super) wanted: Vec<(NodeName, ZoneName)>,
+    pub(super) desired: Vec<(NodeName, ZoneName)>,
     /// Whether the loss of a zone may stop the cluster then.
     pub(super) accept_risk: bool,
     /// Nodes that are to go, in that order; one that is lost cannot be asked.
@@ -59,11 +59,11 @@ pub(super) enum Asked<'a> {
 
 impl<'a> Shapes<'a> {
     /// Of nodes that are reached at their addresses.
-    pub(super) fn direct(folder: &'a Folder, asked: &'a Topology, wanted: &Topology, leaving: &[Node]) -> Self {
+    pub(super) fn direct(folder: &'a Folder, asked: &'a Topology, desired: &Topology, leaving: &[Node]) -> Self {
         Self {
             asked: Asked::Directly(folder, asked),
-            wanted: placed(wanted),
-            accept_risk: wanted.draft().accept_zone_outage,
+            desired: placed(desired),
+            accept_risk: desired.draft().accept_zone_outage,
             leaving: leaving.iter().map(|node| node.name.clone()).collect(),
         }
     }
@@ -134,15 +134,15 @@ impl Estimate {
 
 impl Reshape {
     /// Looks at the ring of a cluster that was formed.
-    pub(super) async fn look(shapes: Shapes<'_>) -> Self {
-        Self::told(&shapes).await.unwrap_or_else(|| Self { stop: shapes.names_of_leaving(), ..Self::default() })
+    pub(super) async fn observe(shapes: Shapes<'_>) -> Self {
+        Self::reported(&shapes).await.unwrap_or_else(|| Self { stop: shapes.names_of_leaving(), ..Self::default() })
     }
 
     /// None if no node tells what the ring is.
-    pub(super) async fn told(shapes: &Shapes<'_>) -> Option<Self> {
+    pub(super) async fn reported(shapes: &Shapes<'_>) -> Option<Self> {
         let clients = shapes.clients(None).ok()?;
         let (ring, partitions) = newest(&clients).await?;
-        let mut reshape = Self::between(&shapes.wanted, shapes.names_of_leaving(), &ring, &partitions);
+        let mut reshape = Self::between(&shapes.desired, shapes.names_of_leaving(), &ring, &partitions);
         if let Some(change) = &reshape.change {
             let sizes = clients.all().map(|(name, client)| async move {
                 Some((name.as_str(), client.cluster().await.ok()?.this_node.store_bytes))
@@ -154,14 +154,14 @@ impl Reshape {
 
     /// Only nodes of `stop` are taken out: one that somebody else started is none of ours.
     fn between(
-        wanted: &[(NodeName, ZoneName)],
+        desired: &[(NodeName, ZoneName)],
         stop: Vec<String>,
         ring: &RingDocument,
         partitions: &PartitionsDocument,
     ) -> Self {
         let leaves = |name: &str| ring.change.iter().flat_map(|change| &change.leaving).any(|leaving| leaving == name);
         let stays = |name: &str| ring.nodes.iter().any(|node| node.name == name) && !leaves(name);
-        let add = wanted.iter().filter(|(name, _)| !stays(name.as_str()));
+        let add = desired.iter().filter(|(name, _)| !stays(name.as_str()));
         let remove = ring.nodes.iter().map(|node| &node.name).filter(|name| stop.contains(name));
         let wish = Wish {
             add: add.map(|(name, zone)| (name.to_string(), zone.to_string())).collect(),
@@ -198,7 +198,7 @@ impl Reshape {
         Ok(())
     }
 
-    /// Whether the ring is as wanted, and nobody is left to stop.
+    /// Whether the ring is as desired, and nobody is left to stop.
     pub(super) fn is_empty(&self) -> bool {
         self.add.is_empty() && self.remove.is_empty() && self.stop.is_empty() && !self.under_way
     }
@@ -237,7 +237,7 @@ async fn newest(clients: &Clients) -> Option<(RingDocument, PartitionsDocument)>
     Some((ring, client.partitions().await.ok()?))
 }
 
-/// Brings the ring to what is wanted, then lets the nodes go that left it.
+/// Brings the ring to what is desired, then lets the nodes go that left it.
 pub(super) struct Reshaping<'a> {
     pub(super) shapes: Shapes<'a>,
     pub(super) progress: &'a Progress,
@@ -248,7 +248,7 @@ pub(super) struct Reshaping<'a> {
 impl Reshaping<'_> {
     /// Takes nodes in and out, and waits until everything is in its place.
     pub(super) async fn settle(&self) -> Result<(), CommandError> {
-        let Shapes { ref wanted, accept_risk, .. } = self.shapes;
+        let Shapes { ref desired, accept_risk, .. } = self.shapes;
         let clients = self.shapes.clients(Some(TIMEOUT))?;
         loop {
             let Some((ring, partitions)) = newest(&clients).await else {
@@ -263,7 +263,7 @@ impl Reshaping<'_> {
                 continue;
             }
             let leaving = self.shapes.names_of_leaving();
-            let Reshape { add, remove, under_way, .. } = Reshape::between(wanted, leaving, &ring, &partitions);
+            let Reshape { add, remove, under_way, .. } = Reshape::between(desired, leaving, &ring, &partitions);
             if add.is_empty() && remove.is_empty() && !under_way {
                 return Ok(());
             }
@@ -278,7 +278,7 @@ impl Reshaping<'_> {
         use kvnode::api::types::NodeState::{Alive, Draining};
         let alive = ring.nodes.iter().filter(|node| matches!(node.state, Alive | Draining));
         let mut alive: Vec<NodeName> = alive.filter_map(|node| node.name.parse().ok()).collect();
-        alive.sort_by_key(|name| self.shapes.wanted.iter().all(|(wanted, _)| wanted != name));
+        alive.sort_by_key(|name| self.shapes.desired.iter().all(|(desired, _)| desired != name));
         alive
             .iter()
             .find_map(|name| clients.of(name))
@@ -300,7 +300,7 @@ impl Reshaping<'_> {
         let deadline = clock::monotonic_now() + FOLLOWING;
         let task = self.progress.task(format!("{leaving} is out of the ring"));
         loop {
-            let asked = self.shapes.wanted.iter().filter_map(|(name, _)| Some((name, clients.of(name)?)));
+            let asked = self.shapes.desired.iter().filter_map(|(name, _)| Some((name, clients.of(name)?)));
             let rings = join_all(asked.map(|(name, client)| async move { (name, client.ring().await) })).await;
             let counts_on_it = rings.iter().find_map(|(name, ring)| match ring {
                 Err(_) => Some(format!("{name} does not answer")),
@@ -340,7 +340,7 @@ mod tests {
     use super::*;
     use crate::provider::nodes::forecast::tests::{change, ring};
 
-    fn wanted(nodes_per_zone: u8) -> Vec<(NodeName, ZoneName)> {
+    fn desired(nodes_per_zone: u8) -> Vec<(NodeName, ZoneName)> {
         let mut draft = Draft { partitions: 16, ..Draft::default() };
         draft.zones.iter_mut().for_each(|zone| zone.nodes = nodes_per_zone);
         placed(&Topology::parse(draft).expect("possible"))
@@ -359,15 +359,15 @@ mod tests {
     #[test]
     fn what_becomes_of_the_ring_is_foreseen() {
         let (three, held) = ring(&[&["a1", "b1", "c1"]]);
-        assert!(Reshape::between(&wanted(1), Vec::new(), &three, &held).is_empty());
-        insta::assert_snapshot!(Reshape::between(&wanted(2), Vec::new(), &three, &held), @r"
+        assert!(Reshape::between(&desired(1), Vec::new(), &three, &held).is_empty());
+        insta::assert_snapshot!(Reshape::between(&desired(2), Vec::new(), &three, &held), @r"
         into the ring: a2, b2, c2
         24 copies of partitions move: a1 16 → 8, a2 0 → 8, b1 16 → 8, b2 0 → 8, c1 16 → 8, c2 0 → 8
         meanwhile and afterwards one more failure does no more harm than now
         ");
         let (six, held) = ring(&[&["a1", "b1", "c1"], &["a2", "b2", "c2"]]);
         let stop = ["c2", "b2", "a2"].map(str::to_owned).to_vec();
-        insta::assert_snapshot!(Reshape::between(&wanted(1), stop, &six, &held), @r"
+        insta::assert_snapshot!(Reshape::between(&desired(1), stop, &six, &held), @r"
         out of the ring: a2, b2, c2
         24 copies of partitions move: a1 8 → 16, a2 8 → 0, b1 8 → 16, b2 8 → 0, c1 8 → 16, c2 8 → 0
         meanwhile and afterwards one more failure does no more harm than now
@@ -376,11 +376,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_on_its_way_out_is_taken_back_if_it_is_wanted_again() {
+    fn a_node_on_its_way_out_is_taken_back_if_it_is_desired_again() {
         let (mut six, held) = ring(&[&["a1", "b1", "c1"], &["a2", "b2", "c2"]]);
         six.change = Some(change(&[], &["a2"]));
-        assert_eq!(Reshape::between(&wanted(2), Vec::new(), &six, &held).add, ["a2"]);
+        assert_eq!(Reshape::between(&desired(2), Vec::new(), &six, &held).add, ["a2"]);
         let stop = vec!["a2".to_owned()];
-        assert_eq!(Reshape::between(&wanted(1), stop, &six, &held).remove, ["a2"], "and no stranger");
+        assert_eq!(Reshape::between(&desired(1), stop, &six, &held).remove, ["a2"], "and no stranger");
     }
 }

@@ -97,8 +97,8 @@ pub(super) async fn run(session: &Session, status: &Status) -> Result<Exit, Comm
 }
 
 /// What a verdict means to scripts.
-pub(super) fn exit(looked: &Looked) -> Exit {
-    match (looked.judgement.certain, looked.judgement.verdict) {
+pub(super) fn exit(assessment: &Assessment) -> Exit {
+    match (assessment.judgement.certain, assessment.judgement.verdict) {
         (false, _) => Exit::Undetermined,
         (true, Verdict::Healthy) => Exit::Ok,
         (true, _) => Exit::Findings,
@@ -106,7 +106,7 @@ pub(super) fn exit(looked: &Looked) -> Exit {
 }
 
 /// A cluster as its nodes tell it, judged; wherever the nodes are.
-pub(super) struct Looked {
+pub(super) struct Assessment {
     pub(super) facts: Facts,
     pub(super) judgement: Judgement,
     pub(super) rows: Vec<Row>,
@@ -134,7 +134,7 @@ impl From<&Node> for Place {
     }
 }
 
-impl Looked {
+impl Assessment {
     /// Asks every node. `observed` is what was seen of each besides what it says of others.
     pub(super) async fn at(
         cluster: &str,
@@ -248,19 +248,19 @@ impl Seen {
     }
 
     /// What the others say of a node, with who says it.
-    fn told_by_others<'b>(&'b self, node: &'b Place) -> impl Iterator<Item = (&'b NodeName, &'b NodeDocument)> {
+    fn reported_by_others<'b>(&'b self, node: &'b Place) -> impl Iterator<Item = (&'b NodeName, &'b NodeDocument)> {
         let others = self.views.iter().filter(|(name, _)| *name != node.name);
         others.filter_map(|(name, view)| Some((name, member(&view.nodes, node.name.as_str())?)))
     }
 
     /// Writes that nodes keep for this one.
     fn hints(&self, node: &Place) -> u64 {
-        self.told_by_others(node).map(|(_, said)| said.hints).sum()
+        self.reported_by_others(node).map(|(_, said)| said.hints).sum()
     }
 
     /// What most others believe; of equally many, the worse.
     pub(super) fn belief(&self, node: &Place) -> Option<Belief> {
-        let said_by = |state: NodeState| self.told_by_others(node).filter(move |(_, said)| said.state == state);
+        let said_by = |state: NodeState| self.reported_by_others(node).filter(move |(_, said)| said.state == state);
         let worst_last = [NodeState::Alive, NodeState::Draining, NodeState::Suspect, NodeState::Left, NodeState::Dead];
         let state = worst_last.into_iter().max_by_key(|state| said_by(*state).count())?;
         let by: Vec<String> = said_by(state).map(|(name, _)| name.to_string()).collect();
@@ -300,7 +300,7 @@ impl Seen {
             Observed::Unrecorded { pid } => (Some(*pid), None),
             _ => (None, None),
         };
-        let said = self.told_by_others(node).next().map(|(_, said)| said);
+        let said = self.reported_by_others(node).next().map(|(_, said)| said);
         let itself = own.and_then(|view| view.nodes.iter().find(|one| one.id == view.this_node.id));
         Row {
             name: node.name.to_string(),

@@ -122,7 +122,7 @@ fn by_folder(session: &Session, contexts: &Contexts, name: &str) -> Provider {
     if exists(|session, name| session.folder(name).cluster_file()) {
         return Provider::Local;
     }
-    if exists(|session, name| memory::wish_file(&memory::folder(&session.settings.state_dir, name))) {
+    if exists(|session, name| memory::specification_file(&memory::folder(&session.settings.state_dir, name))) {
         return Provider::Hosts;
     }
     match Homes::load(session, contexts) {

@@ -1,6 +1,6 @@
 //! `kvctl top`: how the cluster does and what it is asked, looked at again and again.
 //!
-//! The verdict is that of `cluster status`; rates come from what the nodes had counted at two looks. On a terminal each
+//! The verdict is that of `cluster status`; rates come from what the nodes had counted at two observations. On a terminal each
 //! picture takes the place of the one before. While no node answers it goes on asking and says so.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use kvnode::runtime::clock;
 use serde::Serialize;
 
 use super::remote::{self, Heard};
-use super::status::{Looked, Row};
+use super::status::{Assessment, Row};
 use crate::commands::ring;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -28,7 +28,7 @@ use crate::units;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The first rates come soon, whatever the interval.
 const FIRST: Duration = Duration::from_secs(1);
-/// Shorter ones would measure the looks themselves.
+/// Shorter ones would measure the observations themselves.
 const LEAST: Duration = Duration::from_millis(100);
 /// Changes of the ring that are shown.
 const EPOCHS: usize = 3;
@@ -36,15 +36,15 @@ const EPOCHS: usize = 3;
 /// Show how the cluster does and what it is asked, until interrupted.
 #[derive(Debug, clap::Args)]
 pub struct Top {
-    /// Time between two looks
+    /// Time between two observations
     #[arg(long, value_name = "DURATION", value_parser = units::duration, default_value = "2s")]
     pub interval: Duration,
-    /// End after so many looks [default: none; 1 with -o json]
+    /// End after so many observations [default: none; 1 with -o json]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
 }
 
-/// What the nodes had counted at one look.
+/// What the nodes had counted at one observation.
 struct Sample {
     at: Instant,
     nodes: BTreeMap<NodeName, Counted>,
@@ -88,16 +88,16 @@ pub async fn run(session: &Session, top: &Top) -> Result<Exit, CommandError> {
     let (_, context) = session.context()?;
     let one = (session.settings.output == Output::Json).then_some(1);
     let mut left = top.count.or(one).unwrap_or(u64::MAX);
-    let mut before = sample(&remote::look(&context.cluster, &client).await?).await;
+    let mut before = sample(&remote::observe(&context.cluster, &client).await?).await;
     let mut next = before.at + interval.min(FIRST);
     while left > 0 {
         clock::sleep(next.saturating_duration_since(clock::monotonic_now())).await;
         next = clock::monotonic_now() + interval;
-        match remote::look(&context.cluster, &client).await {
+        match remote::observe(&context.cluster, &client).await {
             Ok(heard) => {
                 let after = sample(&heard).await;
-                let ring = if session.machine() { None } else { ring_of(&client, &heard.looked).await };
-                show(session, &heard.looked, &before, &after, &ring.unwrap_or_default())?;
+                let ring = if session.machine() { None } else { ring_of(&client, &heard.assessment).await };
+                show(session, &heard.assessment, &before, &after, &ring.unwrap_or_default())?;
                 before = after;
             }
             Err(error) => gone(session, &context.cluster, error)?,
@@ -108,8 +108,8 @@ pub async fn run(session: &Session, top: &Top) -> Result<Exit, CommandError> {
 }
 
 /// Who holds what and what changed last, to stand below the nodes; none if nobody tells.
-async fn ring_of(client: &Client, looked: &Looked) -> Option<String> {
-    let picture = ring::summary(&client.ring().await.ok()?, looked.facts.partitions.as_ref()?);
+async fn ring_of(client: &Client, assessment: &Assessment) -> Option<String> {
+    let picture = ring::summary(&client.ring().await.ok()?, assessment.facts.partitions.as_ref()?);
     // Release 0.1.0 keeps no history.
     let epochs = client.ring_history().await.unwrap_or_default();
     let lines = epochs.iter().rev().take(EPOCHS).map(|it| format!("\n{}  epoch {}: {}", it.at, it.epoch, it.text));
@@ -156,12 +156,18 @@ fn rates(traffic: Traffic, time: Duration) -> Rates {
     }
 }
 
-fn show(session: &Session, looked: &Looked, before: &Sample, after: &Sample, ring: &str) -> Result<(), CommandError> {
+fn show(
+    session: &Session,
+    assessment: &Assessment,
+    before: &Sample,
+    after: &Sample,
+    ring: &str,
+) -> Result<(), CommandError> {
     let all = after.of_all(before);
-    let nodes = looked.rows.iter().map(|row| NodeDocument { row, rates: after.of(&row.name, before) });
+    let nodes = assessment.rows.iter().map(|row| NodeDocument { row, rates: after.of(&row.name, before) });
     let nodes: Vec<NodeDocument<'_>> = nodes.collect();
     if session.machine() {
-        let Looked { facts, judgement, .. } = looked;
+        let Assessment { facts, judgement, .. } = assessment;
         let document = Document {
             cluster: &facts.cluster,
             verdict: judgement.verdict,
@@ -174,7 +180,7 @@ fn show(session: &Session, looked: &Looked, before: &Sample, after: &Sample, rin
         return if lines { session.ui.json_line(&document) } else { session.ui.json(&document) };
     }
     let asked = all.map_or_else(|| "nothing is known of requests yet".to_owned(), in_words);
-    session.ui.picture(&format!("{}\n{asked}\n\n{}{ring}", looked.in_words(session), drawn(&nodes)))
+    session.ui.picture(&format!("{}\n{asked}\n\n{}{ring}", assessment.in_words(session), drawn(&nodes)))
 }
 
 fn in_words(Rates { requests_per_second, failed_per_second, p99_seconds }: Rates) -> String {
@@ -228,7 +234,7 @@ mod tests {
     use super::*;
     use crate::rolling::observation::Latencies;
 
-    /// A look so many seconds after the first one: names, processes, and what each had counted.
+    /// An observation so many seconds after the first one: names, processes, and what each had counted.
     fn sample(first: Instant, seconds: u64, nodes: &[(&str, &str, u64, u64)]) -> Sample {
         let counted = |&(name, process, requests, failed): &(&str, &str, u64, u64)| {
             let node: NodeName = name.parse().expect("a name");
@@ -244,10 +250,10 @@ mod tests {
         let before = sample(first, 0, &[("a1", "x", 1000, 0), ("b1", "x", 500, 5), ("c1", "x", 100, 0)]);
         // b1 was started anew and counts from zero; c1 does not answer; d1 is seen for the first time.
         let after = sample(first, 2, &[("a1", "x", 1400, 2), ("b1", "y", 20, 0), ("d1", "x", 90, 0)]);
-        let told = |node| after.of(node, &before).map(in_words);
-        assert_eq!(told("a1").as_deref(), Some("200 requests/s, 1.0 failed/s, 99 of 100 within 2.0 ms"));
-        assert_eq!(told("b1").as_deref(), Some("10 requests/s, 0 failed/s, 99 of 100 within 2.0 ms"));
-        assert_eq!([told("c1"), told("d1")], [None, None]);
+        let reported = |node| after.of(node, &before).map(in_words);
+        assert_eq!(reported("a1").as_deref(), Some("200 requests/s, 1.0 failed/s, 99 of 100 within 2.0 ms"));
+        assert_eq!(reported("b1").as_deref(), Some("10 requests/s, 0 failed/s, 99 of 100 within 2.0 ms"));
+        assert_eq!([reported("c1"), reported("d1")], [None, None]);
         assert_eq!(
             after.of_all(&before).map(in_words).as_deref(),
             Some("210 requests/s, 1.0 failed/s, 99 of 100 within 2.0 ms")

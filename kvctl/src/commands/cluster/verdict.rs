@@ -16,7 +16,7 @@ use crate::ui::table::age;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Verdict {
-    /// Everything is as wanted.
+    /// Everything is as desired.
     Healthy,
     /// Everything works, but something is missing.
     Degraded,

@@ -44,7 +44,7 @@ fn facts(observed: [Observed; 3]) -> Facts {
     }
 }
 
-fn told(facts: &Facts) -> String {
+fn reported(facts: &Facts) -> String {
     let judgement = judge(facts);
     let states: Vec<_> = facts.nodes.iter().map(NodeFacts::state).collect();
     let aside = aside(facts, &judgement);
@@ -53,7 +53,7 @@ fn told(facts: &Facts) -> String {
 
 #[test]
 fn a_whole_cluster_is_healthy() {
-    insta::assert_snapshot!(told(&facts([ready(), ready(), ready()])), @r"
+    insta::assert_snapshot!(reported(&facts([ready(), ready(), ready()])), @r"
     HEALTHY  local: 3 of 3 nodes, epoch 1, every partition has 3 of 3 replicas
     alive alive alive
     ");
@@ -79,29 +79,29 @@ fn a_copy_on_its_way_rests_on_two_nodes() {
 }
 
 #[test]
-fn writes_that_are_on_their_way_are_told_beside_a_good_verdict() {
+fn writes_that_are_on_their_way_are_reported_beside_a_good_verdict() {
     let mut facts = facts([ready(), ready(), ready()]);
     (facts.nodes[0].hints, facts.nodes[2].hints) = (70, 2);
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     HEALTHY, catching up: 72 writes to deliver  local: 3 of 3 nodes, epoch 1, every partition has 3 of 3 replicas
     alive alive alive
     ");
     (facts.nodes[0].hints, facts.nodes[2].hints) = (0, 1);
-    assert!(told(&facts).starts_with("HEALTHY, catching up: 1 write to deliver  local: "));
+    assert!(reported(&facts).starts_with("HEALTHY, catching up: 1 write to deliver  local: "));
     facts.nodes[1].observed = Observed::Stopped;
-    assert!(told(&facts).starts_with("DEGRADED  local: "), "a missing node is the reason for them");
+    assert!(reported(&facts).starts_with("DEGRADED  local: "), "a missing node is the reason for them");
 }
 
 #[test]
 fn one_death_degrades_and_says_what_is_next() {
     let mut facts = facts([Observed::Died { pid: 41 }, ready(), ready()]);
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: a1 is dead (its process 41 is gone); reads and writes go on; one more failure would stop 256 of 256 partitions
     dead alive alive
     ");
     facts.nodes[0].believed =
         Some(Belief { state: NodeState::Dead, seconds: 3, by: vec!["b1".to_owned(), "c1".to_owned()] });
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: a1 is dead (b1 and c1 agree, 3s ago); reads and writes go on; one more failure would stop 256 of 256 partitions
     dead alive alive
     ");
@@ -109,7 +109,7 @@ fn one_death_degrades_and_says_what_is_next() {
 
 #[test]
 fn two_deaths_stop_the_quorum() {
-    insta::assert_snapshot!(told(&facts([Observed::Died { pid: 41 }, Observed::Stopped, ready()])), @r"
+    insta::assert_snapshot!(reported(&facts([Observed::Died { pid: 41 }, Observed::Stopped, ready()])), @r"
     UNAVAILABLE  local: a1 is dead (its process 41 is gone); b1 is stopped; 256 of 256 partitions have no quorum
     dead stopped alive
     ");
@@ -118,7 +118,7 @@ fn two_deaths_stop_the_quorum() {
 #[test]
 fn all_stopped_is_not_a_failure() {
     let stopped = facts([Observed::Stopped, Observed::Stopped, Observed::Stopped]);
-    insta::assert_snapshot!(told(&stopped), @r"
+    insta::assert_snapshot!(reported(&stopped), @r"
     STOPPED  local: every node is stopped, the data is kept; start: kvctl cluster up
     stopped stopped stopped
     ");
@@ -130,7 +130,7 @@ fn silence_is_not_certainty() {
         partitions: None,
         ..facts([running(Health::Silent), running(Health::Silent), Observed::Died { pid: 9 }])
     };
-    insta::assert_snapshot!(told(&silent), @r"
+    insta::assert_snapshot!(reported(&silent), @r"
     UNAVAILABLE  local: a1 (pid 7) does not answer; b1 (pid 7) does not answer; c1 is dead (its process 9 is gone) (not certain: too few nodes could be asked)
     silent silent dead
     ");
@@ -138,11 +138,11 @@ fn silence_is_not_certainty() {
 }
 
 #[test]
-fn a_doubted_node_and_split_epochs_are_told() {
+fn a_doubted_node_and_split_epochs_are_reported() {
     let mut facts = facts([ready(), ready(), running(Health::NotReady { why: "ring failed".to_owned() })]);
     facts.nodes[1].believed = Some(Belief { state: NodeState::Suspect, seconds: 1, by: vec!["a1".to_owned()] });
     facts.nodes[0].epoch = Some(2);
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: b1 answers, but is suspect to a1; c1 is not ready: ring failed; the nodes are at different epochs: [1, 2]; reads and writes go on; one more failure would stop 256 of 256 partitions
     alive suspect starting
     ");
@@ -152,7 +152,7 @@ fn a_doubted_node_and_split_epochs_are_told() {
 fn a_node_whose_store_was_put_aside_does_not_count() {
     let mut facts = facts([ready(), running(Health::NotReady { why: "store failed".to_owned() }), ready()]);
     facts.nodes[1].put_aside = Some("the store was put aside at noon (it is an older copy)".to_owned());
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: b1 lives, but the store was put aside at noon (it is an older copy); reads and writes go on; one more failure would stop 256 of 256 partitions
     alive put aside alive
     ");
@@ -162,10 +162,10 @@ fn a_node_whose_store_was_put_aside_does_not_count() {
 }
 
 #[test]
-fn a_wrong_clock_is_told() {
+fn a_wrong_clock_is_reported() {
     let mut facts = facts([ready(), ready(), ready()]);
     facts.nodes[2].wrong_clock = Some(-1_500_000);
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: the clock of c1 is 1500 ms behind: it refuses writes with a ttl; reads and writes go on
     alive alive alive
     ");
@@ -174,7 +174,7 @@ fn a_wrong_clock_is_told() {
 #[test]
 fn a_node_without_a_record_still_counts() {
     let facts = facts([ready(), Observed::Unrecorded { pid: 9 }, ready()]);
-    insta::assert_snapshot!(told(&facts), @r"
+    insta::assert_snapshot!(reported(&facts), @r"
     DEGRADED  local: b1 runs as pid 9, which no record says; reads and writes go on
     alive unknown alive
     ");

@@ -88,11 +88,11 @@ fn page(session: &Session, cluster: &str, all: &Comparison, verdict: &str) -> Re
         Outcome::Differ => (Tone::Bad, "FAIL"),
         Outcome::Undetermined => (Tone::Warning, "UNKNOWN"),
     };
-    let told = lines(all);
+    let reported = lines(all);
     let mut text = vec![format!("{}  {verdict}", session.ui.paint(tone, word))];
-    text.extend(told.iter().take(MAX_LINES).map(|line| format!("  {line}")));
-    if told.len() > MAX_LINES {
-        text.push(format!("  and {} more; all of them: -o json", told.len() - MAX_LINES));
+    text.extend(reported.iter().take(MAX_LINES).map(|line| format!("  {line}")));
+    if reported.len() > MAX_LINES {
+        text.push(format!("  and {} more; all of them: -o json", reported.len() - MAX_LINES));
     }
     session.ui.line(text.join("\n"))?;
     let (first, second) = sides(all);

@@ -17,7 +17,7 @@ use super::cluster::{self, Layout};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use source::Told;
+use source::Reported;
 
 /// Compare two ways to the same cluster.
 #[derive(Debug, clap::Subcommand)]
@@ -53,14 +53,14 @@ pub struct Engines {
 /// The command line or a file is wrong (exit 2), or Terraform cannot plan.
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     let Command::Engines(engines) = command;
-    let ended = look_and_tell(session, engines).await;
+    let ended = observe_and_report(session, engines).await;
     if let Err(error) = &ended {
         answer::end_of_failure(session, error.exit())?;
     }
     ended
 }
 
-async fn look_and_tell(session: &Session, engines: &Engines) -> Result<Exit, CommandError> {
+async fn observe_and_report(session: &Session, engines: &Engines) -> Result<Exit, CommandError> {
     let layout = Layout { file: engines.file.clone(), ..Layout::default() };
     let target = cluster::resolve_network(session, engines.name.as_deref(), &layout)?;
     let network = &target.network;
@@ -99,21 +99,25 @@ mod planned {
     }
 }
 
-fn with_model(network: &Network, told: &Told, target: &cluster::NetworkTarget) -> Result<Comparison, CommandError> {
-    if told.side == Side::Snapshot {
+fn with_model(
+    network: &Network,
+    reported: &Reported,
+    target: &cluster::NetworkTarget,
+) -> Result<Comparison, CommandError> {
+    if reported.side == Side::Snapshot {
         return Err(CommandError::usage("a snapshot is of a cluster, not of an engine")
             .hint("hold it against the specification: kvctl verify --from snapshot FILE")
             .hint("or against another file: kvctl compare engines --from FILE --with FILE"));
     }
     let account = target.pinned.as_ref().map(|place| place.account.as_str());
-    let wanted = comparison::wanted(network, &told.reading, account);
-    Ok(comparison::engines(&wanted, &told.reading, told.side))
+    let desired = comparison::desired(network, &reported.reading, account);
+    Ok(comparison::engines(&desired, &reported.reading, reported.side))
 }
 
 /// Two files about one cluster; accounts are hidden in both, because snapshots do not tell them.
-fn files(network: &Network, first: &Told, second: &Told) -> Comparison {
+fn files(network: &Network, first: &Reported, second: &Reported) -> Comparison {
     let (first, second) = (first.without_account(), second.without_account());
-    let model = Graph::wanted(&comparison::wanted(network, &first.reading, None));
+    let model = Graph::desired(&comparison::desired(network, &first.reading, None));
     let graph = Graph::of_reading(&first.reading, Some(&model));
     comparison::compare(&graph, first.side, &second.reading, second.side)
 }

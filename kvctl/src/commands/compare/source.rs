@@ -14,12 +14,12 @@ use crate::error::CommandError;
 use crate::state::read_bounded;
 
 /// What a file tells, and what kind of file it is.
-pub(super) struct Told {
+pub(super) struct Reported {
     pub(super) reading: Reading,
     pub(super) side: Side,
 }
 
-impl Told {
+impl Reported {
     /// The same with made-up accounts, as in a saved snapshot.
     pub(super) fn without_account(&self) -> Self {
         let Reading { snapshot, details, notes } = &self.reading;
@@ -32,7 +32,7 @@ impl Told {
 ///
 /// # Errors
 /// There is none, or it is of no kind that is known.
-pub(super) fn read(path: &Path, network: &Network) -> Result<Told, CommandError> {
+pub(super) fn read(path: &Path, network: &Network) -> Result<Reported, CommandError> {
     let bytes = read_bounded(path, MAX_BYTES as u64)?;
     let bytes = bytes.ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))?;
     let text = String::from_utf8(bytes).unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn read(path: &Path, network: &Network) -> Result<Told, CommandError>
 ///
 /// # Errors
 /// It is none.
-pub(super) fn planned(text: &str, network: &Network) -> Result<Told, CommandError> {
+pub(super) fn planned(text: &str, network: &Network) -> Result<Reported, CommandError> {
     parse(text, network).map_err(|error| CommandError::failed("what Terraform planned cannot be used").because(&error))
 }
 
@@ -65,17 +65,17 @@ enum ReadError {
     Snapshot(#[from] infra::verify::snapshot::LoadError),
 }
 
-fn parse(text: &str, network: &Network) -> Result<Told, ReadError> {
+fn parse(text: &str, network: &Network) -> Result<Reported, ReadError> {
     if is_snapshot(text) {
         let reading = Reading { snapshot: Snapshot::load(text)?, notes: Vec::new(), details: Details::default() };
-        return Ok(Told { reading, side: Side::Snapshot });
+        return Ok(Reported { reading, side: Side::Snapshot });
     }
     let reading = terraform::read(text, network)?;
     let side = match reading.snapshot.source {
         Source::TerraformPlan => Side::TerraformPlan,
         Source::TerraformState | Source::Live { .. } => Side::TerraformState,
     };
-    Ok(Told { reading, side })
+    Ok(Reported { reading, side })
 }
 
 /// Snapshots have a number where Terraform has `format_version`.

@@ -31,7 +31,7 @@ pub(super) struct Cluster {
 
 /// What one endpoint says of itself.
 #[derive(Serialize)]
-struct Look<'a> {
+struct Observation<'a> {
     endpoint: &'a str,
     /// None if it does not answer.
     cluster: Option<ClusterDocument>,
@@ -55,31 +55,31 @@ impl Cluster {
         match pass {
             Pass::Enter { cookie } => entrance(&cookie),
             Pass::File(path) => ui::file(&path, ui::Server::Kvctl).unwrap_or_default(),
-            Pass::Looks => {
-                let looks = join_all(self.each.iter().map(look)).await;
-                json_answer(StatusCode::OK, &json!({ "name": self.name, "looks": looks }))
+            Pass::Observations => {
+                let observations = join_all(self.each.iter().map(observe)).await;
+                json_answer(StatusCode::OK, &json!({ "name": self.name, "looks": observations }))
             }
             Pass::Loads => {
                 let loads = join_all(self.each.iter().map(Client::load)).await;
                 let loads: Vec<_> = loads.into_iter().filter_map(Result::ok).collect();
                 json_answer(StatusCode::OK, &json!({ "loads": loads }))
             }
-            Pass::Cluster => told(self.any.cluster().await),
-            Pass::Nodes => told(self.any.nodes().await.map(|nodes| json!({ "nodes": nodes }))),
-            Pass::Ring => told(self.any.ring().await),
-            Pass::RingHistory => told(self.any.ring_history().await.map(|epochs| json!({ "epochs": epochs }))),
-            Pass::Partitions => told(self.any.partitions().await),
-            Pass::Explain(key) => told(self.any.explain(&key, Options::default()).await),
+            Pass::Cluster => reported(self.any.cluster().await),
+            Pass::Nodes => reported(self.any.nodes().await.map(|nodes| json!({ "nodes": nodes }))),
+            Pass::Ring => reported(self.any.ring().await),
+            Pass::RingHistory => reported(self.any.ring_history().await.map(|epochs| json!({ "epochs": epochs }))),
+            Pass::Partitions => reported(self.any.partitions().await),
+            Pass::Explain(key) => reported(self.any.explain(&key, Options::default()).await),
         }
     }
 }
 
-async fn look(client: &Client) -> Look<'_> {
+async fn observe(client: &Client) -> Observation<'_> {
     let endpoint = client.endpoints().first().map_or("", String::as_str);
     let (cluster, metrics, ready) = tokio::join!(client.cluster(), client.metrics(), client.readyz());
     let unready = ready.ok().filter(|probe| !probe.ok).map(|probe| failed_checks(&probe.text));
     let error = cluster.as_ref().err().map(ToString::to_string);
-    Look { endpoint, cluster: cluster.ok(), metrics: metrics.ok(), unready, error }
+    Observation { endpoint, cluster: cluster.ok(), metrics: metrics.ok(), unready, error }
 }
 
 /// The reasons of a probe's checks that failed.
@@ -95,7 +95,7 @@ fn entrance(cookie: &str) -> Answer {
     answer
 }
 
-fn told(answer: Result<impl Serialize, Error>) -> Answer {
+fn reported(answer: Result<impl Serialize, Error>) -> Answer {
     match answer {
         Ok(document) => json_answer(StatusCode::OK, &document),
         Err(Error::Refused { problem, .. }) => {
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_failed_checks_are_told() {
+    fn only_failed_checks_are_reported() {
         let text = "[+]store ok\n[-]ring failed: no ring was formed yet\n[-]quorum failed\nreadyz check failed\n";
         assert_eq!(failed_checks(text), "no ring was formed yet; quorum failed");
     }

@@ -37,7 +37,7 @@ pub(super) enum Pass {
     /// A file of the page, by its path.
     File(String),
     /// What every node says.
-    Looks,
+    Observations,
     /// What every node was asked in the last hour.
     Loads,
     Cluster,
@@ -110,7 +110,7 @@ fn route(path: &str, query: Option<&str>) -> Option<Pass> {
         return (query == Some("explain=true")).then(|| Pass::Explain(key.into_owned()));
     }
     let pass = match path {
-        "/looks.json" => Pass::Looks,
+        "/looks.json" => Pass::Observations,
         "/loads.json" => Pass::Loads,
         "/v1/cluster" => Pass::Cluster,
         "/v1/nodes" => Pass::Nodes,
@@ -206,7 +206,7 @@ mod tests {
             assert_eq!(route(path, query), expected, "{path} {query:?}");
         };
         check("/ui/", None, Some(Pass::File("/ui/".to_owned())));
-        check("/looks.json", None, Some(Pass::Looks));
+        check("/looks.json", None, Some(Pass::Observations));
         check("/loads.json", None, Some(Pass::Loads));
         check("/v1/partitions", None, Some(Pass::Partitions));
         check("/v1/partitions", Some("x=1"), None);

@@ -53,10 +53,10 @@ pub struct Dashboard {
 pub async fn run(session: &Session, dashboard: &Dashboard) -> Result<Exit, CommandError> {
     let (name, context) = way(session, dashboard.name.as_deref())?;
     let cluster = Cluster::new(name, &session.client_of(&context, TIMEOUT)?);
-    let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, dashboard.port.unwrap_or(0)));
-    let bound = async { TcpListener::bind(wanted).await.and_then(|listener| Ok((listener.local_addr()?, listener))) };
+    let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, dashboard.port.unwrap_or(0)));
+    let bound = async { TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener))) };
     let (address, listener) = bound.await.map_err(|error| {
-        CommandError::failed(format!("cannot listen on {wanted}")).because(&error).hint("choose another --port")
+        CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
     })?;
     let (gate, began) = (Gate::new(address.port()), clock::monotonic_now());
     tell(session, &cluster, &gate)?;

@@ -24,7 +24,7 @@ const PREFIX: &str = "kvctl.drill";
 const KEYS: usize = 8;
 /// Pause after a failure, so that clients of a dead node do not spin.
 const AFTER_FAILURE: Duration = Duration::from_millis(20);
-/// How long keys may take to be read at the end before they count as lost: the cluster is level by then.
+/// How long keys may take to be read at the end before they count as lost: the cluster is in sync by then.
 const LAST_READS: Duration = Duration::from_secs(15);
 
 /// A load that runs until it is told to stop.

@@ -1,6 +1,6 @@
-//! `kvctl drill`: breaks nodes of a cluster on purpose, measures what clients notice, mends them, judges.
+//! `kvctl drill`: breaks nodes of a cluster on purpose, measures what clients notice, repairs them, judges.
 //!
-//! Broken nodes are mended on every way out: done, failed, Ctrl-C once or twice. What is done to them is the provider's,
+//! Broken nodes are repaired on every way out: done, failed, Ctrl-C once or twice. What is done to them is the provider's,
 //! how it is judged is in `drill`; the rules of a roll decide whether it may begin.
 
 mod load;
@@ -57,13 +57,13 @@ pub struct Drill {
     /// How long it stays so
     #[arg(long = "for", value_name = "DURATION", default_value = "10s", value_parser = units::duration)]
     pub lasts: Duration,
-    /// How long is measured before, and after the cluster is level again
+    /// How long is measured before, and after the cluster is in sync again
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = units::duration)]
     pub margin: Duration,
     /// Clients, one request in flight each
     #[arg(short, long, value_name = "N", default_value_t = 16)]
     pub connections: usize,
-    /// Longest time until the cluster is level again
+    /// Longest time until the cluster is in sync again
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = units::duration)]
     pub timeout: Duration,
     /// Do it even if keys cannot be used meanwhile
@@ -163,24 +163,24 @@ impl<'a> Plan<'a> {
             return Err(CommandError::usage(format!("connections: 1 to {MAX_CONNECTIONS}")));
         }
         let last = topology.nodes().last().expect("invariant: a topology has nodes");
-        let zone: (&str, Belongs) = ("zone", |node, wanted| node.zone.as_str() == wanted);
-        let node: (&str, Belongs) = ("node", |node, wanted| node.name.as_str() == wanted);
+        let zone: (&str, Belongs) = ("zone", |node, desired| node.zone.as_str() == desired);
+        let node: (&str, Belongs) = ("node", |node, desired| node.name.as_str() == desired);
         let (default, kinds) = match command {
             Command::ZoneLoss(_) => (last.zone.as_str(), vec![zone]),
             Command::NodeLoss(_) => (last.name.as_str(), vec![node]),
             Command::Partition(_) => (last.zone.as_str(), vec![zone, node]),
         };
-        let wanted = drill.target.as_deref().unwrap_or(default);
+        let desired = drill.target.as_deref().unwrap_or(default);
         for (kind, belongs) in &kinds {
-            let nodes = topology.nodes().iter().filter(|node| belongs(node, wanted));
+            let nodes = topology.nodes().iter().filter(|node| belongs(node, desired));
             let nodes: Vec<NodeName> = nodes.map(|node| node.name.clone()).collect();
             if !nodes.is_empty() {
                 let how = if fault == Fault::Crash { "the loss" } else { "the isolation" };
-                return Ok(Self { drill, fault, what: format!("{how} of {kind} {wanted}"), nodes });
+                return Ok(Self { drill, fault, what: format!("{how} of {kind} {desired}"), nodes });
             }
         }
         let kinds: Vec<&str> = kinds.iter().map(|(kind, _)| *kind).collect();
-        let message = format!("there is no {} {wanted} in cluster {}", kinds.join(" or "), topology.cluster());
+        let message = format!("there is no {} {desired} in cluster {}", kinds.join(" or "), topology.cluster());
         Err(CommandError::usage(message).hint("see: kvctl node list"))
     }
 
@@ -199,8 +199,8 @@ async fn refuse_unsafe(machines: &impl Breaking, plan: &Plan<'_>) -> Result<(), 
     let consent = Consent { outage: plan.drill.accept_outage, ..Consent::default() };
     let deadline = clock::monotonic_now() + limits.settle;
     loop {
-        let look = machines.observe().await;
-        let mut reasons = forbids(&look, &plan.nodes, false, consent, &limits);
+        let observation = machines.observe().await;
+        let mut reasons = forbids(&observation, &plan.nodes, false, consent, &limits);
         if plan.drill.accept_outage {
             reasons.retain(|reason| !matches!(reason, UnsafeReason::Quorum { .. } | UnsafeReason::Copies { .. }));
         }
@@ -217,7 +217,7 @@ async fn refuse_unsafe(machines: &impl Breaking, plan: &Plan<'_>) -> Result<(), 
     }
 }
 
-/// Before, during, after. Whatever happens, what was broken is mended.
+/// Before, during, after. Whatever happens, what was broken is repaired.
 async fn course(
     session: &Session,
     machines: &impl Breaking,
@@ -238,17 +238,17 @@ async fn course(
     if broken.is_ok() {
         pass(session, &task, "broken", plan.drill.lasts).await;
     }
-    moments.mended = load.now();
-    let mended = machines.mend().await;
-    let done = broken.and_then(|done| mended.map(|()| done)).inspect_err(|_| task.failed("")).map_err(failed)?;
+    moments.repaired = load.now();
+    let repaired = machines.repair().await;
+    let done = broken.and_then(|done| repaired.map(|()| done)).inspect_err(|_| task.failed("")).map_err(failed)?;
     if session.interruption.asked() {
-        task.failed("interrupted; the nodes are mended");
-        return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("the nodes are mended"));
+        task.failed("interrupted; the nodes are repaired");
+        return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("the nodes are repaired"));
     }
-    moments.level = level(session, machines, &task, plan.drill.timeout).await.then(|| load.now());
-    pass(session, &task, "level again", plan.drill.margin).await;
+    moments.in_sync = in_sync(session, machines, &task, plan.drill.timeout).await.then(|| load.now());
+    pass(session, &task, "in sync again", plan.drill.margin).await;
     moments.ended = load.now();
-    task.done("mended");
+    task.done("repaired");
     Ok((moments, done))
 }
 
@@ -262,11 +262,11 @@ async fn pass(session: &Session, task: &Task, what: &str, duration: Duration) {
 }
 
 /// Waits until nothing is wrong with the cluster any more.
-async fn level(session: &Session, machines: &impl Breaking, task: &Task, patience: Duration) -> bool {
+async fn in_sync(session: &Session, machines: &impl Breaking, task: &Task, patience: Duration) -> bool {
     let deadline = clock::monotonic_now() + patience;
     while clock::monotonic_now() < deadline && !session.interruption.asked() {
-        let look = machines.observe().await;
-        match forbids(&look, &[], false, Consent::default(), &Limits::default()).first() {
+        let observation = machines.observe().await;
+        match forbids(&observation, &[], false, Consent::default(), &Limits::default()).first() {
             None => return true,
             Some(reason) => task.waiting(&reason.to_string()),
         }

@@ -30,14 +30,15 @@ struct Document<'a> {
     nodes: Vec<String>,
     done: &'a str,
     reasons: &'a [String],
-    seconds_until_level: Option<f64>,
+    #[serde(rename = "seconds_until_level")]
+    seconds_until_in_sync: Option<f64>,
     clients: usize,
     phases: &'a Phases,
 }
 
 pub(super) fn show(session: &Session, drilled: &Drilled<'_>) -> Result<(), CommandError> {
     let Drilled { plan, done, phases, moments, verdict, reasons } = drilled;
-    let until_level = moments.level.map(|level| level.saturating_sub(moments.mended).as_secs_f64());
+    let until_in_sync = moments.in_sync.map(|in_sync| in_sync.saturating_sub(moments.repaired).as_secs_f64());
     if session.machine() {
         return session.ui.json(&Document {
             verdict: *verdict,
@@ -45,7 +46,7 @@ pub(super) fn show(session: &Session, drilled: &Drilled<'_>) -> Result<(), Comma
             nodes: plan.nodes.iter().map(ToString::to_string).collect(),
             done,
             reasons,
-            seconds_until_level: until_level,
+            seconds_until_in_sync: until_in_sync,
             clients: plan.drill.connections,
             phases,
         });
@@ -59,9 +60,9 @@ pub(super) fn show(session: &Session, drilled: &Drilled<'_>) -> Result<(), Comma
     let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(row);
     let headings = ["", "requests", "failed at broken nodes", "failed elsewhere", "p99 ms", "longest silence ms"];
     session.ui.line(table(headings, &rows))?;
-    let level =
-        until_level.map_or("not level again yet".to_owned(), |seconds| format!("level again after {seconds:.1} s"));
-    session.ui.line(format!("{done}; {level}"))
+    let in_sync = until_in_sync
+        .map_or("not in sync again yet".to_owned(), |seconds| format!("in sync again after {seconds:.1} s"));
+    session.ui.line(format!("{done}; {in_sync}"))
 }
 
 fn row((when, phase): (&str, &Phase)) -> [String; 6] {

@@ -55,8 +55,8 @@ pub(super) async fn run(session: &Session, delete: &Delete) -> Result<Exit, Comm
     let (client, options) = (delete.carried.client(session)?, delete.carried.options());
     let when = condition::when(false, delete.if_match.as_deref());
     // Programs get the answer alone, and do not wait for a read. One that fails says nothing about the key.
-    let is_told = when.is_none() && !session.machine() && !session.settings.quiet;
-    let was_missing = is_told && matches!(client.get(&key, options).await, Ok(None));
+    let is_reported = when.is_none() && !session.machine() && !session.settings.quiet;
+    let was_missing = is_reported && matches!(client.get(&key, options).await, Ok(None));
     let receipt = match when {
         None => client.delete(&key, options).await?,
         Some(when) => condition::receipt(client.delete_if(&key, options, &when, None).await?)?,

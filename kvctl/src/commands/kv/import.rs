@@ -16,7 +16,7 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 
 /// Mistakes that are told; the others are only counted.
-const MAX_TOLD: usize = 20;
+const MAX_REPORTED: usize = 20;
 
 /// Store keys from lines of JSON.
 #[derive(Debug, clap::Args)]
@@ -37,12 +37,12 @@ pub struct Import {
     pub dry_run: bool,
 }
 
-/// What a look through the lines found.
+/// What an observation through the lines found.
 #[derive(Default)]
 struct Checked {
     keys: u64,
     wrong: u64,
-    told: Vec<String>,
+    reported: Vec<String>,
     skipped: BTreeSet<String>,
 }
 
@@ -53,7 +53,10 @@ pub(super) async fn run(session: &Session, import: &Import) -> Result<Exit, Comm
     let checked = check(&file).map_err(unreadable)?;
     if checked.wrong > 0 {
         let message = format!("{} lines of {name} are wrong; nothing was changed", checked.wrong);
-        return Err(checked.told.iter().fold(CommandError::usage(message), |error, told| error.hint(told.as_str())));
+        return Err(checked
+            .reported
+            .iter()
+            .fold(CommandError::usage(message), |error, reported| error.hint(reported.as_str())));
     }
     if !checked.skipped.is_empty() {
         session.ui.warn(format!("fields that are not known are left out: {:?}", checked.skipped));
@@ -79,12 +82,12 @@ fn check(file: &File) -> io::Result<Checked> {
         match Line::read(line) {
             Ok((_, skipped)) => {
                 checked.keys += 1;
-                checked.skipped.extend(skipped.into_iter().take(MAX_TOLD.saturating_sub(checked.skipped.len())));
+                checked.skipped.extend(skipped.into_iter().take(MAX_REPORTED.saturating_sub(checked.skipped.len())));
             }
             Err(error) => {
                 checked.wrong += 1;
-                if checked.told.len() < MAX_TOLD {
-                    checked.told.push(format!("line {}: {error}", lines.number));
+                if checked.reported.len() < MAX_REPORTED {
+                    checked.reported.push(format!("line {}: {error}", lines.number));
                 }
             }
         }

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_told_in_words() {
+    fn a_change_is_reported_in_words() {
         let shares = [("a1", 16, 8), ("a2", 0, 8), ("b1", 16, 16)];
         insta::assert_snapshot!(in_words(&begun(&shares, None)), @r"
         8 copies of partitions move: a1 16 → 8, a2 0 → 8
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_how_far_a_change_is() {
+    fn it_is_reported_how_far_a_change_is() {
         let (mut ring, _) = ring(&[&["a1", "b1", "c1"], &["a2", "b1", "c1"], &["a1", "b1", "c1"], &["a1", "b1", "c1"]]);
         ring.change = Some(change(&[(0, "a1", "a2"), (2, "a1", "a2")], &[]));
         let begun = begun(&[("a1", 16, 8), ("a2", 0, 8)], None);

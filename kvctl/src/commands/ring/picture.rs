@@ -105,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_told() {
-        let told = change(&tests::change(&[(7, "a1", "a2"), (8, "a1", "a2"), (9, "b1", "b2")], &["a1", "b1"]));
-        insta::assert_snapshot!(told.join("\n"), @r"
+    fn a_change_is_reported() {
+        let reported = change(&tests::change(&[(7, "a1", "a2"), (8, "a1", "a2"), (9, "b1", "b2")], &["a1", "b1"]));
+        insta::assert_snapshot!(reported.join("\n"), @r"
         3 copies of partitions are on their way: a1 → a2 2, b1 → b2 1
         to leave the ring: a1, b1
         ");

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loss_is_told_by_partitions() {
+    fn the_loss_is_reported_by_partitions() {
         let lost = ["a1", "b1", "c2"].map(str::to_owned).into();
         let recovery =
             RecoveryResponse { forced: false, epoch: 3, lost, partitions: 256, at_risk: 96, without_copy: 32 };

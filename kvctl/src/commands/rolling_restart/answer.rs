@@ -146,11 +146,11 @@ fn refused(reasons: &[UnsafeReason]) -> Vec<String> {
 /// Shows what would be done.
 pub(super) fn outlook(
     session: &Session,
-    look: &Observation,
+    observation: &Observation,
     journal: &Journal,
     limits: &Limits,
 ) -> Result<Exit, CommandError> {
-    let (batches, reasons) = order::foresee(look, journal, limits);
+    let (batches, reasons) = order::foresee(observation, journal, limits);
     let exit = if reasons.is_empty() { Exit::Ok } else { Exit::Refused };
     let (verdict, tone) = if reasons.is_empty() { ("SAFE", Tone::Good) } else { ("REFUSED", Tone::Bad) };
     let document = Outlook { verdict, reasons: &reasons, batches: &batches, exit_code: exit as u8 };
@@ -163,7 +163,7 @@ pub(super) fn outlook(
                 false => refused(&reasons).join("\n         "),
             };
             session.ui.advise(format!("{}  {text}", session.ui.paint(tone, verdict)))?;
-            session.ui.line(rows(look, &batches))?;
+            session.ui.line(rows(observation, &batches))?;
         }
     }
     Ok(exit)
@@ -171,7 +171,7 @@ pub(super) fn outlook(
 
 /// What holds at every moment of the roll.
 fn promise(journal: &Journal, batches: &[Impact]) -> String {
-    let at_once = match journal.wish.budget {
+    let at_once = match journal.options.budget {
         Budget::Nodes(1) => "one node at a time".to_owned(),
         Budget::Nodes(count) => format!("{count} nodes of a zone at a time"),
         Budget::Zone => "a whole zone at a time".to_owned(),
@@ -189,13 +189,14 @@ fn promise(journal: &Journal, batches: &[Impact]) -> String {
     )
 }
 
-fn rows(look: &Observation, batches: &[Impact]) -> String {
+fn rows(observation: &Observation, batches: &[Impact]) -> String {
     let names = |nodes: &[NodeName]| match nodes {
         [] => "-".to_owned(),
         nodes => nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
     };
     let row = |(at, batch): (usize, &Impact)| {
-        let zone = batch.nodes.first().and_then(|node| look.zone(node)).map(ToString::to_string).unwrap_or_default();
+        let zone =
+            batch.nodes.first().and_then(|node| observation.zone(node)).map(ToString::to_string).unwrap_or_default();
         let left = format!("{} of {}", batch.left.len(), batch.of);
         let partitions = batch.partitions.to_string();
         [(at + 1).to_string(), names(&batch.nodes), zone, partitions, left, names(&batch.left)]
@@ -211,7 +212,7 @@ mod tests {
     use super::*;
     use crate::rolling::change::Change;
     use crate::rolling::gate::Gate;
-    use crate::rolling::journal::Wish;
+    use crate::rolling::journal::Options;
 
     fn name(text: &str) -> NodeName {
         text.parse().expect("a name")
@@ -219,9 +220,9 @@ mod tests {
 
     fn said(done: &[&str], end: &End) -> String {
         let left = ["a1", "b1", "c1"].into_iter().filter(|node| !done.contains(node)).map(name).collect();
-        let mut journal = Journal::new("roll".to_owned(), String::new(), Change::default(), Wish::default(), left);
+        let mut journal = Journal::new("roll".to_owned(), String::new(), Change::default(), Options::default(), left);
         journal.done = done.iter().map(|node| name(node)).collect();
-        let slowest = Some((vec![name("a1")], Gate::Level, Duration::from_millis(2100)));
+        let slowest = Some((vec![name("a1")], Gate::InSync, Duration::from_millis(2100)));
         let tally = Tally { failed_probes: 0, slowest };
         let exit = exit(end, journal.is_untouched());
         format!("{}  {}\nexit {}", verdict(exit, end).0, text(&journal, &tally, end, 21.4), exit as u8)
@@ -230,7 +231,7 @@ mod tests {
     #[test]
     fn the_verdict_comes_first_and_the_next_command_last() {
         insta::assert_snapshot!(said(&["a1", "b1", "c1"], &End::Done), @r"
-        DONE  3 nodes in 21 s; 0 failed probes; slowest: a1 level (2.1 s)
+        DONE  3 nodes in 21 s; 0 failed probes; slowest: a1 in sync (2.1 s)
         exit 0
         ");
         let away = UnsafeReason::Silent { node: name("a1"), why: "its process 41233 is gone".to_owned() };

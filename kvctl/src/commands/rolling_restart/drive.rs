@@ -37,7 +37,7 @@ pub(super) struct Run<'a, D> {
     began: Instant,
     /// What is on disk as far as we know; nothing if we have no journal there.
     written: Option<Journal>,
-    told_interruption: bool,
+    reported_interruption: bool,
     /// What the lease rests on.
     ground: Option<Ground>,
 }
@@ -48,13 +48,24 @@ impl<'a, D: Driver> Run<'a, D> {
         folder: &'a Folder,
         driver: &'a D,
         machine: Machine,
-        look: &Observation,
+        observation: &Observation,
     ) -> Self {
         let lease = Lease { id: machine.journal().id.clone(), holder: notes::holder() };
-        let screen = Screen::new(session, look);
+        let screen = Screen::new(session, observation);
         let begun = Some(machine.journal()).filter(|journal| !journal.is_untouched());
         let (began, written) = (clock::monotonic_now(), begun.cloned());
-        Self { session, folder, driver, machine, screen, lease, began, written, told_interruption: false, ground: None }
+        Self {
+            session,
+            folder,
+            driver,
+            machine,
+            screen,
+            lease,
+            began,
+            written,
+            reported_interruption: false,
+            ground: None,
+        }
     }
 
     fn now(&self) -> Duration {
@@ -93,9 +104,9 @@ impl<'a, D: Driver> Run<'a, D> {
 
     async fn work(&mut self) -> Result<End, CommandError> {
         loop {
-            let look = self.driver.observe().await;
+            let observation = self.driver.observe().await;
             self.heed_interruption();
-            let decision = self.machine.next(self.now(), &look);
+            let decision = self.machine.next(self.now(), &observation);
             self.write()?;
             if !self.screen.take(self.machine.events()) {
                 // Nobody reads us any more; that is no reason to leave a node half-way.
@@ -129,10 +140,10 @@ impl<'a, D: Driver> Run<'a, D> {
     }
 
     fn heed_interruption(&mut self) {
-        if !self.session.interruption.asked() || self.told_interruption {
+        if !self.session.interruption.asked() || self.reported_interruption {
             return;
         }
-        self.told_interruption = true;
+        self.reported_interruption = true;
         self.machine.interrupt();
         let nodes = self.machine.journal().batch.iter().flat_map(Batch::names);
         let nodes: Vec<String> = nodes.map(|node| node.to_string()).collect();

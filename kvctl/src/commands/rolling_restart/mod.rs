@@ -26,7 +26,7 @@ use crate::provider::local::roll::Machines;
 use crate::provider::local::{kept, launch};
 use crate::rolling::change::Change;
 use crate::rolling::driver::Driver;
-use crate::rolling::journal::{Journal, Wish};
+use crate::rolling::journal::{Journal, Options};
 use crate::rolling::limits::Limits;
 use crate::rolling::machine::Machine;
 use crate::rolling::observation::Observation;
@@ -60,20 +60,20 @@ pub struct RollingRestart {
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = units::duration)]
     pub timeout: Duration,
     /// How long a node must serve without a fault before the next one is touched; 0s compares no latencies
-    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = units::duration)]
-    pub dwell: Duration,
+    #[arg(long = "dwell", value_name = "DURATION", default_value = "3s", value_parser = units::duration)]
+    pub soak: Duration,
     /// Accept that keys of one or two copies cannot be used while their node restarts; asks for the cluster's name
     #[arg(long)]
     pub accept_outage: bool,
     /// What the nodes get.
     #[command(flatten)]
-    pub wanted: Wanted,
+    pub desired: Desired,
 }
 
 /// What the nodes get with the restart. The first node tries it; if that does not come up well, it is taken back.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Changes, tried on one node first")]
-pub struct Wanted {
+pub struct Desired {
     /// Another program of the daemon
     #[arg(long, value_name = "PATH")]
     pub upgrade: Option<PathBuf>,
@@ -85,7 +85,7 @@ pub struct Wanted {
     pub certs: bool,
 }
 
-impl Wanted {
+impl Desired {
     fn change(&self) -> Change {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         Change {
@@ -127,7 +127,7 @@ fn change(
     unfinished: Option<&Journal>,
     keep: fn(&Folder, &Change) -> Result<Change, kept::Error>,
 ) -> Result<Change, CommandError> {
-    let change = asked.wanted.change();
+    let change = asked.desired.change();
     match unfinished {
         Some(journal) if asked.resume || asked.abandon => return Ok(journal.change.clone()),
         _ if asked.dry_run => return Ok(change),
@@ -152,8 +152,8 @@ impl<D: Driver> Roll<'_, D> {
     /// # Errors
     /// Options and what is unfinished do not go together, or the journal cannot be written.
     pub(super) async fn run(&self, unfinished: Option<Journal>, change: Change) -> Result<Exit, CommandError> {
-        let limits = Limits { back: self.asked.timeout, dwell: self.asked.dwell, ..Limits::default() };
-        let look = self.driver.observe().await;
+        let limits = Limits { back: self.asked.timeout, soak: self.asked.soak, ..Limits::default() };
+        let observation = self.driver.observe().await;
         let machine = match unfinished {
             Some(journal) if self.asked.abandon => Machine::abandoning(journal, limits),
             Some(journal) if self.asked.resume => Machine::new(journal, limits),
@@ -162,33 +162,33 @@ impl<D: Driver> Roll<'_, D> {
             }
             Some(journal) if !self.asked.dry_run => return Err(refuse_another(self.folder, &journal)),
             _ => {
-                let journal = self.journal(&look, change)?;
+                let journal = self.journal(&observation, change)?;
                 if self.asked.dry_run {
-                    return answer::outlook(self.session, &look, &journal, &limits);
+                    return answer::outlook(self.session, &observation, &journal, &limits);
                 }
                 self.confirm()?;
                 Machine::new(journal, limits)
             }
         };
-        drive::Run::new(self.session, self.folder, self.driver, machine, &look).run().await
+        drive::Run::new(self.session, self.folder, self.driver, machine, &observation).run().await
     }
 
-    fn journal(&self, look: &Observation, change: Change) -> Result<Journal, CommandError> {
+    fn journal(&self, observation: &Observation, change: Change) -> Result<Journal, CommandError> {
         let asked = self.asked;
-        let nodes = self.chosen(look)?;
-        let wish = Wish {
+        let nodes = self.chosen(observation)?;
+        let options = Options {
             budget: asked.max_unavailable,
             accept_outage: asked.accept_outage,
             start_stopped: change != Change::default() || !asked.nodes.is_empty(),
         };
-        Ok(Journal::new(notes::new_id()?, notes::now(), change, wish, nodes))
+        Ok(Journal::new(notes::new_id()?, notes::now(), change, options, nodes))
     }
 
     /// The nodes that are asked for, in order.
-    fn chosen(&self, look: &Observation) -> Result<Vec<NodeName>, CommandError> {
+    fn chosen(&self, observation: &Observation) -> Result<Vec<NodeName>, CommandError> {
         let RollingRestart { nodes, zones, .. } = self.asked;
         let known = self.driver.nodes();
-        let zone_of = |node: &NodeName| look.zone(node);
+        let zone_of = |node: &NodeName| observation.zone(node);
         if let Some(node) = nodes.iter().find(|node| !known.contains(node)) {
             return Err(CommandError::usage(format!("there is no node {node}")).hint("see: kvctl node list"));
         }
@@ -198,7 +198,7 @@ impl<D: Driver> Roll<'_, D> {
         let all = nodes.is_empty() && zones.is_empty();
         let asked_for =
             |node: &NodeName| all || nodes.contains(node) || zone_of(node).is_some_and(|zone| zones.contains(zone));
-        Ok(order::arrange(look, known.into_iter().filter(asked_for).collect()))
+        Ok(order::arrange(observation, known.into_iter().filter(asked_for).collect()))
     }
 
     /// A roll asks nothing, because nobody shall notice it; an outage is noticed.

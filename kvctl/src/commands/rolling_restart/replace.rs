@@ -17,7 +17,7 @@ use crate::provider::aws::roll::Instances;
 use crate::rolling::change::Change;
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::event::End;
-use crate::rolling::journal::{Batch, Journal, Wish};
+use crate::rolling::journal::{Batch, Journal, Options};
 use crate::rolling::limits::Limits;
 use crate::rolling::machine::Machine;
 use crate::rolling::observation::Observation;
@@ -66,11 +66,13 @@ pub(in crate::commands) async fn run(
     patience: Duration,
     replace: impl AsyncFn(&NodeName) -> Result<bool, CommandError>,
 ) -> Result<(), CommandError> {
-    let wish = Wish { start_stopped: true, ..Wish::default() };
+    let options = Options { start_stopped: true, ..Options::default() };
     let mut journal = match notes::load(&target.folder)? {
         Some(journal) if replaces(&journal) => journal,
         Some(journal) => return Err(super::unfinished(&journal)),
-        None => Journal::new(format!("{MARK}{}", notes::new_id()?), notes::now(), Change::default(), wish, Vec::new()),
+        None => {
+            Journal::new(format!("{MARK}{}", notes::new_id()?), notes::now(), Change::default(), options, Vec::new())
+        }
     };
     let instances = RefCell::new(Rc::new(cluster::instances(session, target, &Change::default()).await?));
     let driver = Replacing { session, target, instances, replace };
@@ -80,7 +82,7 @@ pub(in crate::commands) async fn run(
     let held = journal.batch.iter().flat_map(Batch::names).filter(|node| !outdated.contains(node));
     journal.left = order::arrange(&observation, held.chain(outdated.iter().cloned()).collect());
     let usual = Limits::default();
-    let limits = Limits { back: patience, dwell: usual.dwell.div_f64(session.settings.aws.haste), ..usual };
+    let limits = Limits { back: patience, soak: usual.soak.div_f64(session.settings.aws.haste), ..usual };
     let mut run = drive::Run::new(session, &target.folder, &driver, Machine::new(journal, limits), &observation);
     let end = run.finish(GO_ON).await;
     driver.instances().leave().await;

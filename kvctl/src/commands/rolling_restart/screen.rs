@@ -27,9 +27,9 @@ pub(super) struct Screen<'a> {
 }
 
 impl<'a> Screen<'a> {
-    pub(super) fn new(session: &'a Session, look: &Observation) -> Self {
+    pub(super) fn new(session: &'a Session, observation: &Observation) -> Self {
         let progress = session.ui.progress();
-        let (task, preflight) = (Some(progress.task("preflight")), Some(facts(look)));
+        let (task, preflight) = (Some(progress.task("preflight")), Some(facts(observation)));
         Self { session, progress, task, preflight, passed: Vec::new(), waiting: String::new(), failure: None }
     }
 
@@ -108,10 +108,10 @@ fn seconds(millis: u64) -> String {
 }
 
 /// What a person looks at before a roll, in one line.
-fn facts(look: &Observation) -> String {
-    let reports: Vec<_> = look.answering().map(|(_, report)| report).collect();
-    let answering = format!("{} of {} nodes answer", reports.len(), look.nodes.len());
-    let epoch = look.ring.as_ref().map_or("no ring".to_owned(), |ring| format!("epoch {}", ring.epoch));
+fn facts(observation: &Observation) -> String {
+    let reports: Vec<_> = observation.answering().map(|(_, report)| report).collect();
+    let answering = format!("{} of {} nodes answer", reports.len(), observation.nodes.len());
+    let epoch = observation.ring.as_ref().map_or("no ring".to_owned(), |ring| format!("epoch {}", ring.epoch));
     let hints: u64 = reports.iter().flat_map(|report| report.hints.values()).sum();
     let clocks: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
     let spread = clocks.iter().max().zip(clocks.iter().min()).map(|(most, least)| (most - least) / 1000 + 1);

@@ -12,7 +12,7 @@ use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
 use super::super::kept::{Changed, Kept};
-use super::told;
+use super::reported;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::{self, Clients};
@@ -57,14 +57,14 @@ pub(super) async fn run(session: &Session, kept: &Kept, rotate: &Rotate) -> Resu
     let change = kept.change(session, &Changed::Tokens).await?;
     secrets::write_tokens(folder, &entries)?;
     if name == ADMIN_TOKEN {
-        let asked = told(&change.take_up(session).await?);
+        let asked = reported(&change.take_up(session).await?);
         known_to_all(kept, &token).await?;
         secrets::write_admin_token(folder, &token)?;
         session.ui.note(format!("{asked}; kvctl uses the new token, other machines need a copy of its file"));
     } else {
         // Before anything can go wrong on the way: it is kept nowhere.
         super::show(session, name, role, &token)?;
-        session.ui.note(format!("this is the only time it is shown; {}", told(&change.take_up(session).await?)));
+        session.ui.note(format!("this is the only time it is shown; {}", reported(&change.take_up(session).await?)));
     }
     let old = format!("{name}{PREVIOUS}");
     if !rotate.end_old {
@@ -177,27 +177,28 @@ mod tests {
     fn rotated(mut entries: Vec<Entry>, name: &str, own: &str) -> Result<Vec<(String, &'static str)>, String> {
         replace(&mut entries, name, hash("new"), Some(hash(own))).map_err(|error| error.render())?;
         let secret = |entry: &Entry| ["new", "one", "two", "lost"].into_iter().find(|one| hash(one) == entry.hash);
-        let mut told: Vec<_> = entries.iter().filter_map(|entry| Some((entry.name.clone(), secret(entry)?))).collect();
-        told.sort();
-        Ok(told)
+        let mut reported: Vec<_> =
+            entries.iter().filter_map(|entry| Some((entry.name.clone(), secret(entry)?))).collect();
+        reported.sort();
+        Ok(reported)
     }
 
     #[test]
     fn both_tokens_are_accepted_until_the_old_one_is_revoked() {
-        let names = |told: &[(&str, &'static str)]| -> Result<Vec<(String, &'static str)>, String> {
-            Ok(told.iter().map(|(name, secret)| ((*name).to_owned(), *secret)).collect())
+        let names = |reported: &[(&str, &'static str)]| -> Result<Vec<(String, &'static str)>, String> {
+            Ok(reported.iter().map(|(name, secret)| ((*name).to_owned(), *secret)).collect())
         };
-        let told = rotated(vec![entry("kvctl", "one"), entry("bob", "two")], "kvctl", "one");
-        assert_eq!(told, names(&[("bob", "two"), ("kvctl", "new"), ("kvctl.previous", "one")]));
-        let told = rotated(vec![entry("kvctl", "one"), entry("bob", "two")], "bob", "one");
-        assert_eq!(told, names(&[("bob", "new"), ("bob.previous", "two"), ("kvctl", "one")]));
-        let told = rotated(vec![entry("shop@shop/", "one")], "shop", "two");
-        assert_eq!(told, names(&[("shop.previous@shop/", "one"), ("shop@shop/", "new")]), "for the same keys");
+        let reported = rotated(vec![entry("kvctl", "one"), entry("bob", "two")], "kvctl", "one");
+        assert_eq!(reported, names(&[("bob", "two"), ("kvctl", "new"), ("kvctl.previous", "one")]));
+        let reported = rotated(vec![entry("kvctl", "one"), entry("bob", "two")], "bob", "one");
+        assert_eq!(reported, names(&[("bob", "new"), ("bob.previous", "two"), ("kvctl", "one")]));
+        let reported = rotated(vec![entry("shop@shop/", "one")], "shop", "two");
+        assert_eq!(reported, names(&[("shop.previous@shop/", "one"), ("shop@shop/", "new")]), "for the same keys");
         // Cut off before kvctl had the new one: nobody has it, and the old one is still in use.
-        let told = rotated(vec![entry("kvctl.previous", "one"), entry("kvctl", "lost")], "kvctl", "one");
-        assert_eq!(told, names(&[("kvctl", "new"), ("kvctl.previous", "one")]));
-        let told = rotated(vec![entry("kvctl.previous", "one"), entry("kvctl", "two")], "kvctl", "two");
-        insta::assert_snapshot!(told.expect_err("one is still accepted"), @r"
+        let reported = rotated(vec![entry("kvctl.previous", "one"), entry("kvctl", "lost")], "kvctl", "one");
+        assert_eq!(reported, names(&[("kvctl", "new"), ("kvctl.previous", "one")]));
+        let reported = rotated(vec![entry("kvctl.previous", "one"), entry("kvctl", "two")], "kvctl", "two");
+        insta::assert_snapshot!(reported.expect_err("one is still accepted"), @r"
         error: the token that kvctl had before is still accepted
                nothing was changed; once nobody uses it: kvctl token revoke kvctl.previous
         ");

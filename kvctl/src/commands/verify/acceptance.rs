@@ -71,7 +71,7 @@ impl Consent {
         if !self.waivers.is_empty() {
             let waived = waive::apply(report, &self.waivers, &source::now()).map_err(|error| {
                 CommandError::usage(error.to_string())
-                    .hint("see all checks: kvctl explain; mend waivers in cluster.yaml")
+                    .hint("see all checks: kvctl explain; repair waivers in cluster.yaml")
             })?;
             let unused = waived.unused.iter().map(|one| match &one.resource {
                 Some(resource) => format!("{} for {resource}", one.check),
@@ -145,7 +145,7 @@ mod tests {
             because: Vec::new(),
             intended: String::new(),
             fix: String::new(),
-            wanted: Vec::new(),
+            desired: Vec::new(),
             fingerprint: String::new(),
             things: Vec::new(),
             accepted: accepted.then_some(by),

@@ -1,4 +1,4 @@
-//! `kvctl verify --fix` and `--undo`: mending what was found, one step at a time, with a way back.
+//! `kvctl verify --fix` and `--undo`: repairing what was found, one step at a time, with a way back.
 //!
 //! The steps are the planner's, chosen by what the findings name; they are shown before anything is done. What each
 //! step takes away is written down before it goes. After each step everything is looked at and judged again: a flow that
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use infra::plan::{Action, Blocker, Opening, Plan, Risk};
-use infra::verify::fix::{Repair, open_ways, repair};
+use infra::verify::fix::{Repair, open_paths, repair};
 use infra::verify::render::Document;
 use infra::verify::snapshot::Snapshot;
 use infra::verify::undo::{MAX_BYTES, Record, Undo};
@@ -18,17 +18,17 @@ use kvnode::runtime::clock;
 
 use super::acceptance::{self, Consent};
 use super::source::{self, Seen, Subject, now};
-use super::{Verify, answer, wanted};
-use crate::commands::cluster::{Mending, NetworkTarget};
+use super::{Verify, answer, desired};
+use crate::commands::cluster::{NetworkTarget, Repairer};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::read_bounded;
 
 /// Looks before it is believed that a step made something worse: what was just changed may be seen late.
-const MAX_LOOKS: u32 = 4;
+const MAX_OBSERVATIONS: u32 = 4;
 /// First wait between such looks; doubles.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const OBSERVE_AGAIN: Duration = Duration::from_secs(1);
 /// Steps beyond those that were shown: one may have to be repeated after a lost reply.
 const SPARE_STEPS: usize = 4;
 
@@ -39,7 +39,7 @@ struct Judged {
     flows: BTreeSet<String>,
     document: Document,
     repair: Repair,
-    /// Whether the machines run with other ports than are wanted.
+    /// Whether the machines run with other ports than are desired.
     other_ports: bool,
     /// Whom the repair lets in that somebody shut out.
     openings: Vec<Opening>,
@@ -51,10 +51,10 @@ struct Run<'a> {
     target: &'a NetworkTarget,
     subject: &'a Subject,
     consent: &'a Consent,
-    mending: Mending<'a>,
+    repairer: Repairer<'a>,
 }
 
-/// Mends what was found.
+/// Repairs what was found.
 ///
 /// # Errors
 /// It is refused (exit 13), it stopped part-way (exit 14), or a step failed.
@@ -65,7 +65,7 @@ pub(super) async fn run(
     consent: &Consent,
 ) -> Result<Exit, CommandError> {
     let target = live(subject)?;
-    let mut run = Run { session, target, subject, consent, mending: Mending::begin(session, target).await? };
+    let mut run = Run { session, target, subject, consent, repairer: Repairer::begin(session, target).await? };
     let first = run.judge().await?;
     show(session, &first);
     refuse(&first.repair.plan)?;
@@ -81,10 +81,10 @@ pub(super) async fn run(
         return Ok(acceptance::exit(&first.document, verify.fail_on.into()));
     }
     if !session.settings.yes {
-        session.ui.confirm(&format!("Changes account {}", run.mending.account()), target.name.as_str())?;
+        session.ui.confirm(&format!("Changes account {}", run.repairer.account()), target.name.as_str())?;
     }
     let file = verify.undo_file.clone().unwrap_or_else(|| usual_file(target, &first.snapshot.taken));
-    let last = run.mend(first, &file).await?;
+    let last = run.repair(first, &file).await?;
     session.ui.note(format!("the way back: kvctl verify --undo {}", file.display()));
     answer::tell(session, &last.document)?;
     Ok(acceptance::exit(&last.document, verify.fail_on.into()))
@@ -97,13 +97,13 @@ pub(super) async fn run(
 pub(super) async fn undo(session: &Session, path: &Path, subject: &Subject) -> Result<Exit, CommandError> {
     let target = live(subject)?;
     let undo = read_undo(path)?;
-    let mut mending = Mending::begin(session, target).await?;
-    if undo.cluster != target.name.as_str() || undo.account != mending.account() {
+    let mut repairer = Repairer::begin(session, target).await?;
+    if undo.cluster != target.name.as_str() || undo.account != repairer.account() {
         let message = format!("{} is about {} in account {}", path.display(), undo.cluster, undo.account);
         return Err(CommandError::usage(message).hint("nothing was changed"));
     }
-    let snapshot = mending.look(now()).await?;
-    let drift = infra::verify::drift(&wanted::of(&target.network, account(target), &snapshot), &snapshot);
+    let snapshot = repairer.observe(now()).await?;
+    let drift = infra::verify::drift(&desired::of(&target.network, account(target), &snapshot), &snapshot);
     refuse(&drift)?;
     let plan = undo.plan(&snapshot.observed, &drift.ids);
     if plan.steps.is_empty() {
@@ -112,9 +112,9 @@ pub(super) async fn undo(session: &Session, path: &Path, subject: &Subject) -> R
     }
     session.ui.note(plan.listing());
     if !session.settings.yes {
-        session.ui.confirm(&format!("Changes account {}", mending.account()), target.name.as_str())?;
+        session.ui.confirm(&format!("Changes account {}", repairer.account()), target.name.as_str())?;
     }
-    mending.carry_out(&plan).await?;
+    repairer.carry_out(&plan).await?;
     session.ui.line(format!("{} steps are taken back", plan.steps.len()))?;
     Ok(Exit::Ok)
 }
@@ -129,7 +129,7 @@ fn live(subject: &Subject) -> Result<&NetworkTarget, CommandError> {
 fn show(session: &Session, judged: &Judged) {
     let plan = &judged.repair.plan;
     if !plan.steps.is_empty() {
-        session.ui.note(format!("{} steps would mend it, in this order:\n{}", plan.steps.len(), plan.listing()));
+        session.ui.note(format!("{} steps would repair it, in this order:\n{}", plan.steps.len(), plan.listing()));
     }
     for opening in &judged.openings {
         session.ui.note(format!("opens  {opening}"));
@@ -141,7 +141,7 @@ fn show(session: &Session, judged: &Judged) {
 
 /// Another engine, or somebody else's name, stands in the way.
 fn refuse(plan: &Plan) -> Result<(), CommandError> {
-    let writes = |one: &&Blocker| matches!(one, Blocker::OtherWriter { .. } | Blocker::Foreign { .. });
+    let writes = |one: &&Blocker| matches!(one, Blocker::OtherManager { .. } | Blocker::Foreign { .. });
     match plan.blockers.iter().find(writes) {
         Some(blocker) => Err(CommandError::new(Exit::Refused, blocker.to_string()).hint("nothing was changed")),
         None => Ok(()),
@@ -165,19 +165,19 @@ fn read_undo(path: &Path) -> Result<Undo, CommandError> {
 /// What a step made worse.
 fn worse(before: &Judged, after: &Judged) -> Vec<String> {
     let cut = before.flows.difference(&after.flows).map(|flow| format!("{flow} is cut"));
-    let (known, now) = (open_ways(&before.document.findings), open_ways(&after.document.findings));
+    let (known, now) = (open_paths(&before.document.findings), open_paths(&after.document.findings));
     cut.chain(now.difference(&known).map(|one| format!("{one} is open"))).collect()
 }
 
 impl Run<'_> {
     async fn judge(&self) -> Result<Judged, CommandError> {
-        let snapshot = self.mending.look(now()).await?;
-        let wanted = wanted::of(&self.target.network, account(self.target), &snapshot);
-        let drift = infra::verify::drift(&wanted, &snapshot);
-        let rows = infra::verify::matrix(&self.target.network, &snapshot, &wanted).into_iter();
+        let snapshot = self.repairer.observe(now()).await?;
+        let desired = desired::of(&self.target.network, account(self.target), &snapshot);
+        let drift = infra::verify::drift(&desired, &snapshot);
+        let rows = infra::verify::matrix(&self.target.network, &snapshot, &desired).into_iter();
         let passing = rows.filter(|row| row.must_pass && row.stop.is_none());
         let flows = passing.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
-        let document = self.consent.judge(self.subject, &Seen::of(snapshot.clone(), wanted))?.document;
+        let document = self.consent.judge(self.subject, &Seen::of(snapshot.clone(), desired))?.document;
         let open = document.findings.iter().filter(|one| one.accepted.is_none());
         let repair = repair(&drift, open, Risk::Disruptive);
         let outage = drift.outage(self.target.network.replicas());
@@ -187,9 +187,9 @@ impl Run<'_> {
     }
 
     /// Step by step, as it was shown.
-    async fn mend(&mut self, first: Judged, file: &Path) -> Result<Judged, CommandError> {
+    async fn repair(&mut self, first: Judged, file: &Path) -> Result<Judged, CommandError> {
         let shown: BTreeSet<String> = first.repair.plan.steps.iter().map(name).collect();
-        let mut undo = Undo::new(first.document.cluster.clone(), self.mending.account().to_owned());
+        let mut undo = Undo::new(first.document.cluster.clone(), self.repairer.account().to_owned());
         let mut last = first;
         for _ in 0..shown.len() + SPARE_STEPS {
             let next =
@@ -204,7 +204,7 @@ impl Run<'_> {
                 file,
                 &undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?,
             )?;
-            self.mending.carry_out(&next).await?;
+            self.repairer.carry_out(&next).await?;
             last = self.judged_after(&last, file).await?;
         }
         if last.repair.plan.steps.is_empty() {
@@ -215,14 +215,14 @@ impl Run<'_> {
 
     /// Judges after a step. What a step made worse ends it.
     async fn judged_after(&self, before: &Judged, file: &Path) -> Result<Judged, CommandError> {
-        let mut wait = LOOK_AGAIN;
-        for look in 1..=MAX_LOOKS {
+        let mut wait = OBSERVE_AGAIN;
+        for observation in 1..=MAX_OBSERVATIONS {
             let judged = self.judge().await?;
             let worse = worse(before, &judged);
             if worse.is_empty() {
                 return Ok(judged);
             }
-            if look == MAX_LOOKS {
+            if observation == MAX_OBSERVATIONS {
                 return Err(stopped(&format!("a step made something worse: {}", worse.join(", ")), file));
             }
             clock::sleep(wait).await;

@@ -9,25 +9,25 @@ use infra::processes::{Health, Observed};
 use infra::topology::{Node, Topology};
 use infra::verify::local::{self, Machine, Service, State};
 
-use crate::provider::local::{launch, observe, sockets, strangers};
+use crate::provider::local::{launch, observe, sockets, unauthenticated};
 use crate::state::{Folder, Saved};
 
 /// Looks once; dials only if asked to.
-pub(super) async fn look(folder: &Folder, saved: &Saved, topology: &Topology, probe: bool) -> Machine {
-    let observation = observe::observe(folder, saved, topology, launch::Machine::look()).await;
+pub(super) async fn observe(folder: &Folder, saved: &Saved, topology: &Topology, probe: bool) -> Machine {
+    let observation = observe::observe(folder, saved, topology, launch::Machine::observe()).await;
     let nodes = topology.nodes().iter().map(|node| {
         let (pid, state) = state(observation.nodes.get(&node.name));
-        local::Node { name: node.name.to_string(), sockets: wanted(node), pid, state }
+        local::Node { name: node.name.to_string(), sockets: desired(node), pid, state }
     });
-    let addresses: BTreeSet<_> = topology.nodes().iter().flat_map(wanted).map(|(_, address)| *address.ip()).collect();
+    let addresses: BTreeSet<_> = topology.nodes().iter().flat_map(desired).map(|(_, address)| *address.ip()).collect();
     Machine {
         nodes: nodes.collect(),
         sockets: sockets::bound(&addresses).map_err(|error| error.to_string()),
-        dials: if probe { Some(strangers::dial(folder, topology).await) } else { None },
+        dials: if probe { Some(unauthenticated::dial(folder, topology).await) } else { None },
     }
 }
 
-fn wanted(node: &Node) -> Vec<(Service, std::net::SocketAddrV4)> {
+fn desired(node: &Node) -> Vec<(Service, std::net::SocketAddrV4)> {
     vec![(Service::Api, node.api), (Service::Peer, node.peer), (Service::Gossip, node.gossip)]
 }
 

@@ -1,15 +1,15 @@
 //! `kvctl verify`: whether what exists is as intended, with evidence. The verdict comes first.
 //!
 //! `source` finds out what is looked at, `machine` looks at a cluster of this machine, `acceptance` applies thresholds
-//! and consent, `wanted` says what the intent comes to, `answer` writes it down, `watch` looks again. The judging is `infra::verify`'s; nothing is changed.
+//! and consent, `desired` says what the intent comes to, `answer` writes it down, `watch` looks again. The judging is `infra::verify`'s; nothing is changed.
 
 mod acceptance;
 mod answer;
+mod desired;
 #[cfg(feature = "aws")]
 mod fix;
 mod machine;
 mod source;
-mod wanted;
 mod watch;
 
 use std::path::PathBuf;
@@ -59,10 +59,10 @@ pub struct Verify {
     /// Look again and again and tell what has changed, until Ctrl-C
     #[arg(long)]
     pub watch: bool,
-    /// Time between two looks
+    /// Time between two observations
     #[arg(long, value_name = "DURATION", value_parser = units::duration, default_value = "30s", requires = "watch")]
     pub interval: Duration,
-    /// Mend what was found: shows the steps, makes what is missing before taking away what is too many, and looks again
+    /// Repair what was found: shows the steps, makes what is missing before taking away what is too many, and looks again
     /// after each step
     #[arg(long, conflicts_with_all = ["watch", "write_baseline", "undo"])]
     pub fix: bool,
@@ -91,7 +91,7 @@ pub enum What {
     Nacls,
     /// The intended flows end to end; of a local cluster its sockets
     Reachability,
-    /// Tags, names, the one writer; duplicates and orphans
+    /// Tags, names, the one manager; duplicates and orphans
     Tags,
     /// Flow logs, their group and role
     FlowLogs,
@@ -158,14 +158,14 @@ impl From<Threshold> for Severity {
 /// # Errors
 /// The command line or a file is wrong (exit 2), credentials do not do (exit 15), or nothing can be looked at.
 pub async fn run(session: &Session, verify: &Verify) -> Result<Exit, CommandError> {
-    let ended = look_and_tell(session, verify).await;
+    let ended = observe_and_report(session, verify).await;
     if let Err(error) = &ended {
         answer::end_of_failure(session, error.exit())?;
     }
     ended
 }
 
-async fn look_and_tell(session: &Session, verify: &Verify) -> Result<Exit, CommandError> {
+async fn observe_and_report(session: &Session, verify: &Verify) -> Result<Exit, CommandError> {
     let subject = source::find(session, verify)?;
     let consent = acceptance::Consent::read(verify, &subject)?;
     if let Some(path) = &verify.undo {
@@ -177,7 +177,7 @@ async fn look_and_tell(session: &Session, verify: &Verify) -> Result<Exit, Comma
     if verify.watch {
         return watch::run(session, verify, &subject, &consent).await;
     }
-    let seen = subject.look(session).await?;
+    let seen = subject.observe(session).await?;
     source::save(session, verify, &seen)?;
     let acceptance::Judged { document, notes } = consent.judge(&subject, &seen)?;
     acceptance::write_baseline(session, verify, &document)?;

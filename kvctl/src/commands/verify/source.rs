@@ -1,4 +1,4 @@
-//! What is verified: which cluster, as stated by what, seen through what. One look at it.
+//! What is verified: which cluster, as stated by what, seen through what. One observation of it.
 //!
 //! A topic that exists only in AWS means a cluster there, unless the command line says otherwise.
 
@@ -19,7 +19,7 @@ use kvnode::runtime::clock;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{Verify, machine, wanted};
+use super::{Verify, desired, machine};
 use crate::commands::cluster::{self, Layout, NetworkTarget, Provider};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -63,16 +63,16 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// What a look at AWS told.
+    /// What an observation of AWS told.
     #[cfg(feature = "aws")]
-    pub(super) fn of(snapshot: Snapshot, wanted: Vec<Resource>) -> Self {
+    pub(super) fn of(snapshot: Snapshot, desired: Vec<Resource>) -> Self {
         let (taken, calls) = (snapshot.taken.clone(), snapshot.calls);
-        Self { taken, calls, notes: Vec::new(), what: What::Snapshot { snapshot: Box::new(snapshot), wanted } }
+        Self { taken, calls, notes: Vec::new(), what: What::Snapshot { snapshot: Box::new(snapshot), desired } }
     }
 }
 
 enum What {
-    Snapshot { snapshot: Box<Snapshot>, wanted: Vec<Resource> },
+    Snapshot { snapshot: Box<Snapshot>, desired: Vec<Resource> },
     Machine(local::Machine),
 }
 
@@ -208,10 +208,10 @@ impl Subject {
     ///
     /// # Errors
     /// The source cannot be read.
-    pub(super) async fn look(&self, session: &Session) -> Result<Seen, CommandError> {
+    pub(super) async fn observe(&self, session: &Session) -> Result<Seen, CommandError> {
         match &self.cluster {
             Cluster::Local { folder, saved, topology, probe } => {
-                let machine = machine::look(folder, saved, topology, *probe).await;
+                let machine = machine::observe(folder, saved, topology, *probe).await;
                 Ok(Seen { taken: now(), calls: 0, notes: Vec::new(), what: What::Machine(machine) })
             }
             Cluster::Network(target) => {
@@ -222,9 +222,9 @@ impl Subject {
                     From::TerraformState(path) => terraform(path, &target.network, &Source::TerraformState)?,
                 };
                 let pinned = target.pinned.as_ref().map(|place| place.account.as_str());
-                let wanted = wanted::of(&target.network, pinned, &snapshot);
+                let desired = desired::of(&target.network, pinned, &snapshot);
                 let (taken, calls) = (snapshot.taken.clone(), snapshot.calls);
-                Ok(Seen { taken, calls, notes, what: What::Snapshot { snapshot: Box::new(snapshot), wanted } })
+                Ok(Seen { taken, calls, notes, what: What::Snapshot { snapshot: Box::new(snapshot), desired } })
             }
         }
     }
@@ -232,8 +232,8 @@ impl Subject {
     /// Judges what was seen.
     pub(super) fn judge(&self, seen: &Seen) -> Report {
         match (&seen.what, &self.cluster) {
-            (What::Snapshot { snapshot, wanted }, Cluster::Network(target)) => {
-                infra::verify::verify(&target.network, wanted, snapshot, &self.topics)
+            (What::Snapshot { snapshot, desired }, Cluster::Network(target)) => {
+                infra::verify::verify(&target.network, desired, snapshot, &self.topics)
             }
             (What::Machine(machine), _) => local::verify(machine, &self.topics),
             (What::Snapshot { .. }, Cluster::Local { .. }) => {

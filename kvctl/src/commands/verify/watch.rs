@@ -1,7 +1,7 @@
 //! `kvctl verify --watch`: look again and again, and tell only what has changed.
 //!
-//! A look that fails is told and counts as "could not be determined"; the next one may succeed. Ctrl-C ends it with the
-//! exit code of the last look.
+//! An observation that fails is told and counts as "could not be determined"; the next one may succeed. Ctrl-C ends it with the
+//! exit code of the last observation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::ui::Form;
 
-/// Shortest time between two looks: more would be throttled.
+/// Shortest time between two observations: more would be throttled.
 const SHORTEST: Duration = Duration::from_secs(1);
 
 /// A finding that came or went.
@@ -31,7 +31,7 @@ struct Change<'a> {
     finding: &'a Finding,
 }
 
-/// A look that failed.
+/// An observation that failed.
 #[derive(Serialize)]
 struct Blind<'a> {
     event: &'static str,
@@ -43,7 +43,7 @@ struct Blind<'a> {
 /// Watches until it is asked to end.
 ///
 /// # Errors
-/// It cannot be watched, or the first look fails.
+/// It cannot be watched, or the first observation fails.
 pub(super) async fn run(
     session: &Session,
     verify: &Verify,
@@ -57,15 +57,15 @@ pub(super) async fn run(
         return Err(CommandError::usage("--watch is for live and local clusters, every second at most"));
     }
     session.interruption.end_orderly();
-    let mut last = consent.judge(subject, &subject.look(session).await?)?.document;
+    let mut last = consent.judge(subject, &subject.observe(session).await?)?.document;
     let mut exit = acceptance::exit(&last, verify.fail_on.into());
     first(session, &last)?;
     while !ended(session, verify.interval).await {
-        let look = tokio::select! {
-            look = subject.look(session) => look,
+        let observation = tokio::select! {
+            observation = subject.observe(session) => observation,
             () = session.interruption.wait() => break,
         };
-        match look.and_then(|seen| consent.judge(subject, &seen)) {
+        match observation.and_then(|seen| consent.judge(subject, &seen)) {
             Ok(Judged { document, .. }) => {
                 changes(session, &last, &document)?;
                 exit = acceptance::exit(&document, verify.fail_on.into());
@@ -84,7 +84,7 @@ pub(super) async fn run(
     Ok(exit)
 }
 
-/// Waits for the next look; true if there is none.
+/// Waits for the next observation; true if there is none.
 async fn ended(session: &Session, interval: Duration) -> bool {
     tokio::select! {
         () = clock::sleep(interval) => false,
@@ -159,7 +159,7 @@ mod tests {
             because: vec!["sgr-1".to_owned()],
             intended: String::new(),
             fix: String::new(),
-            wanted: Vec::new(),
+            desired: Vec::new(),
             fingerprint: fingerprint.to_owned(),
             things: Vec::new(),
             accepted: None,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_came_and_went_is_told() {
+    fn only_what_came_and_went_is_reported() {
         let check = |before: &[&str], after: &[&str], new: &[&str], gone: &[&str]| {
             let findings = |names: &[&str]| names.iter().map(|name| finding(name)).collect::<Vec<_>>();
             let (before, mut after) = (findings(before), findings(after));

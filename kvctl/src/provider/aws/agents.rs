@@ -1,4 +1,4 @@
-//! Nodes of a cluster in AWS, reached through the agents on their machines: one script for all that are asked the same.
+//! Nodes of a cluster in AWS, reached through the agents on their instances: one script for all that are asked the same.
 //!
 //! It carries requests there and answers back, also those that come in pieces. What they mean is known elsewhere.
 
@@ -10,10 +10,10 @@ use infra::provider::aws::{Clients, Script, ScriptError};
 use infra::topology::NodeName;
 use kvnode::runtime::clock;
 
-use super::errand::{self, Answer, Correction, Request, Unreadable};
+use super::remote_command::{self, Answer, Correction, Request, Unreadable};
 use crate::provider::nodes::report::Asked;
 
-/// Longest time for questions on a machine: each has its own limits, and a new token takes seconds to be known.
+/// Longest time for questions on an instance: each has its own limits, and a new token takes seconds to be known.
 const ASK_LIMIT: Duration = Duration::from_secs(60);
 /// Longest time for a restart: a drain with the last writes and a closed store (90 s at most), and the way of a program
 /// from the bucket.
@@ -21,21 +21,21 @@ const RESTART_LIMIT: Duration = Duration::from_secs(300);
 
 /// Everything that one node answered.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Told {
+pub(super) struct Reported {
     /// In the order of the requests.
     pub(super) answers: Vec<Answer>,
-    /// What watches the machine's clock.
+    /// What watches the instance's clock.
     pub(super) correction: Option<Correction>,
     /// Around all of it, by our own clock.
     pub(super) asked: Asked,
 }
 
-/// Why a machine gave no answers.
+/// Why an instance gave no answers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Mute {
-    /// The cluster has no such machine.
-    #[error("it has no machine; kvctl cluster up makes one")]
-    NoMachine,
+    /// The cluster has no such instance.
+    #[error("it has no instance; kvctl cluster up makes one")]
+    NoInstance,
     /// Nothing was run there, or it failed.
     #[error(transparent)]
     Script(#[from] ScriptError),
@@ -44,16 +44,16 @@ pub(super) enum Mute {
     Unreadable(#[from] Unreadable),
 }
 
-/// What the pieces of a long answer are kept under: several commands of one kvctl never run on one machine within the
+/// What the pieces of a long answer are kept under: several commands of one kvctl never run on one instance within the
 /// same microsecond.
 fn id() -> String {
     format!("{:x}-{:x}", clock::wall_micros(), std::process::id())
 }
 
-/// The machines of a cluster's nodes, by the ids of their instances.
+/// The instances of a cluster's nodes, by the ids of their instances.
 pub(super) struct Agents<'a> {
     pub(super) clients: &'a Clients,
-    pub(super) machines: &'a BTreeMap<NodeName, Option<String>>,
+    pub(super) instances: &'a BTreeMap<NodeName, Option<String>>,
 }
 
 impl Agents<'_> {
@@ -63,29 +63,29 @@ impl Agents<'_> {
         nodes: impl IntoIterator<Item = &'a NodeName>,
         requests: &[Request],
         purpose: &str,
-    ) -> BTreeMap<NodeName, Result<Told, Mute>> {
+    ) -> BTreeMap<NodeName, Result<Reported, Mute>> {
         let (sent, id) = (clock::wall_micros(), id());
-        let text = errand::ask(self.clients.region(), &id, requests);
+        let text = remote_command::ask(self.clients.region(), &id, requests);
         let changes = requests.iter().any(Request::changes);
         let printed = self.run(nodes, Script { text: &text, purpose, limit: ASK_LIMIT, changes }).await;
         let id = &id;
-        let told = printed.into_iter().map(|(node, printed)| async move {
-            let told = match printed {
-                Ok(printed) => self.told(&node, &printed, id, sent).await,
+        let reported = printed.into_iter().map(|(node, printed)| async move {
+            let reported = match printed {
+                Ok(printed) => self.reported(&node, &printed, id, sent).await,
                 Err(mute) => Err(mute),
             };
-            (node, told)
+            (node, reported)
         });
-        join_all(told).await.into_iter().collect()
+        join_all(reported).await.into_iter().collect()
     }
 
     /// Has nodes take up tokens and certificates that were changed; whether each runs and has them.
     pub(super) async fn take_up<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a NodeName>,
-        changed: &errand::Changed,
+        changed: &remote_command::Changed,
     ) -> BTreeMap<NodeName, Result<bool, Mute>> {
-        let text = errand::take_up(self.clients.region(), changed);
+        let text = remote_command::take_up(self.clients.region(), changed);
         // Twice is as good as once, and late as good as now.
         let script = Script { text: &text, purpose: "kvctl: changed credentials", limit: ASK_LIMIT, changes: false };
         let printed = self.run(nodes, script).await;
@@ -99,7 +99,7 @@ impl Agents<'_> {
         lines: usize,
     ) -> BTreeMap<NodeName, Result<String, Mute>> {
         let id = id();
-        let text = errand::journal(self.clients.region(), &id, lines);
+        let text = remote_command::journal(self.clients.region(), &id, lines);
         let script = Script { text: &text, purpose: "kvctl: logs", limit: ASK_LIMIT, changes: false };
         let id = &id;
         let printed = self.run(nodes, script).await.into_iter().map(|(node, printed)| async move {
@@ -107,25 +107,25 @@ impl Agents<'_> {
                 Ok(printed) => self.whole(&node, &printed, id).await,
                 Err(mute) => Err(mute),
             };
-            (node, text.and_then(|text| Ok(errand::plain(&text)?)))
+            (node, text.and_then(|text| Ok(remote_command::plain(&text)?)))
         });
         join_all(printed).await.into_iter().collect()
     }
 
-    async fn told(&self, node: &NodeName, printed: &str, id: &str, sent: u64) -> Result<Told, Mute> {
+    async fn reported(&self, node: &NodeName, printed: &str, id: &str, sent: u64) -> Result<Reported, Mute> {
         let asked = Asked { sent, answered: clock::wall_micros() };
-        let (answers, correction) = errand::answers(&self.whole(node, printed, id).await?)?;
-        Ok(Told { answers, correction, asked })
+        let (answers, correction) = remote_command::answers(&self.whole(node, printed, id).await?)?;
+        Ok(Reported { answers, correction, asked })
     }
 
     /// Everything that a script had to tell, of which it printed the first piece.
     async fn whole(&self, node: &NodeName, printed: &str, id: &str) -> Result<String, Mute> {
-        let (size, first) = errand::first_piece(printed)?;
+        let (size, first) = remote_command::first_piece(printed)?;
         let mut text = first.to_owned();
         while text.len() < size {
-            let more = errand::more(self.clients.region(), id, text.len());
+            let more = remote_command::more(self.clients.region(), id, text.len());
             let script = Script { text: &more, purpose: "kvctl: more of an answer", limit: ASK_LIMIT, changes: false };
-            let printed = self.run([node], script).await.remove(node).unwrap_or(Err(Mute::NoMachine))?;
+            let printed = self.run([node], script).await.remove(node).unwrap_or(Err(Mute::NoInstance))?;
             let piece = printed.trim();
             if piece.is_empty() || text.len() + piece.len() > size {
                 return Err(Unreadable::Garbled.into());
@@ -138,14 +138,14 @@ impl Agents<'_> {
     /// Runs a script that restarts a node.
     pub(super) async fn restart(&self, node: &NodeName, text: &str) -> Result<(), Mute> {
         let script = Script { text, purpose: "kvctl: restart of a node", limit: RESTART_LIMIT, changes: true };
-        self.run([node], script).await.remove(node).unwrap_or(Err(Mute::NoMachine)).map(drop)
+        self.run([node], script).await.remove(node).unwrap_or(Err(Mute::NoInstance)).map(drop)
     }
 
-    /// Takes away what the questions needed on every machine; where that fails, root's token for root's node stays.
+    /// Takes away what the questions needed on every instance; where that fails, root's token for root's node stays.
     pub(super) async fn leave(&self) {
-        let text = errand::leave(self.clients.region());
+        let text = remote_command::leave(self.clients.region());
         let script = Script { text: &text, purpose: "kvctl: leaves", limit: ASK_LIMIT, changes: false };
-        self.run(self.machines.keys(), script).await;
+        self.run(self.instances.keys(), script).await;
     }
 
     async fn run<'a>(
@@ -153,14 +153,14 @@ impl Agents<'_> {
         nodes: impl IntoIterator<Item = &'a NodeName>,
         script: Script<'_>,
     ) -> BTreeMap<NodeName, Result<String, Mute>> {
-        let machine = |node: &NodeName| self.machines.get(node).cloned().flatten();
+        let instance = |node: &NodeName| self.instances.get(node).cloned().flatten();
         let places: Vec<(NodeName, Option<String>)> =
-            nodes.into_iter().map(|node| (node.clone(), machine(node))).collect();
-        let machines: Vec<String> = places.iter().filter_map(|(_, machine)| machine.clone()).collect();
-        let mut printed = self.clients.run_script(&machines, script).await;
-        let of = |(node, machine): (NodeName, Option<String>)| {
-            let printed = machine.and_then(|machine| printed.remove(&machine));
-            (node, printed.map_or(Err(Mute::NoMachine), |printed| printed.map_err(Mute::from)))
+            nodes.into_iter().map(|node| (node.clone(), instance(node))).collect();
+        let instances: Vec<String> = places.iter().filter_map(|(_, instance)| instance.clone()).collect();
+        let mut printed = self.clients.run_script(&instances, script).await;
+        let of = |(node, instance): (NodeName, Option<String>)| {
+            let printed = instance.and_then(|instance| printed.remove(&instance));
+            (node, printed.map_or(Err(Mute::NoInstance), |printed| printed.map_err(Mute::from)))
         };
         places.into_iter().map(of).collect()
     }

@@ -1,4 +1,4 @@
-//! session-manager-plugin, the program of AWS that is this machine's end of a session with a machine there.
+//! session-manager-plugin, the program of AWS that is this machine's end of a session with an instance there.
 //!
 //! It is looked for before anything is asked of AWS. What opens a session goes to it in its environment, never in an
 //! argument, which others of this machine could read. A tunnel ends with the value that stands for it.
@@ -67,7 +67,7 @@ impl Plugin {
         let path = search_path.iter().map(|folder| folder.join(NAME)).find(|path| path.is_file());
         let path = path.ok_or_else(|| {
             CommandError::usage(format!(
-                "{NAME} is not installed; only through it these machines can be reached from here"
+                "{NAME} is not installed; only through it these instances can be reached from here"
             ))
             .hint(get.clone())
             .hint("nothing was changed; without it: kvctl cluster status, kvctl logs, kvctl token list")
@@ -77,10 +77,10 @@ impl Plugin {
         let output = clock::until(clock::monotonic_now() + ANSWERS_WITHIN, command.output()).await.transpose();
         let cannot =
             |error: std::io::Error| CommandError::failed(format!("{} cannot be run", path.display())).because(&error);
-        let told = output.map_err(cannot)?.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
-        let told = told.unwrap_or_default();
-        if !is_new_enough(&told) {
-            return Err(CommandError::usage(format!("{} is too old ({told})", path.display())).hint(get));
+        let reported = output.map_err(cannot)?.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
+        let reported = reported.unwrap_or_default();
+        if !is_new_enough(&reported) {
+            return Err(CommandError::usage(format!("{} is too old ({reported})", path.display())).hint(get));
         }
         let (region, profile) = (region.to_owned(), profile.unwrap_or_default().to_owned());
         Ok(Self { path, region, profile, endpoint: endpoint.unwrap_or_default().to_owned() })

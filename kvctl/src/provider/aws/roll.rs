@@ -1,7 +1,7 @@
-//! Rolls a cluster in AWS: looks and acts through the agents on its machines, drains through the target group.
+//! Rolls a cluster in AWS: looks and acts through the agents on its instances, drains through the target group.
 //!
-//! It decides nothing: `rolling` does. What a node was is written down on its machine before it is touched. Secrets stay
-//! where they are: the machine makes itself a token, and fetches a certificate under its own role.
+//! It decides nothing: `rolling` does. What a node was is written down on its instance before it is touched. Secrets stay
+//! where they are: the instance makes itself a token, and fetches a certificate under its own role.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,22 +19,22 @@ use parking_lot::Mutex;
 
 use super::agents::{Agents, Mute};
 use super::clock::RunClock;
-use super::errand::{self, Answer, Request};
-use super::look::{self, Balance};
-use super::machines;
+use super::instances;
+use super::observation::{self, Balance};
+use super::remote_command::{self, Answer, Request};
 use crate::provider::nodes::lease::{self, Vote};
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::{Observation, Ring, Seen};
 use crate::state::{Folder, secrets};
 
-/// After a target was taken out: the load balancer's own machines learn of it within seconds, and send requests until
+/// After a target was taken out: the load balancer's own instances learn of it within seconds, and send requests until
 /// then.
 const NEWS_OF_TARGETS: Duration = Duration::from_secs(5);
 /// How long the key of a probe lives: nobody has to delete it.
 const PROBE_TTL: &str = "60000ms";
 
-/// What is needed to find the machines of a cluster.
+/// What is needed to find the instances of a cluster.
 pub struct Place {
     /// AWS, with the cluster's folder as its material.
     pub cloud: Aws,
@@ -43,7 +43,7 @@ pub struct Place {
     /// What it shall look like.
     pub network: Network,
     /// What that is made of; with the program as an object if there is another one to run.
-    pub wanted: Vec<Resource>,
+    pub desired: Vec<Resource>,
     /// How many times faster waits pass; 1 but in tests.
     pub haste: f64,
 }
@@ -51,10 +51,10 @@ pub struct Place {
 /// The nodes of a cluster in AWS, to be rolled.
 pub struct Instances {
     place: Place,
-    machines: machines::Ids,
+    instances: instances::Ids,
     /// The target group; none without a load balancer.
     group: Option<String>,
-    change: errand::Change,
+    change: remote_command::Change,
     /// Which operation this is: the id of its lease.
     operation: Mutex<String>,
     /// The last ring that was told, with the hash of its epoch: an epoch never changes.
@@ -64,36 +64,36 @@ pub struct Instances {
 fn accepted(node: &NodeName, answer: &Answer) -> Result<(), Failed> {
     match answer.status {
         200..300 => Ok(()),
-        _ => Err(Failed { reason: format!("{node}: {}", look::refusal(answer)) }),
+        _ => Err(Failed { reason: format!("{node}: {}", observation::refusal(answer)) }),
     }
 }
 
 impl Instances {
-    /// Finds the machines of a cluster. `settings` are those that the change adds.
+    /// Finds the instances of a cluster. `settings` are those that the change adds.
     ///
     /// # Errors
     /// AWS cannot be asked; nothing was changed.
     pub async fn find(place: Place, change: &Change, settings: Vec<u8>) -> Result<Self, Failure> {
         let kinds = [Kind::Instance, Kind::TargetGroup];
-        let seen = machines::look(&place.cloud, &kinds, &place.network, &place.wanted).await?;
-        let machines = machines::ids(&seen, &place.network);
+        let seen = instances::observe(&place.cloud, &kinds, &place.network, &place.desired).await?;
+        let instances = instances::ids(&seen, &place.network);
         let group = seen.of(Kind::TargetGroup).find(|found| found.cluster() == Some(place.network.cluster()));
         let group = group.map(|group| group.id.clone());
         let change = changed(&place, change, settings);
-        Ok(Self { place, machines, group, change, operation: Mutex::default(), ring: Mutex::default() })
+        Ok(Self { place, instances, group, change, operation: Mutex::default(), ring: Mutex::default() })
     }
 
-    /// Takes away what looks and acts needed on the machines; after the last of them.
+    /// Takes away what looks and acts needed on the instances; after the last of them.
     pub async fn leave(&self) {
         self.agents().leave().await;
     }
 
     fn agents(&self) -> Agents<'_> {
-        Agents { clients: self.place.cloud.clients(), machines: &self.machines }
+        Agents { clients: self.place.cloud.clients(), instances: &self.instances }
     }
 
     fn node(&self, name: &str) -> Result<&NodeName, Failed> {
-        let found = self.machines.keys().find(|node| node.as_str() == name);
+        let found = self.instances.keys().find(|node| node.as_str() == name);
         found.ok_or_else(|| Failed { reason: format!("there is no node {name}") })
     }
 
@@ -101,12 +101,12 @@ impl Instances {
     async fn balance(&self) -> Result<Balance, Failure> {
         let Some(group) = &self.group else { return Ok(None) };
         let targets = self.place.cloud.targets(group).await?;
-        Ok(Some(targets.iter().filter_map(look::target).collect()))
+        Ok(Some(targets.iter().filter_map(observation::target).collect()))
     }
 
     /// The ring as the node with the highest epoch tells it; if it went silent meanwhile, as the next one does.
     async fn ring(&self, nodes: &BTreeMap<NodeName, (ZoneName, Seen)>) -> Option<Ring> {
-        let mut tellers: Vec<_> = nodes.iter().filter_map(look::epoch).collect();
+        let mut tellers: Vec<_> = nodes.iter().filter_map(observation::epoch).collect();
         tellers.sort_by_key(|teller| std::cmp::Reverse(teller.0));
         for (epoch, hash, node) in tellers {
             let known = self.ring.lock().clone().filter(|(known, ring)| *known == hash && ring.epoch == epoch);
@@ -114,8 +114,8 @@ impl Instances {
                 return Some(ring);
             }
             let requests = [Request::get("/v1/partitions")];
-            let told = self.agents().ask([node], &requests, "kvctl: who holds what").await.remove(node);
-            if let Some(ring) = told.and_then(Result::ok).and_then(|told| look::ring(&told)) {
+            let reported = self.agents().ask([node], &requests, "kvctl: who holds what").await.remove(node);
+            if let Some(ring) = reported.and_then(Result::ok).and_then(|reported| observation::ring(&reported)) {
                 *self.ring.lock() = Some((hash, ring.clone()));
                 return Some(ring);
             }
@@ -125,8 +125,9 @@ impl Instances {
 
     /// What one node answers to one request, whatever that is.
     async fn request(&self, node: &NodeName, request: Request, purpose: &str) -> Result<Answer, Failed> {
-        let told = self.agents().ask([node], &[request], purpose).await.remove(node).unwrap_or(Err(Mute::NoMachine));
-        let answer = told.map_err(|mute| Failed::because(node.as_str(), &mute))?.answers.pop();
+        let reported =
+            self.agents().ask([node], &[request], purpose).await.remove(node).unwrap_or(Err(Mute::NoInstance));
+        let answer = reported.map_err(|mute| Failed::because(node.as_str(), &mute))?.answers.pop();
         answer.ok_or_else(|| Failed { reason: format!("{node} answered nothing") })
     }
 
@@ -167,20 +168,20 @@ impl Instances {
 
     /// Id of a node's registration with the load balancer.
     fn registration(&self, node: &NodeName) -> Option<String> {
-        let machine = self.machines.get(node)?.as_ref()?;
-        Some(format!("{}/{machine}/{}", self.group.as_ref()?, self.place.network.ports().api))
+        let instance = self.instances.get(node)?.as_ref()?;
+        Some(format!("{}/{instance}/{}", self.group.as_ref()?, self.place.network.ports().api))
     }
 
     /// A node's registration as a resource, with the ids that it refers to.
     fn target(&self, node: &NodeName) -> Option<(Resource, Ids)> {
-        let (group, machine) = (self.group.clone()?, self.machines.get(node)?.clone()?);
-        let mut registrations = self.place.wanted.iter().filter_map(|resource| match &resource.spec {
+        let (group, instance) = (self.group.clone()?, self.instances.get(node)?.clone()?);
+        let mut registrations = self.place.desired.iter().filter_map(|resource| match &resource.spec {
             Spec::TargetRegistration(spec) => Some((resource, spec)),
             _ => None,
         });
         let is_its = |instance: &Reference| instance.key().is_some_and(|key| key.role == node.as_str());
         let (resource, spec) = registrations.find(|(_, spec)| is_its(&spec.instance))?;
-        let pairs = [(spec.target_group.key(), group), (spec.instance.key(), machine)];
+        let pairs = [(spec.target_group.key(), group), (spec.instance.key(), instance)];
         let ids = pairs.into_iter().filter_map(|(key, id)| Some((key?.clone(), id))).collect();
         Some((resource.clone(), ids))
     }
@@ -196,13 +197,13 @@ impl Instances {
         }
         let operation = self.operation.lock().clone();
         let region = self.place.network.region();
-        let script = errand::restart(region, node.as_str(), &operation, &self.change, side == Side::Old);
+        let script = remote_command::restart(region, node.as_str(), &operation, &self.change, side == Side::Old);
         self.agents().restart(node, &script).await.map_err(|mute| Failed::because(node.as_str(), &mute))
     }
 
     /// Sends the program to the cluster's bucket, as `cluster up` does, unless it is there.
     async fn send_program(&self) -> Result<(), Failure> {
-        let Some((resource, object)) = program(&self.place.wanted).filter(|_| !self.change.sha256.is_empty()) else {
+        let Some((resource, object)) = program(&self.place.desired).filter(|_| !self.change.sha256.is_empty()) else {
             return Ok(());
         };
         let Reference::Key(bucket) = &object.bucket else { return Ok(()) };
@@ -213,7 +214,7 @@ impl Instances {
         Ok(())
     }
 
-    /// Makes a new certificate in the cluster's folder and puts it where the machine may fetch it.
+    /// Makes a new certificate in the cluster's folder and puts it where the instance may fetch it.
     async fn renew_certificate(&self, node: &NodeName) -> Result<(), Failed> {
         let network = &self.place.network;
         let address = network.nodes().iter().find(|other| other.name == *node).map(|node| node.address.to_string());
@@ -241,11 +242,12 @@ impl Instances {
             accepted(node, &written?)?;
         }
         let reads: Vec<Request> = nodes.iter().map(|node| Request::get(path(node))).collect();
-        for (reader, told) in self.agents().ask(nodes.iter().copied(), &reads, purpose).await {
-            let told = told.map_err(|mute| Failed::because(reader.as_str(), &mute))?;
-            for (writer, answer) in nodes.iter().zip(&told.answers) {
+        for (reader, reported) in self.agents().ask(nodes.iter().copied(), &reads, purpose).await {
+            let reported = reported.map_err(|mute| Failed::because(reader.as_str(), &mute))?;
+            for (writer, answer) in nodes.iter().zip(&reported.answers) {
                 if answer.status != 200 || answer.text() != format!("{writer} {value}") {
-                    let read = if answer.status == 200 { "something else".to_owned() } else { look::refusal(answer) };
+                    let read =
+                        if answer.status == 200 { "something else".to_owned() } else { observation::refusal(answer) };
                     return Err(Failed { reason: format!("{reader} read what {writer} wrote: {read}") });
                 }
             }
@@ -256,31 +258,31 @@ impl Instances {
     async fn ask_for_lease(&self, lease: &Lease, seconds: u32) -> Vec<(NodeName, Vote)> {
         let request = LeaseRequest { id: lease.id.clone(), holder: lease.holder.clone(), seconds };
         let body = serde_json::to_vec(&request).expect("invariant: texts and a number serialize");
-        let requests = [Request::post(errand::LEASE, Some(body))];
-        let told = self.agents().ask(self.machines.keys(), &requests, "kvctl: the operators' lease").await;
-        told.into_iter().map(|(node, told)| (node, look::vote(told))).collect()
+        let requests = [Request::post(remote_command::LEASE, Some(body))];
+        let reported = self.agents().ask(self.instances.keys(), &requests, "kvctl: the operators' lease").await;
+        reported.into_iter().map(|(node, reported)| (node, observation::vote(reported))).collect()
     }
 }
 
-/// The program among the wanted resources.
-fn program(wanted: &[Resource]) -> Option<(&Resource, &Object)> {
-    wanted.iter().find_map(|resource| match &resource.spec {
+/// The program among the desired resources.
+fn program(desired: &[Resource]) -> Option<(&Resource, &Object)> {
+    desired.iter().find_map(|resource| match &resource.spec {
         Spec::Object(object) => Some((resource, object)),
         _ => None,
     })
 }
 
-fn changed(place: &Place, change: &Change, settings: Vec<u8>) -> errand::Change {
-    let mut changed = errand::Change {
+fn changed(place: &Place, change: &Change, settings: Vec<u8>) -> remote_command::Change {
+    let mut changed = remote_command::Change {
         settings,
         certificate: change.certificates,
         parameters: place.network.parameter("").trim_end_matches('/').to_owned(),
-        ..errand::Change::default()
+        ..remote_command::Change::default()
     };
     if change.program.is_some()
-        && let Some((_, object)) = program(&place.wanted)
+        && let Some((_, object)) = program(&place.desired)
     {
-        let bucket = place.wanted.iter().find(|resource| object.bucket == Reference::Key(resource.key.clone()));
+        let bucket = place.desired.iter().find(|resource| object.bucket == Reference::Key(resource.key.clone()));
         changed.bucket = bucket.map(|bucket| bucket.name.clone()).unwrap_or_default();
         (changed.object, changed.sha256) = (object.path.clone(), object.sha256.clone());
     }
@@ -291,9 +293,9 @@ impl Driver for Instances {
     async fn observe(&self) -> Observation {
         let requests = [Request::get("/v1/cluster"), Request::get("/readyz?verbose"), Request::get("/metrics")];
         let agents = self.agents();
-        let look = agents.ask(self.machines.keys(), &requests, "kvctl: a look at a node");
-        let (told, balance) = tokio::join!(look, self.balance());
-        let seen = look::seen(told, &balance, &self.machines);
+        let observation = agents.ask(self.instances.keys(), &requests, "kvctl: a look at a node");
+        let (reported, balance) = tokio::join!(observation, self.balance());
+        let seen = observation::seen(reported, &balance, &self.instances);
         let zone = |name: &NodeName| self.place.network.nodes().iter().find(|node| node.name == *name);
         let nodes: BTreeMap<_, _> = seen
             .into_iter()
@@ -322,6 +324,6 @@ impl Driver for Instances {
     }
 
     fn nodes(&self) -> Vec<NodeName> {
-        self.machines.keys().cloned().collect()
+        self.instances.keys().cloned().collect()
     }
 }

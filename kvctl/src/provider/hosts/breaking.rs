@@ -1,8 +1,8 @@
-//! Breaks nodes on hosts for a drill, and mends them.
+//! Breaks nodes on hosts for a drill, and repairs them.
 //!
 //! A crash is SIGKILL, and systemd is kept from starting the node again. A cut is a table of nftables of its own, for
 //! the ports between nodes alone: ssh and the API stay, so that clients see what a cut-off node answers. Before a host
-//! is broken it sets itself a timer that mends it, should nobody come back. Nothing of a drill outlives a reboot.
+//! is broken it sets itself a timer that repairs it, should nobody come back. Nothing of a drill outlives a reboot.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use infra::hosts::Host;
 use infra::topology::NodeName;
 
 use super::roll::Machines;
-use super::ssh::Errand;
+use super::ssh::RemoteCommand;
 use crate::drill::fault::{Breaking, Fault};
 use crate::rolling::driver::Failed;
 
 /// Longest time for breaking a host: a greeting and some calls of systemd.
 const BREAK_LIMIT: Duration = Duration::from_secs(60);
-/// Longest time for mending one.
-const MEND_LIMIT: Duration = Duration::from_secs(60);
-/// How long after the drill's time a host mends itself: the slowest host may have been broken so much later.
+/// Longest time for repairing one.
+const REPAIR_LIMIT: Duration = Duration::from_secs(60);
+/// How long after the drill's time a host repairs itself: the slowest host may have been broken so much later.
 const SPARE: Duration = Duration::from_secs(90);
 
 /// Sets the timer: after `$1` the host does `$2`. One that an earlier drill left is replaced.
@@ -60,31 +60,31 @@ table inet kvstore_drill {
     }
 }
 RULES";
-/// A host that was mended while it was being broken (a second Ctrl-C) has no timer any more: it is mended once more.
-const UNLESS_MENDED: &str = "
+/// A host that was repaired while it was being broken (a second Ctrl-C) has no timer any more: it is repaired once more.
+const UNLESS_REPAIRED: &str = "
 systemctl is-active --quiet kvstore-drill.timer || exec sh -c \"$2\"";
-/// Mends either fault, and calls the timer off first, by which one that is still being broken learns of it. The timer
+/// Repairs either fault, and calls the timer off first, by which one that is still being broken learns of it. The timer
 /// itself does the same. systemd would replace names in braces here: there are none.
-const MEND: &str = "
+const REPAIR: &str = "
 PATH=$PATH:/usr/sbin:/sbin
 systemctl stop kvstore-drill.timer 2>/dev/null
 if nft list table inet kvstore_drill >/dev/null 2>&1; then nft delete table inet kvstore_drill || exit 1; fi
 exec systemctl start kvnode.service";
 
-const MENDING: Errand<'static> =
-    Errand { what: "be mended", script: MEND, arguments: &[], input: None, limit: MEND_LIMIT };
+const REPAIRING: RemoteCommand<'static> =
+    RemoteCommand { what: "be repaired", script: REPAIR, arguments: &[], input: None, limit: REPAIR_LIMIT };
 
 fn script(fault: Fault) -> String {
     match fault {
-        Fault::Crash => [SET_TIMER, CRASH, UNLESS_MENDED].concat(),
-        Fault::Cut => [NEEDS, SET_TIMER, CUT, UNLESS_MENDED].concat(),
+        Fault::Crash => [SET_TIMER, CRASH, UNLESS_REPAIRED].concat(),
+        Fault::Cut => [NEEDS, SET_TIMER, CUT, UNLESS_REPAIRED].concat(),
     }
 }
 
 /// Its arguments on a host that shall be broken for so long.
 fn arguments(host: &Host, lasts: Duration) -> [String; 4] {
-    let mends_itself = format!("{}s", lasts.saturating_add(SPARE).as_secs());
-    [mends_itself, MEND.to_owned(), host.node.peer.port().to_string(), host.node.gossip.port().to_string()]
+    let repairs_itself = format!("{}s", lasts.saturating_add(SPARE).as_secs());
+    [repairs_itself, REPAIR.to_owned(), host.node.peer.port().to_string(), host.node.gossip.port().to_string()]
 }
 
 impl Machines {
@@ -92,16 +92,21 @@ impl Machines {
         let host = self.find(node.as_str())?;
         let (script, arguments) = (script(fault), arguments(host, lasts));
         let arguments = arguments.each_ref().map(String::as_str);
-        let errand =
-            Errand { what: "be broken", script: &script, arguments: &arguments, input: None, limit: BREAK_LIMIT };
-        // Written down before it is so: what may be broken is mended.
+        let remote_command = RemoteCommand {
+            what: "be broken",
+            script: &script,
+            arguments: &arguments,
+            input: None,
+            limit: BREAK_LIMIT,
+        };
+        // Written down before it is so: what may be broken is repaired.
         self.broken.lock().insert(node.clone());
-        self.ssh.run(host, &errand).await.map(drop).map_err(|error| Failed::because("the drill", &error))
+        self.ssh.run(host, &remote_command).await.map(drop).map_err(|error| Failed::because("the drill", &error))
     }
 
-    async fn mend_one(&self, node: &NodeName) -> Result<(), Failed> {
-        let mended = self.ssh.run(self.find(node.as_str())?, &MENDING).await;
-        mended.map_err(|error| Failed::because("not mended yet; a host out of reach does it by itself", &error))?;
+    async fn repair_one(&self, node: &NodeName) -> Result<(), Failed> {
+        let repaired = self.ssh.run(self.find(node.as_str())?, &REPAIRING).await;
+        repaired.map_err(|error| Failed::because("not repaired yet; a host out of reach does it by itself", &error))?;
         self.broken.lock().remove(node);
         Ok(())
     }
@@ -118,9 +123,9 @@ impl Breaking for Machines {
         })
     }
 
-    async fn mend(&self) -> Result<(), Failed> {
+    async fn repair(&self) -> Result<(), Failed> {
         let broken: BTreeSet<NodeName> = self.broken.lock().clone();
-        join_all(broken.iter().map(|node| self.mend_one(node))).await.into_iter().collect()
+        join_all(broken.iter().map(|node| self.repair_one(node))).await.into_iter().collect()
     }
 }
 
@@ -130,7 +135,7 @@ impl Drop for Machines {
     fn drop(&mut self) {
         for node in std::mem::take(&mut *self.broken.lock()) {
             if let Ok(host) = self.find(node.as_str()) {
-                self.ssh.tell(host, MEND);
+                self.ssh.tell(host, REPAIR);
             }
         }
     }

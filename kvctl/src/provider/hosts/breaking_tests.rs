@@ -29,23 +29,23 @@ fn done(failing: &str, script: &str) -> (bool, String) {
     let made = Command::new("/bin/sh").current_dir(&folder).args(["-c", MAKE, "sh", PROGRAM]).status();
     assert!(made.expect("a shell").success());
     let hosts = Hosts::parse(Draft::example(&infra::topology::Draft::default().zones)).expect("possible");
-    let told = folder.path().join("told");
+    let reported = folder.path().join("told");
     let status = Command::new("/bin/sh")
         .args(["-c", script, "kvctl"])
         .args(arguments(&hosts.hosts()[0], Duration::from_secs(10)))
         .env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()))
-        .env("TOLD", &told)
+        .env("TOLD", &reported)
         .env("FAILING", failing)
         .status()
         .expect("a shell");
-    (status.success(), std::fs::read_to_string(told).expect("something was done"))
+    (status.success(), std::fs::read_to_string(reported).expect("something was done"))
 }
 
 #[test]
 fn a_crash_has_its_timer_first_and_stays() {
-    let (well, told) = done("", &script(Fault::Crash));
-    assert!(well, "{told}");
-    insta::assert_snapshot!(told, @r"
+    let (well, reported) = done("", &script(Fault::Crash));
+    assert!(well, "{reported}");
+    insta::assert_snapshot!(reported, @r"
     systemctl stop kvstore-drill.timer
     systemd-run --quiet --collect --unit=kvstore-drill --on-active=100s --timer-property=AccuracySec=1s sh -c MEND
     systemctl kill --signal=KILL kvnode.service
@@ -56,33 +56,33 @@ fn a_crash_has_its_timer_first_and_stays() {
 
 #[test]
 fn a_cut_closes_the_ports_between_nodes_alone() {
-    let (well, told) = done("", &script(Fault::Cut));
-    assert!(well, "{told}");
+    let (well, reported) = done("", &script(Fault::Cut));
+    assert!(well, "{reported}");
     for rule in ["tcp dport 7946 drop", "tcp sport 7946 drop", "udp dport 7947 drop", "udp sport 7947 drop"] {
-        assert_eq!(told.matches(rule).count(), 2, "in and out: {told}");
+        assert_eq!(reported.matches(rule).count(), 2, "in and out: {reported}");
     }
-    assert_eq!(told.matches(" drop\n").count(), 8, "nothing else: {told}");
-    let timer = told.find("systemd-run").expect("a timer");
-    assert!(timer < told.find("nft -f -").expect("rules"), "{told}");
+    assert_eq!(reported.matches(" drop\n").count(), 8, "nothing else: {reported}");
+    let timer = reported.find("systemd-run").expect("a timer");
+    assert!(timer < reported.find("nft -f -").expect("rules"), "{reported}");
 }
 
 #[test]
-fn nothing_is_broken_that_would_not_mend_itself() {
+fn nothing_is_broken_that_would_not_repair_itself() {
     for fault in [Fault::Crash, Fault::Cut] {
-        let (well, told) = done("systemd-run", &script(fault));
-        assert!(!well && !told.contains("KILL") && !told.contains("drop"), "{told}");
+        let (well, reported) = done("systemd-run", &script(fault));
+        assert!(!well && !reported.contains("KILL") && !reported.contains("drop"), "{reported}");
     }
 }
 
 #[test]
-fn mending_calls_the_timer_off_and_undoes_both_faults() {
-    let (well, told) = done("", MEND);
-    assert!(well, "{told}");
-    insta::assert_snapshot!(told, @r"
+fn repairing_calls_the_timer_off_and_undoes_both_faults() {
+    let (well, reported) = done("", REPAIR);
+    assert!(well, "{reported}");
+    insta::assert_snapshot!(reported, @r"
     systemctl stop kvstore-drill.timer
     nft list table inet kvstore_drill
     nft delete table inet kvstore_drill
     systemctl start kvnode.service
     ");
-    assert!(!MEND.contains("${") && !MEND.contains('%'), "systemd would replace it");
+    assert!(!REPAIR.contains("${") && !REPAIR.contains('%'), "systemd would replace it");
 }

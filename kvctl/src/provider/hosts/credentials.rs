@@ -9,7 +9,7 @@ use std::time::Duration;
 use infra::hosts::Host;
 use infra::topology::NodeName;
 
-use super::ssh::{Errand, Error, Ssh};
+use super::ssh::{Error, RemoteCommand, Ssh};
 use crate::state::{Folder, secrets};
 
 /// Longest time for one file, and for reading them again.
@@ -42,17 +42,22 @@ pub async fn deliver(ssh: &Ssh, host: &Host, folder: &Folder) -> Result<bool, Er
     let files = files(folder, &host.node.name);
     for (name, owner, mode, path) in &files {
         let arguments = [*name, *owner, *mode];
-        let errand = Errand {
+        let remote_command = RemoteCommand {
             what: "take new credentials",
             script: PLACE,
             arguments: &arguments,
             input: Some(path),
             limit: LIMIT,
         };
-        ssh.run(host, &errand).await?;
+        ssh.run(host, &remote_command).await?;
     }
     let names = files.each_ref().map(|(name, ..)| *name);
-    let errand =
-        Errand { what: "read its credentials again", script: TAKE_UP, arguments: &names, input: None, limit: LIMIT };
-    Ok(ssh.run(host, &errand).await?.contains("running"))
+    let remote_command = RemoteCommand {
+        what: "read its credentials again",
+        script: TAKE_UP,
+        arguments: &names,
+        input: None,
+        limit: LIMIT,
+    };
+    Ok(ssh.run(host, &remote_command).await?.contains("running"))
 }

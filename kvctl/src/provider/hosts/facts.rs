@@ -9,7 +9,7 @@ use infra::hosts::Host;
 use kvnode::certificates;
 use kvnode::runtime::clock;
 
-use super::ssh::{Errand, Error, Ssh};
+use super::ssh::{Error, RemoteCommand, Ssh};
 use crate::provider::elf::{Glibc, Processor};
 use crate::provider::fit::Machine;
 use crate::rolling::observation::ClockOffset;
@@ -94,10 +94,11 @@ impl Service {
 ///
 /// # Errors
 /// It cannot be reached, or does not let us look.
-pub async fn look(ssh: &Ssh, host: &Host) -> Result<Facts, Error> {
-    let errand = Errand { what: "be looked at", script: SCRIPT, arguments: &[], input: None, limit: LIMIT };
+pub async fn observe(ssh: &Ssh, host: &Host) -> Result<Facts, Error> {
+    let remote_command =
+        RemoteCommand { what: "be looked at", script: SCRIPT, arguments: &[], input: None, limit: LIMIT };
     let sent = clock::wall_micros();
-    let text = ssh.run(host, &errand).await?;
+    let text = ssh.run(host, &remote_command).await?;
     Ok(Facts::parse(&text, sent, clock::wall_micros()))
 }
 
@@ -140,7 +141,7 @@ impl Facts {
             certificate_end: value("certificate").and_then(|pem| certificates::expiry(&pem.replace('|', "\n")).ok()),
             disk: value("disk").as_deref().and_then(disk),
             synchronised: value("synchronised").is_some(),
-            clock: value("clock").as_deref().and_then(|told| offset(told, sent, answered)),
+            clock: value("clock").as_deref().and_then(|reported| offset(reported, sent, answered)),
         }
     }
 }
@@ -160,8 +161,8 @@ fn disk(text: &str) -> Option<Disk> {
 
 /// The host read its clock when it began and when it was done. It did not begin before it was asked, and was done
 /// before its answer came: what is left of the time between is the uncertainty.
-fn offset(told: &str, sent: u64, answered: u64) -> Option<ClockOffset> {
-    let (began, done) = told.split_once(' ')?;
+fn offset(reported: &str, sent: u64, answered: u64) -> Option<ClockOffset> {
+    let (began, done) = reported.split_once(' ')?;
     let micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
     let (began, done) = (micros(began)?, micros(done)?);
     let earliest = sent.checked_add(done.checked_sub(began)?)?;

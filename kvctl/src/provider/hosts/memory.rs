@@ -66,14 +66,15 @@ pub fn clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
         Err(source) => return Err(Error::Io { action: "read", path, source }),
     };
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()?.parse().ok());
-    let mut names: Vec<ClusterName> = names.filter(|name| wish_file(&folder(state_dir, name)).exists()).collect();
+    let mut names: Vec<ClusterName> =
+        names.filter(|name| specification_file(&folder(state_dir, name)).exists()).collect();
     names.sort();
     Ok(names)
 }
 
 /// Where the wish is remembered.
 #[must_use]
-pub fn wish_file(folder: &Folder) -> PathBuf {
+pub fn specification_file(folder: &Folder) -> PathBuf {
     folder.root().join("cluster.yaml")
 }
 
@@ -159,8 +160,8 @@ impl Memory {
     /// A file cannot be replaced; the old one is in place.
     pub fn save(&self, folder: &Folder, hosts: &Hosts) -> Result<(), Error> {
         Folder::ensure_dir(folder.root())?;
-        let wish = spec::render(&Specification::Hosts(Box::new(hosts.clone())));
-        write_private(&wish_file(folder), wish.as_bytes())?;
+        let options = spec::render(&Specification::Hosts(Box::new(hosts.clone())));
+        write_private(&specification_file(folder), options.as_bytes())?;
         let bytes = serde_json::to_vec_pretty(self).expect("invariant: plain structs serialize");
         Ok(write_private(&memory_file(folder), &bytes)?)
     }
@@ -228,7 +229,7 @@ mod tests {
         memory.save(&folder, &hosts).expect("saved");
         assert_eq!(Memory::load(&folder).expect("there"), memory);
         assert_eq!(clusters(temporary.path()).expect("one"), [hosts.cluster().clone()]);
-        let wish = fs::read_to_string(wish_file(&folder)).expect("there");
-        assert_eq!(spec::parse(&wish), Ok(Specification::Hosts(Box::new(hosts))));
+        let options = fs::read_to_string(specification_file(&folder)).expect("there");
+        assert_eq!(spec::parse(&options), Ok(Specification::Hosts(Box::new(hosts))));
     }
 }

@@ -21,7 +21,7 @@ use super::ssh::Ssh;
 use crate::provider::local::before::Identity;
 use crate::provider::local::observe::{Clients, ClientsError};
 use crate::provider::nodes::Nodes;
-use crate::provider::nodes::tenure::Tenure;
+use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::Observation;
@@ -61,7 +61,7 @@ pub struct Machines {
     settings: Option<Settings>,
     certificates: bool,
     memory: Mutex<Memory>,
-    tenure: Tenure,
+    lease_guard: LeaseGuard,
     /// Nodes that a drill broke.
     pub(super) broken: Mutex<BTreeSet<NodeName>>,
 }
@@ -84,7 +84,7 @@ impl Machines {
             settings,
             certificates: change.certificates,
             memory: Mutex::new(memory),
-            tenure: Tenure::default(),
+            lease_guard: LeaseGuard::default(),
             broken: Mutex::default(),
         })
     }
@@ -99,7 +99,7 @@ impl Machines {
         let before = self.before(host).await?;
         let start = match side {
             Side::Old => before.start.clone(),
-            Side::New => self.wanted(&before.start),
+            Side::New => self.desired(&before.start),
         };
         if let (Side::New, Some(digest)) = (side, &self.program) {
             let installed = service::install(&self.ssh, host, digest, &kept_program(&self.folder, digest)).await;
@@ -120,19 +120,19 @@ impl Machines {
     async fn before(&self, host: &Host) -> Result<Before, Failed> {
         let name = &host.node.name;
         let odd = |error: state::Error| Failed::because(&format!("what {name} is cannot be written down"), &error);
-        let operation = self.tenure.operation();
+        let operation = self.lease_guard.operation();
         let known = Before::load(&self.folder, name).map_err(odd)?;
         if let Some(before) = known.filter(|before| before.operation == operation) {
             return Ok(before);
         }
-        let start = service::look(&self.ssh, host).await.map_err(|error| Failed::because("what runs", &error))?;
+        let start = service::observe(&self.ssh, host).await.map_err(|error| Failed::because("what runs", &error))?;
         let identity = if self.certificates { Identity::read(&self.folder, name).map_err(odd)? } else { None };
         let before = Before { operation, start, identity };
         before.save(&self.folder, name).map_err(odd)?;
         Ok(before)
     }
 
-    fn wanted(&self, before: &Start) -> Start {
+    fn desired(&self, before: &Start) -> Start {
         Start {
             program: self.program.as_deref().map_or_else(|| before.program.clone(), service::place),
             configuration: match &self.settings {
@@ -187,11 +187,11 @@ impl Driver for Machines {
     }
 
     async fn lease(&self, lease: &Lease, duration: Duration) -> Result<Ground, LeaseRefused> {
-        self.tenure.take(&self.folder, &self.nodes, lease, duration).await
+        self.lease_guard.take(&self.folder, &self.nodes, lease, duration).await
     }
 
     async fn release(&self, lease: &Lease) {
-        self.tenure.release(&self.nodes, lease).await;
+        self.lease_guard.release(&self.nodes, lease).await;
     }
 
     fn nodes(&self) -> Vec<NodeName> {

@@ -1,6 +1,6 @@
 //! What is done to the service of one host in a roll: look what it runs, bring a program, change over and restart.
 //!
-//! Each is one errand that may be repeated. Files take their places as a whole; the node is down only for its restart.
+//! Each is one remote command that may be repeated. Files take their places as a whole; the node is down only for its restart.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use infra::hosts::Host;
 use kvnode::certificates::write_private;
 
 use super::before::Start;
-use super::ssh::{Errand, Error, Ssh};
+use super::ssh::{Error, RemoteCommand, Ssh};
 use crate::state::Folder;
 
 /// Longest time for a question.
@@ -20,7 +20,7 @@ const SEND_LIMIT: Duration = Duration::from_secs(10 * 60);
 const RESTART_LIMIT: Duration = Duration::from_secs(150);
 
 /// Path of the program that runs, or else of the one that would, then the configuration.
-const LOOK: &str = "
+const OBSERVE: &str = "
 pid=$(systemctl show kvnode.service --property=MainPID | cut -d= -f2)
 program=$(readlink \"/proc/$pid/exe\" 2>/dev/null)
 [ -x \"$program\" ] || program=$(readlink -f /usr/local/bin/kvnode) || exit 1
@@ -54,9 +54,10 @@ pub(super) fn place(digest: &str) -> String {
 }
 
 /// With what the node was started.
-pub(super) async fn look(ssh: &Ssh, host: &Host) -> Result<Start, Error> {
-    let errand = Errand { what: "tell what it runs", script: LOOK, arguments: &[], input: None, limit: ASK_LIMIT };
-    let answer = ssh.run(host, &errand).await?;
+pub(super) async fn observe(ssh: &Ssh, host: &Host) -> Result<Start, Error> {
+    let remote_command =
+        RemoteCommand { what: "tell what it runs", script: OBSERVE, arguments: &[], input: None, limit: ASK_LIMIT };
+    let answer = ssh.run(host, &remote_command).await?;
     let (program, configuration) = answer.split_once('\n').unwrap_or((&answer, ""));
     Ok(Start { program: program.to_owned(), configuration: configuration.to_owned() })
 }
@@ -64,12 +65,18 @@ pub(super) async fn look(ssh: &Ssh, host: &Host) -> Result<Start, Error> {
 /// Brings a program to the host, unless it is there.
 pub(super) async fn install(ssh: &Ssh, host: &Host, digest: &str, program: &Path) -> Result<(), Error> {
     let arguments = [digest];
-    let ask = Errand { what: "look for a program", script: HAS, arguments: &arguments, input: None, limit: ASK_LIMIT };
+    let ask =
+        RemoteCommand { what: "look for a program", script: HAS, arguments: &arguments, input: None, limit: ASK_LIMIT };
     if ssh.run(host, &ask).await?.contains("there") {
         return Ok(());
     }
-    let send =
-        Errand { what: "take a program", script: TAKE, arguments: &arguments, input: Some(program), limit: SEND_LIMIT };
+    let send = RemoteCommand {
+        what: "take a program",
+        script: TAKE,
+        arguments: &arguments,
+        input: Some(program),
+        limit: SEND_LIMIT,
+    };
     ssh.run(host, &send).await.map(drop)
 }
 
@@ -79,12 +86,12 @@ pub(super) async fn change_over(ssh: &Ssh, host: &Host, folder: &Folder, start: 
     Folder::ensure_dir(&folder.node_dir(&host.node.name))?;
     write_private(&file, start.configuration.as_bytes()).map_err(crate::state::Error::from)?;
     let arguments = [start.program.as_str()];
-    let errand = Errand {
+    let remote_command = RemoteCommand {
         what: "restart kvnode",
         script: CHANGE_OVER,
         arguments: &arguments,
         input: Some(&file),
         limit: RESTART_LIMIT,
     };
-    ssh.run(host, &errand).await.map(drop)
+    ssh.run(host, &remote_command).await.map(drop)
 }

@@ -78,11 +78,14 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_with_their_places() {
+    fn mistakes_are_reported_with_their_places() {
         let errors = parse("kv.toml", "cache-sice = \"1GiB\"\nzone = [1]\n").expect_err("wrong");
-        let told: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        assert_eq!(told.len(), 2);
-        assert!(told[0].starts_with("kv.toml:1:1: cache-sice: no such setting; did you mean cache-size?"), "{told:?}");
+        let reported: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        assert_eq!(reported.len(), 2);
+        assert!(
+            reported[0].starts_with("kv.toml:1:1: cache-sice: no such setting; did you mean cache-size?"),
+            "{reported:?}"
+        );
     }
 
     #[test]

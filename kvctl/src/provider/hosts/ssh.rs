@@ -92,7 +92,7 @@ pub enum Error {
 
 /// Something to be done on a host.
 #[derive(Debug, Clone, Copy)]
-pub struct Errand<'a> {
+pub struct RemoteCommand<'a> {
     /// What it is, for messages: `{node} could not {what}`.
     pub what: &'static str,
     /// A POSIX shell script; run as root.
@@ -136,23 +136,27 @@ impl Ssh {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn run(&self, host: &Host, errand: &Errand<'_>) -> Result<String, Error> {
-        let input = match errand.input {
+    pub async fn run(&self, host: &Host, remote_command: &RemoteCommand<'_>) -> Result<String, Error> {
+        let input = match remote_command.input {
             None => Stdio::null(),
             Some(path) => {
                 let opened = std::fs::File::open(path);
                 opened.map_err(|source| state::Error::Io { action: "read", path: path.to_owned(), source })?.into()
             }
         };
-        let mut command = self.command(host, &remote(&host.ssh_user, errand.script, errand.arguments));
+        let mut command = self.command(host, &remote(&host.ssh_user, remote_command.script, remote_command.arguments));
         // A Ctrl-C of the terminal is not the host's: what was begun there comes to its end.
         command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
-        let deadline = clock::monotonic_now() + errand.limit;
+        let deadline = clock::monotonic_now() + remote_command.limit;
         let Some(heard) = clock::until(deadline, hear(command)).await else {
-            return Err(Error::Late { node: host.node.name.clone(), what: errand.what, limit: errand.limit });
+            return Err(Error::Late {
+                node: host.node.name.clone(),
+                what: remote_command.what,
+                limit: remote_command.limit,
+            });
         };
         let failed = |source| state::Error::Io { action: "run", path: self.program.clone(), source };
-        judge(host, errand.what, &heard.map_err(failed)?)
+        judge(host, remote_command.what, &heard.map_err(failed)?)
     }
 
     /// Tells a host to run a script and waits for nothing: for a program that ends now. Whether it was done, only

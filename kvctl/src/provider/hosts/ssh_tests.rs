@@ -28,14 +28,14 @@ fn stand(script: &str, change: impl FnOnce(&mut Draft)) -> Stand {
 }
 
 impl Stand {
-    async fn ask(&self, errand: Errand<'_>) -> String {
-        let said = self.ssh.run(&self.hosts.hosts()[0], &errand).await;
+    async fn ask(&self, remote_command: RemoteCommand<'_>) -> String {
+        let said = self.ssh.run(&self.hosts.hosts()[0], &remote_command).await;
         let said = said.unwrap_or_else(|error| error.to_string());
         said.replace(&self.folder.path().display().to_string(), "DIR")
     }
 }
 
-const LOOK: Errand<'static> = Errand {
+const OBSERVE: RemoteCommand<'static> = RemoteCommand {
     what: "be looked at",
     script: "echo \"it's $1\"",
     arguments: &["two words"],
@@ -49,7 +49,7 @@ async fn ssh_is_called_without_questions_and_with_an_end() {
         draft.ssh.key_file = Some("/keys/id".to_owned());
         draft.ssh.user = "admin".to_owned();
     });
-    insta::assert_snapshot!(stand.ask(LOOK).await.replace("\n-o\n", " -o "), @r#"
+    insta::assert_snapshot!(stand.ask(OBSERVE).await.replace("\n-o\n", " -o "), @r#"
     -T -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o ControlMaster=auto -o ControlPersist=60s -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=DIR/state/hosts/ssh/known_hosts -o ControlPath=DIR/state/hosts/ssh/a1 -o IdentitiesOnly=yes
     -i
     /keys/id
@@ -66,28 +66,28 @@ async fn ssh_is_called_without_questions_and_with_an_end() {
 async fn a_script_reaches_the_shell_of_the_host_as_it_is() {
     // The last argument is what the login shell of the host gets.
     let stand = stand("for last; do :; done; exec sh -c \"$last\"", |_| {});
-    assert_eq!(stand.ask(LOOK).await, "it's two words\n");
+    assert_eq!(stand.ask(OBSERVE).await, "it's two words\n");
     let secret = stand.folder.path().join("secret");
     std::fs::write(&secret, "s3cret").expect("written");
-    let read = Errand { script: "cat", input: Some(&secret), ..LOOK };
+    let read = RemoteCommand { script: "cat", input: Some(&secret), ..OBSERVE };
     assert_eq!(stand.ask(read).await, "s3cret");
-    let failing = Errand { script: "echo no such thing >&2; exit 3", ..LOOK };
+    let failing = RemoteCommand { script: "echo no such thing >&2; exit 3", ..OBSERVE };
     assert_eq!(stand.ask(failing).await, "a1 could not be looked at: no such thing");
 }
 
 #[tokio::test]
-async fn who_is_not_there_or_silent_is_told() {
+async fn who_is_not_there_or_silent_is_reported() {
     let gone = stand("echo 'ssh: connect to host 192.0.2.11 port 22: No route to host' >&2; exit 255", |_| {});
-    insta::assert_snapshot!(gone.ask(LOOK).await, @"a1 (root@192.0.2.11:22) cannot be reached by ssh: ssh: connect to host 192.0.2.11 port 22: No route to host");
+    insta::assert_snapshot!(gone.ask(OBSERVE).await, @"a1 (root@192.0.2.11:22) cannot be reached by ssh: ssh: connect to host 192.0.2.11 port 22: No route to host");
     let silent = stand("exec sleep 600", |_| {});
-    let short = Errand { limit: Duration::from_millis(50), ..LOOK };
+    let short = RemoteCommand { limit: Duration::from_millis(50), ..OBSERVE };
     assert_eq!(silent.ask(short).await, "a1 took longer than 0 s to be looked at");
 }
 
 #[tokio::test]
 async fn a_shared_connection_that_keeps_the_stream_open_holds_nobody_up() {
     let stand = stand("sleep 5 >/dev/null & echo done", |_| {});
-    assert_eq!(stand.ask(LOOK).await, "done\n");
+    assert_eq!(stand.ask(OBSERVE).await, "done\n");
 }
 
 #[test]

@@ -63,10 +63,10 @@ pub struct Wait<'a> {
 }
 
 impl Wait<'_> {
-    /// Repeats a look until it says `Ok`; what it says otherwise is what is waited for.
-    async fn until<T>(&mut self, mut look: impl AsyncFnMut() -> Result<T, String>) -> Result<T, Error> {
+    /// Repeats an observation until it says `Ok`; what it says otherwise is what is waited for.
+    async fn until<T>(&mut self, mut observe: impl AsyncFnMut() -> Result<T, String>) -> Result<T, Error> {
         loop {
-            let awaited = match look().await {
+            let awaited = match observe().await {
                 Ok(done) => return Ok(done),
                 Err(awaited) => awaited,
             };
@@ -153,8 +153,9 @@ impl Wait<'_> {
     /// See [`Error`].
     pub async fn all_ready(&mut self, clients: &Clients) -> Result<(), Error> {
         self.until(async || {
-            let looks = clients.all().map(|(name, client)| async move { (name, super::observe::health(client).await) });
-            for (name, health) in join_all(looks).await {
+            let observations =
+                clients.all().map(|(name, client)| async move { (name, super::observe::health(client).await) });
+            for (name, health) in join_all(observations).await {
                 match health {
                     infra::processes::Health::Ready => {}
                     infra::processes::Health::Silent => return Err(format!("{name} does not answer")),

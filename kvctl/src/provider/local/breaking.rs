@@ -1,4 +1,4 @@
-//! Breaks nodes of this machine for a drill, and mends them.
+//! Breaks nodes of this machine for a drill, and repairs them.
 //!
 //! A crash is SIGKILL. For a cut no firewall helps: on loopback all traffic has one source address, so nothing tells a
 //! node's packets from another's. SIGSTOP cuts it off from everybody: its connections stay open and silent, as they do
@@ -24,7 +24,7 @@ impl Machines {
         for node in nodes {
             let record = process::of_node(self.folder(), node);
             let record = record.ok_or_else(|| Failed { reason: format!("{node} does not run") })?;
-            // Written down before it is so: what may be broken is mended.
+            // Written down before it is so: what may be broken is repaired.
             self.broken.lock().insert(node.clone());
             record.signal(signal).map_err(|error| Failed::because(&format!("{node} cannot be signalled"), &error))?;
             signalled.push((node.clone(), record));
@@ -32,7 +32,7 @@ impl Machines {
         Ok(signalled)
     }
 
-    async fn mend_one(&self, node: &NodeName) -> Result<(), Failed> {
+    async fn repair_one(&self, node: &NodeName) -> Result<(), Failed> {
         match process::of_node(self.folder(), node) {
             Some(record) => {
                 let goes_on = record.signal(Signal::SIGCONT);
@@ -67,9 +67,9 @@ impl Breaking for Machines {
         }
     }
 
-    async fn mend(&self) -> Result<(), Failed> {
+    async fn repair(&self) -> Result<(), Failed> {
         let broken: BTreeSet<NodeName> = self.broken.lock().clone();
-        join_all(broken.iter().map(|node| self.mend_one(node))).await.into_iter().collect()
+        join_all(broken.iter().map(|node| self.repair_one(node))).await.into_iter().collect()
     }
 }
 

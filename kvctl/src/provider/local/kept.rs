@@ -185,8 +185,8 @@ mod tests {
     fn another_program_is_not_taken_for_the_daemon() {
         let temporary = tempfile::tempdir().expect("a folder");
         let folder = Folder::new(temporary.path(), &"local".parse().expect("a name"));
-        let wish = Change { program: Some("/bin/true".into()), ..Change::default() };
-        let error = change(&folder, &wish).expect_err("no daemon").to_string();
+        let options = Change { program: Some("/bin/true".into()), ..Change::default() };
+        let error = change(&folder, &options).expect_err("no daemon").to_string();
         assert!(error.starts_with("/bin/true is no kvnode"), "{error}");
     }
 }

@@ -111,7 +111,7 @@ pub struct Machine {
 impl Machine {
     /// As it is now.
     #[must_use]
-    pub fn look() -> Self {
+    pub fn observe() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Self { cores, memory: memory::usable() }
     }
@@ -185,12 +185,12 @@ pub fn value_of<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> {
 
 /// What differs between the command line a node was started with and the one it should have, in words.
 #[must_use]
-pub fn drift(started: &[String], wanted: &[String]) -> Vec<String> {
+pub fn drift(started: &[String], desired: &[String]) -> Vec<String> {
     let is_own = |pair: &&[String]| !pair.first().is_some_and(|name| OF_THE_OTHERS.contains(&name.as_str()));
     let pairs = |arguments: &[String]| arguments.chunks(2).filter(is_own).map(<[String]>::to_vec).collect::<Vec<_>>();
-    let (started, wanted) = (pairs(started), pairs(wanted));
-    let new = wanted.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("wanted {}", pair.join(" ")));
-    let old = started.iter().filter(|pair| !wanted.contains(pair)).map(|pair| format!("has {}", pair.join(" ")));
+    let (started, desired) = (pairs(started), pairs(desired));
+    let new = desired.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("desired {}", pair.join(" ")));
+    let old = started.iter().filter(|pair| !desired.contains(pair)).map(|pair| format!("has {}", pair.join(" ")));
     new.chain(old).collect()
 }
 
@@ -394,7 +394,7 @@ mod tests {
             drift(&old, &words("--name a1 --listen-api 127.0.1.1:8080 --join b1 --worker-threads 9 --cache-size 1GiB")),
             [""; 0]
         );
-        assert_eq!(drift(&old, &new), ["wanted --listen-api 127.0.1.1:9080", "has --listen-api 127.0.1.1:8080"]);
+        assert_eq!(drift(&old, &new), ["desired --listen-api 127.0.1.1:9080", "has --listen-api 127.0.1.1:8080"]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! touching a process that is not surely ours; `ports` finds who holds a port; `observe`
 //! looks; `launch` knows the daemon's command line; `bootstrap` brings started daemons to a serving cluster. `roll`
 //! restarts nodes one by one; `before` remembers what they were, `kept` what they ran; `breaking` breaks them for drills. For verification `sockets` finds
-//! who listens, `strangers` what the ports answer.
+//! who listens, `unauthenticated` what the ports answer.
 
 pub(in crate::provider) mod before;
 pub mod bootstrap;
@@ -16,4 +16,4 @@ pub mod ports;
 pub mod process;
 pub mod roll;
 pub mod sockets;
-pub mod strangers;
+pub mod unauthenticated;

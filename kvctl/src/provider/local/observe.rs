@@ -140,18 +140,18 @@ pub fn endpoint_now(folder: &Folder, node: &Node) -> String {
 /// Looks at every node of a cluster, all at once.
 pub async fn observe(folder: &Folder, saved: &Saved, topology: &Topology, machine: Machine) -> Observation {
     let clients = Clients::new(folder, topology).ok();
-    let looks = topology.nodes().iter().map(|node| async {
+    let observations = topology.nodes().iter().map(|node| async {
         let client = clients.as_ref().and_then(|clients| clients.of(&node.name));
         let config = saved.start_of(&node.name).config;
-        let wanted = launch::arguments(topology, node, folder, machine, config.as_deref());
-        (node.name.clone(), observe_node(folder, node, &wanted, client).await)
+        let desired = launch::arguments(topology, node, folder, machine, config.as_deref());
+        (node.name.clone(), observe_node(folder, node, &desired, client).await)
     });
-    let mut nodes: BTreeMap<NodeName, Observed> = join_all(looks).await.into_iter().collect();
+    let mut nodes: BTreeMap<NodeName, Observed> = join_all(observations).await.into_iter().collect();
     nodes.extend(forgotten(folder, topology));
     Observation { nodes, formed: saved.formed }
 }
 
-async fn observe_node(folder: &Folder, node: &Node, wanted: &[String], client: Option<&Client>) -> Observed {
+async fn observe_node(folder: &Folder, node: &Node, desired: &[String], client: Option<&Client>) -> Observed {
     let record = match Record::load(&folder.process_file(&node.name)) {
         Ok(record) => record,
         Err(error) => {
@@ -168,7 +168,7 @@ async fn observe_node(folder: &Folder, node: &Node, wanted: &[String], client: O
                     Some(client) => health(client).await,
                     None => Health::Silent,
                 };
-                let drift = launch::drift(&record.arguments, wanted);
+                let drift = launch::drift(&record.arguments, desired);
                 return Observed::Running { pid: record.pid, age, health, drift };
             }
             Presence::Gone => Observed::Died { pid: record.pid },
@@ -202,6 +202,6 @@ fn why(probe: &str) -> String {
 fn forgotten(folder: &Folder, topology: &Topology) -> BTreeMap<NodeName, Observed> {
     let Ok(entries) = std::fs::read_dir(folder.root()) else { return BTreeMap::new() };
     let names = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<NodeName>().ok());
-    let strangers = names.filter(|name| topology.node(name).is_none() && folder.data_dir(name).exists());
-    strangers.map(|name| (name, Observed::Stopped)).collect()
+    let unauthenticated = names.filter(|name| topology.node(name).is_none() && folder.data_dir(name).exists());
+    unauthenticated.map(|name| (name, Observed::Stopped)).collect()
 }

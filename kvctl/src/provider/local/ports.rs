@@ -18,7 +18,7 @@ const SEARCHED: u16 = 20;
 
 /// An address that a node needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct Desired {
     /// The node.
     pub node: NodeName,
     /// The option that moves it, for example `api-port`.
@@ -42,7 +42,7 @@ pub struct Holder {
 #[derive(Debug)]
 pub struct Trouble {
     /// The address.
-    pub wanted: Wanted,
+    pub desired: Desired,
     /// Why it cannot be bound.
     pub error: io::Error,
     /// Who holds it.
@@ -51,7 +51,7 @@ pub struct Trouble {
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Wanted { node, address, .. } = &self.wanted;
+        let Desired { node, address, .. } = &self.desired;
         match &self.holder {
             Some(Holder { listening, process: Some((pid, program)) }) => {
                 write!(f, "cannot start {node}: {address} is taken by pid {pid} ({program}, listening on {listening})")
@@ -66,25 +66,25 @@ impl fmt::Display for Trouble {
 
 /// The three addresses of a node.
 #[must_use]
-pub fn of_node(node: &Node) -> [Wanted; 3] {
-    let one = |option, address, udp| Wanted { node: node.name.clone(), option, address, udp };
+pub fn of_node(node: &Node) -> [Desired; 3] {
+    let one = |option, address, udp| Desired { node: node.name.clone(), option, address, udp };
     [one("api-port", node.api, false), one("peer-port", node.peer, false), one("gossip-port", node.gossip, true)]
 }
 
 /// Those of the addresses that cannot be had now.
 #[must_use]
-pub fn troubles(wanted: impl IntoIterator<Item = Wanted>) -> Vec<Trouble> {
+pub fn troubles(desired: impl IntoIterator<Item = Desired>) -> Vec<Trouble> {
     let mut found = Vec::new();
-    for wanted in wanted {
-        let bound = if wanted.udp {
-            UdpSocket::bind(wanted.address).map(drop)
+    for desired in desired {
+        let bound = if desired.udp {
+            UdpSocket::bind(desired.address).map(drop)
         } else {
-            TcpListener::bind(wanted.address).map(drop)
+            TcpListener::bind(desired.address).map(drop)
         };
         if let Err(error) = bound {
             let taken = error.kind() == io::ErrorKind::AddrInUse;
-            let holder = if taken { holder(&wanted) } else { None };
-            found.push(Trouble { wanted, error, holder });
+            let holder = if taken { holder(&desired) } else { None };
+            found.push(Trouble { desired, error, holder });
         }
     }
     found
@@ -93,18 +93,18 @@ pub fn troubles(wanted: impl IntoIterator<Item = Wanted>) -> Vec<Trouble> {
 /// Ports that all nodes can have in place of those that some cannot, by their options: the next thousand that is free.
 #[must_use]
 pub fn others(nodes: &[Node], taken: &[Trouble]) -> Option<Vec<(&'static str, u16)>> {
-    let mut options: Vec<&'static str> = taken.iter().map(|trouble| trouble.wanted.option).collect();
+    let mut options: Vec<&'static str> = taken.iter().map(|trouble| trouble.desired.option).collect();
     options.sort_unstable();
     options.dedup();
     let first = nodes.first()?;
     (1..=SEARCHED).find_map(|thousands| {
-        let moved = |wanted: &Wanted| {
-            let port = wanted.address.port().checked_add(thousands * 1000)?;
-            Some(Wanted { address: SocketAddrV4::new(*wanted.address.ip(), port), ..wanted.clone() })
+        let moved = |desired: &Desired| {
+            let port = desired.address.port().checked_add(thousands * 1000)?;
+            Some(Desired { address: SocketAddrV4::new(*desired.address.ip(), port), ..desired.clone() })
         };
         let concerned = |node: &Node| of_node(node).into_iter().filter(|one| options.contains(&one.option));
-        let wanted: Option<Vec<Wanted>> = nodes.iter().flat_map(concerned).map(|one| moved(&one)).collect();
-        let free = troubles(wanted?).is_empty();
+        let desired: Option<Vec<Desired>> = nodes.iter().flat_map(concerned).map(|one| moved(&one)).collect();
+        let free = troubles(desired?).is_empty();
         let found: Option<Vec<_>> =
             concerned(first).map(|one| Some((one.option, moved(&one)?.address.port()))).collect();
         // One that stays may be where another would go.
@@ -114,11 +114,11 @@ pub fn others(nodes: &[Node], taken: &[Trouble]) -> Option<Vec<(&'static str, u1
     })
 }
 
-fn holder(wanted: &Wanted) -> Option<Holder> {
-    let tables = if wanted.udp { ["/proc/net/udp", "/proc/net/udp6"] } else { ["/proc/net/tcp", "/proc/net/tcp6"] };
+fn holder(desired: &Desired) -> Option<Holder> {
+    let tables = if desired.udp { ["/proc/net/udp", "/proc/net/udp6"] } else { ["/proc/net/tcp", "/proc/net/tcp6"] };
     for table in tables {
         let text = fs::read_to_string(table).unwrap_or_default();
-        if let Some((listening, inode)) = find_listener(&text, wanted.address, wanted.udp) {
+        if let Some((listening, inode)) = find_listener(&text, desired.address, desired.udp) {
             let process = process_of_socket(inode).map(|pid| (pid, process::name_of(pid)));
             return Some(Holder { listening, process });
         }
@@ -127,17 +127,17 @@ fn holder(wanted: &Wanted) -> Option<Holder> {
 }
 
 /// The listener in the text of a `/proc/net` table that keeps others from an address.
-fn find_listener(table: &str, wanted: SocketAddrV4, udp: bool) -> Option<(SocketAddr, u64)> {
+fn find_listener(table: &str, desired: SocketAddrV4, udp: bool) -> Option<(SocketAddr, u64)> {
     // TCP sockets that listen are in state 0A, UDP sockets that are only bound in state 07.
     let state = if udp { "07" } else { "0A" };
     table.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let address = parse_address(fields.get(1)?)?;
         let covers = match address.ip() {
-            IpAddr::V4(ip) => ip == *wanted.ip() || ip.is_unspecified(),
-            IpAddr::V6(ip) => ip.is_unspecified() || ip.to_ipv4_mapped() == Some(*wanted.ip()),
+            IpAddr::V4(ip) => ip == *desired.ip() || ip.is_unspecified(),
+            IpAddr::V6(ip) => ip.is_unspecified() || ip.to_ipv4_mapped() == Some(*desired.ip()),
         };
-        let same = covers && address.port() == wanted.port() && *fields.get(3)? == state;
+        let same = covers && address.port() == desired.port() && *fields.get(3)? == state;
         same.then_some((address, fields.get(9)?.parse().ok()?))
     })
 }
@@ -184,8 +184,8 @@ mod tests {
     #[cfg(target_endian = "little")]
     fn listeners_are_found_by_address_or_wildcard() {
         let check = |address: &str, inode: Option<u64>| {
-            let wanted = address.parse().expect("an address");
-            assert_eq!(find_listener(TABLE, wanted, false).map(|(_, inode)| inode), inode, "{address}");
+            let desired = address.parse().expect("an address");
+            assert_eq!(find_listener(TABLE, desired, false).map(|(_, inode)| inode), inode, "{address}");
         };
         check("127.0.2.1:8080", Some(4711));
         check("127.0.1.1:8080", None);
@@ -203,14 +203,14 @@ mod tests {
         };
         let taken = TcpListener::bind("127.0.0.2:0").expect("bound");
         let port = taken.local_addr().expect("bound").port();
-        let wanted = port.saturating_sub(1000);
-        let nodes = ["127.0.0.1", "127.0.0.2"].map(|address| node(address, [wanted, 1, 2]));
+        let desired = port.saturating_sub(1000);
+        let nodes = ["127.0.0.1", "127.0.0.2"].map(|address| node(address, [desired, 1, 2]));
         let api = of_node(&nodes[0])[0].clone();
-        let trouble = Trouble { wanted: api, error: io::ErrorKind::AddrInUse.into(), holder: None };
+        let trouble = Trouble { desired: api, error: io::ErrorKind::AddrInUse.into(), holder: None };
         let found = others(&nodes, &[trouble]).expect("some thousand is free");
         let [("api-port", other)] = found[..] else { panic!("{found:?}") };
         assert!(
-            other > port && (other - wanted).is_multiple_of(1000),
+            other > port && (other - desired).is_multiple_of(1000),
             "the next one is taken on the second node: {other}"
         );
     }
@@ -222,8 +222,8 @@ mod tests {
             let (listener, socket) = (TcpListener::bind(any).expect("bound"), UdpSocket::bind(any).expect("bound"));
             let local = if udp { socket.local_addr() } else { listener.local_addr() };
             let Ok(SocketAddr::V4(address)) = local else { panic!("bound to IPv4") };
-            let wanted = Wanted { node: "a1".parse().expect("a name"), option: "api-port", address, udp };
-            let found = troubles([wanted]);
+            let desired = Desired { node: "a1".parse().expect("a name"), option: "api-port", address, udp };
+            let found = troubles([desired]);
             let [Trouble { holder: Some(Holder { listening, process: Some((pid, _)) }), .. }] = &found[..] else {
                 panic!("{found:?}")
             };

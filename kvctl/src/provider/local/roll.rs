@@ -18,7 +18,7 @@ use super::launch::{self, Started};
 use super::observe::{Clients, ClientsError};
 use super::process::{self, Presence, Record};
 use crate::provider::nodes::Nodes;
-use crate::provider::nodes::tenure::Tenure;
+use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::{Change, Side};
 use crate::rolling::driver::{Action, Driver, Failed, Ground, Lease, LeaseRefused};
 use crate::rolling::observation::{Observation, Seen};
@@ -44,7 +44,7 @@ pub struct Machines {
     program: PathBuf,
     nodes: Nodes,
     saved: Mutex<Saved>,
-    tenure: Tenure,
+    lease_guard: LeaseGuard,
     /// Copies of running programs, by what identifies their files.
     copies: Mutex<BTreeMap<(u64, u64), PathBuf>>,
     /// Nodes that a drill broke.
@@ -73,8 +73,8 @@ impl Machines {
     ) -> Result<Self, ClientsError> {
         let nodes = Clients::with_patience(&folder, &topology, ANSWER_TIMEOUT)?.nodes(&topology);
         let saved = Mutex::new(saved);
-        let (tenure, copies, broken) = Default::default();
-        Ok(Self { folder, topology, change, program, nodes, saved, tenure, copies, broken })
+        let (lease_guard, copies, broken) = Default::default();
+        Ok(Self { folder, topology, change, program, nodes, saved, lease_guard, copies, broken })
     }
 
     pub(super) fn folder(&self) -> &Folder {
@@ -106,7 +106,7 @@ impl Machines {
 
     /// What a node was before this operation; written down at the first call.
     fn before(&self, node: &Node) -> Result<Before, kept::Error> {
-        let operation = self.tenure.operation();
+        let operation = self.lease_guard.operation();
         let known = Before::load(&self.folder, &node.name)?.filter(|before| before.operation == operation);
         if let Some(before) = known {
             return Ok(before);
@@ -164,7 +164,7 @@ impl Machines {
         }
     }
 
-    /// With what a node is started that shall be as it is wanted anyway.
+    /// With what a node is started that shall be as it is desired anyway.
     pub(super) fn as_it_was(&self, name: &NodeName) -> Result<(&Node, Launch), Failed> {
         let (node, start) = (self.find(name.as_str())?, self.saved.lock().start_of(name));
         Ok((node, Launch { program: self.program_of(&start), arguments: self.arguments(node, &start), start }))
@@ -180,7 +180,7 @@ impl Machines {
     }
 
     fn arguments(&self, node: &Node, start: &Start) -> Vec<String> {
-        launch::arguments(&self.topology, node, &self.folder, launch::Machine::look(), start.config.as_deref())
+        launch::arguments(&self.topology, node, &self.folder, launch::Machine::observe(), start.config.as_deref())
     }
 
     fn remember(&self, node: &NodeName, start: &Start) -> Result<(), state::Error> {
@@ -273,14 +273,14 @@ impl Driver for Machines {
     }
 
     async fn lease(&self, lease: &Lease, duration: Duration) -> Result<Ground, LeaseRefused> {
-        self.tenure.take(&self.folder, &self.nodes, lease, duration).await
+        self.lease_guard.take(&self.folder, &self.nodes, lease, duration).await
     }
 
     async fn release(&self, lease: &Lease) {
-        if self.tenure.is_held() {
+        if self.lease_guard.is_held() {
             kept::tidy(&self.folder, &self.in_use());
         }
-        self.tenure.release(&self.nodes, lease).await;
+        self.lease_guard.release(&self.nodes, lease).await;
     }
 
     fn nodes(&self) -> Vec<NodeName> {

@@ -113,9 +113,9 @@ fn epoch(ring: &RingDocument, partitions: &PartitionsDocument) -> Result<RingEpo
     RingEpoch::new(draft).map_err(|error| error.to_string())
 }
 
-fn known(told: &types::RingNode) -> Result<RingNode, String> {
-    let id = told.id.parse().map_err(|error| format!("{error}"))?;
-    node(id, &told.name, &told.zone, NodeState::Active)
+fn known(reported: &types::RingNode) -> Result<RingNode, String> {
+    let id = reported.id.parse().map_err(|error| format!("{error}"))?;
+    node(id, &reported.name, &reported.zone, NodeState::Active)
 }
 
 #[cfg(test)]
@@ -179,15 +179,15 @@ pub(crate) mod tests {
     fn check((ring, partitions): &(RingDocument, PartitionsDocument), add: &[&str], remove: &[&str], expected: &str) {
         let add = add.iter().map(|name| ((*name).to_owned(), name[..1].to_owned())).collect();
         let wish = Wish { add, remove: remove.iter().map(|name| (*name).to_owned()).collect() };
-        let told = match forecast(ring, partitions, &wish) {
-            Ok(told) => {
-                let shares = told.nodes.iter().map(|(name, share)| format!("{name} {} {}", share.now, share.then));
-                let loses = told.loses.map(|zone| format!("; loses {zone}")).unwrap_or_default();
-                format!("{} moves: {}{loses}", told.moves, shares.collect::<Vec<_>>().join(", "))
+        let reported = match forecast(ring, partitions, &wish) {
+            Ok(reported) => {
+                let shares = reported.nodes.iter().map(|(name, share)| format!("{name} {} {}", share.now, share.then));
+                let loses = reported.loses.map(|zone| format!("; loses {zone}")).unwrap_or_default();
+                format!("{} moves: {}{loses}", reported.moves, shares.collect::<Vec<_>>().join(", "))
             }
             Err(reason) => reason,
         };
-        assert_eq!(told, expected);
+        assert_eq!(reported, expected);
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub async fn take(duration: Duration, ask: impl AsyncFn(u32) -> Vec<(NodeName, V
 }
 
 fn count(votes: &[(NodeName, Vote)]) -> Result<Ground, LeaseRefused> {
-    let of = |wanted: fn(&Vote) -> bool| votes.iter().filter(|(_, vote)| wanted(vote)).count();
+    let of = |desired: fn(&Vote) -> bool| votes.iter().filter(|(_, vote)| desired(vote)).count();
     let voters = votes.len() - of(|vote| *vote == Vote::Unaware);
     let granted = of(|vote| *vote == Vote::Granted);
     let needed = voters / 2 + 1;

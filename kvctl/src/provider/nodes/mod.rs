@@ -7,9 +7,9 @@
 pub mod figures;
 pub mod forecast;
 pub mod lease;
+pub mod lease_guard;
 pub mod probe;
 pub mod report;
-pub mod tenure;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// The nodes that the cluster shall have. The time limit of a client bounds each look and act.
+    /// The nodes that the cluster shall have. The time limit of a client bounds each observation and act.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = (NodeName, ZoneName, Client)>) -> Self {
         Self { nodes: nodes.into_iter().map(|(name, zone, client)| (name, (zone, client))).collect() }
@@ -46,14 +46,14 @@ impl Nodes {
 
     /// Looks at all nodes at once.
     pub async fn observe(&self) -> Observation {
-        let looks = self.nodes.iter().map(|(name, (zone, client))| async move {
-            let seen = match look(client).await {
+        let observations = self.nodes.iter().map(|(name, (zone, client))| async move {
+            let seen = match observe(client).await {
                 Ok(report) => Seen::Answers(Box::new(report)),
                 Err(error) => Seen::Silent { why: error.to_string() },
             };
             (name.clone(), (zone.clone(), seen))
         });
-        let nodes = join_all(looks).await.into_iter().collect();
+        let nodes = join_all(observations).await.into_iter().collect();
         let ring = self.ring(&nodes).await;
         Observation { nodes, ring }
     }
@@ -140,7 +140,7 @@ impl Nodes {
     }
 }
 
-async fn look(client: &Client) -> Result<Report, client::Error> {
+async fn observe(client: &Client) -> Result<Report, client::Error> {
     let sent = clock::wall_micros();
     let cluster = client.cluster().await?;
     let asked = Asked { sent, answered: clock::wall_micros() };

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_terraform_is_told() {
+    async fn what_is_not_terraform_is_reported() {
         let folder = tempfile::tempdir().expect("a folder");
         let check = async |script: Option<&str>, expected: &str| {
             let path = folder.path().join("terraform");
@@ -135,8 +135,8 @@ mod tests {
                 std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
             }
             let found = Program::find(None, &[folder.path().to_owned()], None).await;
-            let told = found.map_or_else(|error| error.to_string(), |program| program.version().to_owned());
-            assert_eq!(told.replace(&folder.path().display().to_string(), "DIR"), expected);
+            let reported = found.map_or_else(|error| error.to_string(), |program| program.version().to_owned());
+            assert_eq!(reported.replace(&folder.path().display().to_string(), "DIR"), expected);
         };
         check(None, "Terraform was not found in the search path").await;
         check(Some(r#"echo '{"terraform_version":"1.13.0"}'"#), "1.13.0").await;

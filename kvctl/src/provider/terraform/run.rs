@@ -126,7 +126,7 @@ pub(super) async fn watch(
     let mut heard = Heard::default();
     let mut stopped = None;
     let status = loop {
-        // Asked before the last look at the file: what it wrote at its end is seen.
+        // Asked before the last observation of the file: what it wrote at its end is seen.
         let ended = running.child.try_wait().map_err(io_error("wait for", &program))?;
         lines.drain(|line| {
             let event = parse(line);

@@ -20,13 +20,12 @@ impl Machine {
     }
 
     /// An action failed for good. A change that was refused while the node went on as before needs no taking back.
-    pub(super) fn blame(&mut self, now: Duration, look: &Observation) {
+    pub(super) fn blame(&mut self, now: Duration, observation: &Observation) {
         let end = self.end.clone();
         let Some(batch) = &self.journal.batch else { return self.stop(now, end) };
-        let unharmed = batch
-            .nodes
-            .iter()
-            .all(|held| look.report(&held.node).is_some_and(|report| held.process.as_ref() == Some(&report.process)));
+        let unharmed = batch.nodes.iter().all(|held| {
+            observation.report(&held.node).is_some_and(|report| held.process.as_ref() == Some(&report.process))
+        });
         if unharmed && batch.canary && batch.side == Side::New && batch.stage != Stage::Drain {
             let nodes = batch.names();
             return self.stop(now, End::TakenBack { nodes, why: end.to_string() });

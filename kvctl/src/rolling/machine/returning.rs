@@ -17,12 +17,12 @@ use crate::rolling::observation::Observation;
 
 impl Machine {
     /// Waits at a gate.
-    pub(super) fn pass(&mut self, gate: Gate, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn pass(&mut self, gate: Gate, now: Duration, observation: &Observation) -> Option<Decision> {
         let batch = self.journal.batch.as_ref()?;
         // It was ill before the change: no more can be asked of it than to run as before.
         let enough = batch.side == Side::Old && batch.bad;
         let unasked = enough && gate == Gate::Service;
-        let awaited = gate::awaited(gate, batch, look, &self.limits);
+        let awaited = gate::awaited(gate, batch, observation, &self.limits);
         if let Some(awaited) = awaited.filter(|_| !unasked) {
             if now >= self.since + self.limits.back {
                 self.late(now, gate, awaited);
@@ -32,8 +32,8 @@ impl Machine {
         }
         let what = match gate {
             Gate::Seen => {
-                let others = look.answering().count().saturating_sub(1);
-                format!("seen by {others} of {}", look.nodes.len().saturating_sub(1))
+                let others = observation.answering().count().saturating_sub(1);
+                format!("seen by {others} of {}", observation.nodes.len().saturating_sub(1))
             }
             gate => gate.word().to_owned(),
         };
@@ -53,12 +53,12 @@ impl Machine {
     }
 
     /// One node of each zone, those in hand before others.
-    pub(super) fn one_of_each_zone(&self, look: &Observation) -> Vec<String> {
+    pub(super) fn one_of_each_zone(&self, observation: &Observation) -> Vec<String> {
         let in_hand =
             |node: &NodeName| self.journal.batch.iter().flat_map(|batch| &batch.nodes).any(|one| one.node == *node);
         let mut chosen: BTreeMap<&ZoneName, &NodeName> = BTreeMap::new();
-        for (node, report) in look.answering().filter(|(_, report)| report.not_ready.is_none()) {
-            let Some(zone) = look.zone(node).filter(|_| !report.draining) else { continue };
+        for (node, report) in observation.answering().filter(|(_, report)| report.not_ready.is_none()) {
+            let Some(zone) = observation.zone(node).filter(|_| !report.draining) else { continue };
             let known = chosen.entry(zone).or_insert(node);
             if in_hand(node) && !in_hand(known) {
                 *known = node;
@@ -68,37 +68,37 @@ impl Machine {
     }
 
     /// Looks for a while whether everything stays so, and what clients notice.
-    pub(super) fn calm(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn soak(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         let batch = self.journal.batch.as_ref()?;
         let taken_back = batch.side == Side::Old;
-        let gates = [Gate::Restart, Gate::Ready, Gate::Seen, Gate::Level, Gate::Service];
-        let fault = gates.iter().find_map(|gate| gate::awaited(*gate, batch, look, &self.limits));
+        let gates = [Gate::Restart, Gate::Ready, Gate::Seen, Gate::InSync, Gate::Service];
+        let fault = gates.iter().find_map(|gate| gate::awaited(*gate, batch, observation, &self.limits));
         let verdict = match fault {
             Some(fault) => Err(fault),
             None => {
-                let begun = || Window { since: now, looks: 0, counted: Counted::of(look) };
+                let begun = || Window { since: now, observations: 0, counted: Counted::of(observation) };
                 let window = self.window.get_or_insert_with(begun);
-                window.looks += 1;
-                if window.looks < self.limits.looks || now < window.since + self.limits.dwell {
+                window.observations += 1;
+                if window.observations < self.limits.observations || now < window.since + self.limits.soak {
                     self.say_waiting(now, "looking whether it stays so".to_owned());
-                    return Some(Decision::Wait(self.limits.dwell / self.limits.looks.max(1)));
+                    return Some(Decision::Wait(self.limits.soak / self.limits.observations.max(1)));
                 }
-                let traffic = Counted::of(look).since(&window.counted);
+                let traffic = Counted::of(observation).since(&window.counted);
                 self.noticed(traffic)
             }
         };
         match verdict {
             Err(fault) if !taken_back => {
                 self.window = None;
-                if now >= self.since + self.limits.dwell + self.limits.back {
-                    self.late(now, Gate::Calm, fault);
+                if now >= self.since + self.limits.soak + self.limits.back {
+                    self.late(now, Gate::Soak, fault);
                     return None;
                 }
                 Some(self.wait(now, fault))
             }
             // The cluster is as it was before; whatever it has now, the change is not to blame.
             verdict => {
-                self.passed(Gate::Calm, now, verdict.unwrap_or_else(|fault| fault));
+                self.passed(Gate::Soak, now, verdict.unwrap_or_else(|fault| fault));
                 self.finish(now);
                 None
             }
@@ -108,7 +108,7 @@ impl Machine {
     /// What clients have now against what they had before, in words; an error if they notice.
     fn noticed(&self, traffic: Traffic) -> Result<String, String> {
         match traffic.against(&self.journal.before.unwrap_or_default(), &self.limits) {
-            Judgement::Unjudged => Ok("calm (too few requests to compare)".to_owned()),
+            Judgement::Unjudged => Ok("soak (too few requests to compare)".to_owned()),
             Judgement::Near(times) => Ok(format!("p99 {times:.1} × before")),
             Judgement::Slower(times) => {
                 Err(format!("the slowest hundredth of requests takes {times:.1} × as long as before"))

@@ -1,6 +1,6 @@
 //! The way of nodes down: chosen, found safe to take, drained, left by clients, found safe again, restarted.
 //!
-//! Everything that disturbs a node needs a look that forbids nothing and a lease that is fresh.
+//! Everything that disturbs a node needs an observation that forbids nothing and a lease that is fresh.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::rolling::reason::UnsafeReason;
 use crate::rolling::safety::{self, Consent, Health};
 
 impl Machine {
-    pub(super) fn choose(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn choose(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         // Nodes that left the cluster meanwhile are nobody's to restart.
-        self.journal.left.retain(|node| look.nodes.contains_key(node));
+        self.journal.left.retain(|node| observation.nodes.contains_key(node));
         if self.journal.left.is_empty() {
             return Some(self.over(End::Done));
         }
@@ -32,14 +32,14 @@ impl Machine {
             return Some(Decision::Lease);
         }
         let canary = self.journal.tries();
-        let health = Health::of(look);
-        let budget = self.journal.wish.budget;
-        let nodes = order::next(&self.journal.left, look, &health, budget, canary, &self.limits);
+        let health = Health::of(observation);
+        let budget = self.journal.options.budget;
+        let nodes = order::next(&self.journal.left, observation, &health, budget, canary, &self.limits);
         let bad = nodes.iter().all(|node| health.unwell.contains(node));
         let reasons = match untouched {
             // What is known to fail later is refused now.
-            true => order::foresee(look, &self.journal, &self.limits).1,
-            false => safety::forbids(look, &nodes, bad, self.consent(), &self.limits),
+            true => order::foresee(observation, &self.journal, &self.limits).1,
+            false => safety::forbids(observation, &nodes, bad, self.consent(), &self.limits),
         };
         if !reasons.is_empty() {
             return self.hesitate(now, reasons);
@@ -47,11 +47,11 @@ impl Machine {
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
         }
-        if self.journal.before.is_none() && !self.limits.dwell.is_zero() {
+        if self.journal.before.is_none() && !self.limits.soak.is_zero() {
             self.go(Step::Measure, now);
             return None;
         }
-        self.journal.batch = Some(Batch::new(&nodes, canary, bad, look));
+        self.journal.batch = Some(Batch::new(&nodes, canary, bad, observation));
         self.taken = now;
         self.tell(now, News::Taken { canary });
         self.go(Step::Drain, now);
@@ -59,17 +59,17 @@ impl Machine {
     }
 
     fn consent(&self) -> Consent {
-        let wish = self.journal.wish;
-        Consent { outage: wish.accept_outage, start_stopped: wish.start_stopped }
+        let options = self.journal.options;
+        Consent { outage: options.accept_outage, start_stopped: options.start_stopped }
     }
 
     /// Waits as long as trouble may pass by itself, then gives up.
     fn hesitate(&mut self, now: Duration, reasons: Vec<UnsafeReason>) -> Option<Decision> {
-        let (since, looks) = self.doubt.map_or((now, 1), |(since, looks)| (since, looks + 1));
-        self.doubt = Some((since, looks));
+        let (since, observations) = self.doubt.map_or((now, 1), |(since, observations)| (since, observations + 1));
+        self.doubt = Some((since, observations));
         let untouched = self.journal.is_untouched();
         let sure = match reasons.iter().all(UnsafeReason::may_pass) {
-            false if untouched => looks >= self.limits.confirmations,
+            false if untouched => observations >= self.limits.confirmations,
             // Between two batches every node is up, and under load there is always some write on its way.
             true if !untouched && self.step == Step::Choose => now >= since + self.limits.back,
             _ => now >= since + self.limits.settle,
@@ -100,30 +100,34 @@ impl Machine {
     }
 
     /// Counts what clients have before anything is touched.
-    pub(super) fn measure(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
-        let window = self.window.get_or_insert_with(|| Window { since: now, looks: 0, counted: Counted::of(look) });
-        let end = window.since + self.limits.dwell;
+    pub(super) fn measure(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
+        let window = self.window.get_or_insert_with(|| Window {
+            since: now,
+            observations: 0,
+            counted: Counted::of(observation),
+        });
+        let end = window.since + self.limits.soak;
         if now < end && !self.interrupted {
             self.say_waiting(now, "counting clients' requests as they are now".to_owned());
             return Some(Decision::Wait(end - now));
         }
-        let before = Counted::of(look).since(&window.counted);
+        let before = Counted::of(observation).since(&window.counted);
         self.journal.before = Some(before);
         self.tell(now, News::Measured { requests: before.requests, p99: before.p99 });
         self.go(Step::Choose, now);
         None
     }
 
-    fn is_restarted(&self, batch: &Batch, held: &Held, look: &Observation) -> bool {
-        batch.restarted(held, look.report(&held.node)) && !self.limits.leaves_out(Rule::Identity)
+    fn is_restarted(&self, batch: &Batch, held: &Held, observation: &Observation) -> bool {
+        batch.restarted(held, observation.report(&held.node)) && !self.limits.leaves_out(Rule::Identity)
     }
 
-    pub(super) fn drain(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn drain(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
         }
         let batch = self.journal.batch.as_ref()?;
-        let left: Vec<&Held> = batch.nodes.iter().filter(|held| !self.is_restarted(batch, held, look)).collect();
+        let left: Vec<&Held> = batch.nodes.iter().filter(|held| !self.is_restarted(batch, held, observation)).collect();
         if left.is_empty() {
             self.go(Step::Gate(Gate::Restart), now);
             return None;
@@ -132,7 +136,7 @@ impl Machine {
         if self.resumed && batch.stage == Stage::Return && now < self.since + self.limits.settle {
             return Some(self.wait(now, "no answer yet".to_owned()));
         }
-        let answering = left.iter().filter(|held| look.report(&held.node).is_some());
+        let answering = left.iter().filter(|held| observation.report(&held.node).is_some());
         let drains: Vec<Action> = answering.map(|held| Action::Drain { node: held.node.to_string() }).collect();
         if drains.is_empty() {
             self.go(Step::Empty, now);
@@ -142,11 +146,12 @@ impl Machine {
     }
 
     /// Waits until clients have left, and looks again whether the nodes may go.
-    pub(super) fn empty(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn empty(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         let batch = self.journal.batch.as_ref()?;
         let waited = now.saturating_sub(self.since);
-        let heard = waited >= self.limits.notice || batch.nodes.iter().all(|held| look.report(&held.node).is_none());
-        let busy = gate::busy(batch, look);
+        let heard =
+            waited >= self.limits.notice || batch.nodes.iter().all(|held| observation.report(&held.node).is_none());
+        let busy = gate::busy(batch, observation);
         let (what, patience) = match &busy {
             None => ("the others hear of it".to_owned(), Duration::ZERO),
             Some(Busy::Balanced) => ("the load balancer still sends requests".to_owned(), self.limits.deregistration),
@@ -160,7 +165,7 @@ impl Machine {
             self.late(now, Gate::Drain, what);
             return None;
         }
-        let reasons = self.second_thoughts(look);
+        let reasons = self.second_thoughts(observation);
         if !reasons.is_empty() {
             return self.hesitate(now, reasons);
         }
@@ -174,27 +179,28 @@ impl Machine {
     }
 
     /// What forbids to restart the nodes in hand, though they were safe to take: somebody else may have gone since.
-    fn second_thoughts(&self, look: &Observation) -> Vec<UnsafeReason> {
-        let Some(batch) = self.journal.batch.as_ref().filter(|_| !self.limits.leaves_out(Rule::SecondLook)) else {
+    fn second_thoughts(&self, observation: &Observation) -> Vec<UnsafeReason> {
+        let Some(batch) = self.journal.batch.as_ref().filter(|_| !self.limits.leaves_out(Rule::SecondObservation))
+        else {
             return Vec::new();
         };
         let nodes = batch.names();
         let bad = batch.bad || batch.fault.is_some() || self.resumed;
         let consent = Consent { start_stopped: true, ..self.consent() };
-        let mut reasons = safety::forbids(look, &nodes, bad, consent, &self.limits);
+        let mut reasons = safety::forbids(observation, &nodes, bad, consent, &self.limits);
         // That they drain, and what comes of it, is our own doing.
         reasons.retain(|reason| !reason.node().is_some_and(|node| nodes.contains(node)));
         reasons
     }
 
-    pub(super) fn restart(&mut self, now: Duration, look: &Observation) -> Option<Decision> {
+    pub(super) fn restart(&mut self, now: Duration, observation: &Observation) -> Option<Decision> {
         let batch = self.journal.batch.as_mut()?;
         if batch.stage == Stage::Drain {
-            batch.nodes.iter_mut().for_each(|held| held.refresh(look));
+            batch.nodes.iter_mut().for_each(|held| held.refresh(observation));
         }
         batch.stage = Stage::Restart;
         let batch = self.journal.batch.as_ref()?;
-        let left = batch.nodes.iter().filter(|held| !self.is_restarted(batch, held, look));
+        let left = batch.nodes.iter().filter(|held| !self.is_restarted(batch, held, observation));
         let restart = |held: &Held| Action::Restart { node: held.node.to_string(), side: batch.side };
         let restarts: Vec<Action> = left.map(restart).collect();
         if restarts.is_empty() {

@@ -1,6 +1,6 @@
 //! The laws, for thousands of rolls.
 
-use super::super::journal::Wish;
+use super::super::journal::Options;
 use super::world::Defect;
 use super::*;
 
@@ -19,7 +19,7 @@ fn check(seed: u64) -> Result<(), String> {
     world.dirty = chance.happens(300);
     let mut rate = |most| if chance.happens(500) { chance.below(most) } else { 0 };
     world.faults = Faults {
-        lost_looks: rate(60),
+        lost_observations: rate(60),
         lost_answers: rate(100),
         failed_actions: rate(100),
         failed_starts: rate(100),
@@ -171,7 +171,7 @@ fn one_copy_needs_consent() {
     for (zones, outage) in [(1, false), (1, true), (2, false), (2, true)] {
         let mut world = World::new(6, zones, 1, zones);
         let mut journal = journal(&mut world, Change::default(), Budget::default());
-        journal.wish = Wish { accept_outage: outage, ..journal.wish };
+        journal.options = Options { accept_outage: outage, ..journal.options };
         let end = Operator::new(&world, journal, limits()).run(&mut world, None);
         assert_eq!(end == Some(End::Done), outage, "{zones} copies: {end:?}");
         // The quorum that was given up is the one broken law.

@@ -14,7 +14,7 @@ use world::{Chance, Faults, World};
 use super::change::Change;
 use super::driver::{Action, Failed, Lease};
 use super::event::End;
-use super::journal::{Journal, Wish};
+use super::journal::{Journal, Options};
 use super::limits::Limits;
 use super::machine::{Decision, Machine};
 use super::order::{Budget, arrange};
@@ -26,8 +26,8 @@ fn limits() -> Limits {
     Limits {
         interval: Duration::from_secs(2),
         back: Duration::from_secs(60),
-        dwell: Duration::from_secs(1),
-        looks: 1,
+        soak: Duration::from_secs(1),
+        observations: 1,
         requests_to_judge: 50,
         ..Limits::default()
     }
@@ -47,7 +47,7 @@ struct Operator {
     at: u64,
     began: u64,
     results: Option<Vec<Result<(), Failed>>>,
-    /// Time between a look and what is done by it.
+    /// Time between an observation and what is done by it.
     hesitation: u64,
     decided: Option<Vec<Action>>,
     decisions: u32,
@@ -84,8 +84,8 @@ impl Operator {
             self.machine.performed(self.since(world.now), &results);
         }
         self.decisions += 1;
-        let look = world.look();
-        let decision = self.machine.next(self.since(world.now), &look);
+        let observation = world.observe();
+        let decision = self.machine.next(self.since(world.now), &observation);
         if kill == Some(Kill::BeforeWriting) {
             return None;
         }
@@ -136,10 +136,10 @@ impl Operator {
 fn journal(world: &mut World, change: Change, budget: Budget) -> Journal {
     let calm = std::mem::take(&mut world.faults);
     let names = world.names();
-    let nodes = arrange(&world.look(), names);
+    let nodes = arrange(&world.observe(), names);
     world.faults = calm;
-    let wish = Wish { budget, start_stopped: change != Change::default(), ..Wish::default() };
-    Journal::new("roll".to_owned(), String::new(), change, wish, nodes)
+    let options = Options { budget, start_stopped: change != Change::default(), ..Options::default() };
+    Journal::new("roll".to_owned(), String::new(), change, options, nodes)
 }
 
 /// Goes on with a roll, as a person would, until it is done; gives how it ended.

@@ -29,12 +29,12 @@ fn what_forbids_a_roll() {
     let table: [(&str, Trouble, Rule); 7] = [
         ("a node is away, with quorums to spare", |world| world.stop(1, 400_000), Rule::Silent),
         ("a node is not ready", |world| world.nodes[1].ready = u64::MAX, Rule::Ready),
-        ("writes wait for a node", |world| world.nodes[1].level = u64::MAX, Rule::Hints),
+        ("writes wait for a node", |world| world.nodes[1].in_sync = u64::MAX, Rule::Hints),
         (
             "whole partitions wait for a node",
             |world| {
                 world.dirty = true;
-                world.nodes[1].level = u64::MAX;
+                world.nodes[1].in_sync = u64::MAX;
             },
             Rule::Dirty,
         ),
@@ -79,7 +79,7 @@ fn mortal(seed: u64) -> World {
 
 #[test]
 fn looking_again_before_the_restart_keeps_quorums_when_others_die() {
-    matters(Rule::SecondLook, Budget::default(), mortal);
+    matters(Rule::SecondObservation, Budget::default(), mortal);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn end(rule: Option<Rule>, trouble: Trouble) -> Option<End> {
 fn a_node_is_done_when_all_others_see_it_and_it_lacks_nothing() {
     let table: [(Trouble, Rule, Gate); 2] = [
         (|world| world.nodes[0].cut_off = true, Rule::Seen, Gate::Seen),
-        (|world| world.nodes[0].stays_behind = true, Rule::Level, Gate::Level),
+        (|world| world.nodes[0].stays_behind = true, Rule::InSync, Gate::InSync),
     ];
     for (trouble, rule, gate) in table {
         let found = end(None, trouble);

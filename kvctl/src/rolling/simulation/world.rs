@@ -36,15 +36,15 @@ impl Chance {
 /// What goes wrong, in thousandths, and how long things take, in milliseconds.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Faults {
-    /// A node does not answer one look.
-    pub(super) lost_looks: u64,
+    /// A node does not answer one observation.
+    pub(super) lost_observations: u64,
     /// An action is done and reported as failed.
     pub(super) lost_answers: u64,
     /// An action is not done.
     pub(super) failed_actions: u64,
     /// A start ends at once.
     pub(super) failed_starts: u64,
-    /// At a look, some node dies, and is back after a while.
+    /// At an observation, some node dies, and is back after a while.
     pub(super) deaths: u64,
     /// Longest time of the news of a node.
     pub(super) gossip: u64,
@@ -76,9 +76,9 @@ pub(super) struct Node {
     pub(super) up: u64,
     pub(super) ready: u64,
     /// Lacks nothing from then on.
-    pub(super) level: u64,
+    pub(super) in_sync: u64,
     pub(super) draining: bool,
-    /// Taken by an operator, and not level since.
+    /// Taken by an operator, and not in sync since.
     pub(super) ours: bool,
     pub(super) restarts: u32,
     /// It died by itself.
@@ -123,7 +123,7 @@ impl World {
             side: Side::Old,
             up: 0,
             ready: 0,
-            level: 0,
+            in_sync: 0,
             draining: false,
             ours: false,
             restarts: 0,
@@ -165,8 +165,8 @@ impl World {
         self.nodes[at].up <= self.now
     }
 
-    fn is_level(&self, at: usize) -> bool {
-        self.is_up(at) && self.nodes[at].level <= self.now
+    fn is_in_sync(&self, at: usize) -> bool {
+        self.is_up(at) && self.nodes[at].in_sync <= self.now
     }
 
     /// What an observer believes of a node: old news until its own time for it has passed.
@@ -191,7 +191,7 @@ impl World {
         node.up = up;
         node.ready = up.saturating_add(300);
         // What was missed is made up for in about half the time.
-        node.level = up.saturating_add(400 + away / 2);
+        node.in_sync = up.saturating_add(400 + away / 2);
         (node.draining, node.ours) = (false, false);
         node.incarnation += 1;
         node.process += 1;
@@ -199,11 +199,11 @@ impl World {
     }
 
     /// Shows the cluster as it looks from outside.
-    pub(super) fn look(&mut self) -> Observation {
+    pub(super) fn observe(&mut self) -> Observation {
         if self.chance.happens(self.faults.deaths) {
             let at = usize::try_from(self.chance.below(self.nodes.len() as u64)).expect("few nodes");
             // One accident at a time is what a cluster is built for.
-            if (0..self.nodes.len()).all(|other| self.is_level(other)) {
+            if (0..self.nodes.len()).all(|other| self.is_in_sync(other)) {
                 let away = 5000 + self.chance.below(20_000);
                 self.stop(at, away);
                 self.nodes[at].died = true;
@@ -211,7 +211,7 @@ impl World {
         }
         let mut nodes = BTreeMap::new();
         for at in 0..self.nodes.len() {
-            let lost = self.chance.happens(self.faults.lost_looks);
+            let lost = self.chance.happens(self.faults.lost_observations);
             let seen = match self.is_up(at) && !lost {
                 true => Seen::Answers(Box::new(self.report(at))),
                 false => Seen::Silent { why: "connection refused".to_owned() },
@@ -231,7 +231,7 @@ impl World {
         let others = (0..self.nodes.len()).filter(|other| *other != at);
         // What a node lacks is kept by the next one that is there.
         let behind =
-            others.clone().filter(|other| self.nodes[*other].level > self.now && self.keeper(*other) == Some(at));
+            others.clone().filter(|other| self.nodes[*other].in_sync > self.now && self.keeper(*other) == Some(at));
         let behind: Vec<NodeName> = behind.map(|other| self.nodes[other].name.clone()).collect();
         let members = others.map(|other| {
             let (alive, incarnation) = self.believed(at, other);
@@ -315,7 +315,7 @@ impl World {
             node.ready = NEVER;
         }
         if node.stays_behind {
-            node.level = NEVER;
+            node.in_sync = NEVER;
         }
         start
     }
@@ -331,7 +331,7 @@ impl World {
             }
         }
         for replicas in &self.partitions {
-            let left = replicas.iter().filter(|at| !restarted.contains(at) && self.is_level(**at)).count();
+            let left = replicas.iter().filter(|at| !restarted.contains(at) && self.is_in_sync(**at)).count();
             let ours = replicas.iter().any(|at| restarted.contains(at) && self.is_up(*at));
             if ours && left < replicas.len() / 2 + 1 {
                 self.broken.push(format!("{} ms: {left} of {} replicas left", self.now, replicas.len()));
@@ -340,7 +340,7 @@ impl World {
         disturbed.extend(restarted);
         for at in 0..self.nodes.len() {
             let node = &self.nodes[at];
-            let open = node.ours && (!self.is_level(at) || node.draining);
+            let open = node.ours && (!self.is_in_sync(at) || node.draining);
             if open && disturbed.iter().any(|other| self.nodes[*other].zone != node.zone) {
                 self.broken.push(format!("{} ms: {} is still open", self.now, node.name));
             }

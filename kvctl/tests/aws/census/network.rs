@@ -7,7 +7,7 @@ use crate::xml::Element;
 /// States of what has ended and is still listed.
 const ENDED: [&str; 5] = ["deleted", "deleting", "terminated", "shutting-down", "failed"];
 
-pub(super) fn look(client: Client, census: &mut Census) {
+pub(super) fn observe(client: Client, census: &mut Census) {
     let defaults = vpcs(client, census);
     let ours = |element: &Element| !defaults.contains(&element.text_at("vpcId").to_owned());
     gateways(client, census);
@@ -26,7 +26,7 @@ pub(super) fn look(client: Client, census: &mut Census) {
     tables(client, census, &ours);
     endpoints(client, census);
     flow_logs(client, census);
-    machines(client, census);
+    instances(client, census);
     loose_interfaces(client, census, &ours);
 }
 
@@ -229,7 +229,7 @@ fn flow_logs(client: Client, census: &mut Census) {
     }
 }
 
-fn machines(client: Client, census: &mut Census) {
+fn instances(client: Client, census: &mut Census) {
     for reservation in list(client, "DescribeInstances", "reservationSet") {
         for instance in reservation.list("instancesSet") {
             let state = instance.text_at("instanceState/name");

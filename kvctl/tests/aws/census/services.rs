@@ -6,7 +6,7 @@ use super::{Census, Tags, query_tags};
 use crate::client::{Client, REGION};
 use crate::xml::{self, Element};
 
-pub(super) fn look(client: Client, census: &mut Census) {
+pub(super) fn observe(client: Client, census: &mut Census) {
     roles(client, census);
     profiles(client, census);
     log_groups(client, census);

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::harness::{Bed, Run};
-use crate::machines::{boot, install_plugin, program, told};
+use crate::instances::{boot, install_plugin, program, reported};
 use crate::proxy::{Effect, Rule, When};
 
 pub(crate) const UP: &str = "cluster up -f cluster.yaml --yes";
@@ -60,7 +60,7 @@ impl<'a> Cluster<'a> {
     #[track_caller]
     pub(crate) fn kvctl(&self, line: &str, exit: i32) -> Run {
         let run = self.run(line, Vec::new());
-        assert_eq!(run.exit, Some(exit), "{}", told(self.bed));
+        assert_eq!(run.exit, Some(exit), "{}", reported(self.bed));
         run
     }
 

@@ -7,7 +7,7 @@ pub(crate) mod cluster;
 use serde_json::{Value, json};
 
 use self::cluster::{Cluster, PLAN, UP};
-use crate::machines::with_addresses;
+use crate::instances::with_addresses;
 use crate::proxy::Effect::{KillAfter, KillBefore};
 
 pub(crate) const FOUR: &str = "zones: [{name: us-east-1a, nodes: 2}, us-east-1b, us-east-1c]";

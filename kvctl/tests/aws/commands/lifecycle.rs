@@ -61,8 +61,8 @@ fn data_and_secrets_outlive_the_cluster_and_are_taken_up_again() {
     for command in ["node list", "ring show"] {
         let run = bed.kvctl_with(command, Vec::new(), 0);
         run.exits(2);
-        let told = ["session-manager-plugin is not installed", "kvctl cluster status"];
-        assert!(told.iter().all(|words| run.stderr.contains(words)), "{run}");
+        let reported = ["session-manager-plugin is not installed", "kvctl cluster status"];
+        assert!(reported.iter().all(|words| run.stderr.contains(words)), "{run}");
     }
     bed.kvctl(DOWN).exits(0);
     let run = bed.kvctl_with(DOWN, Vec::new(), 0);

@@ -25,9 +25,9 @@ fn refused(bed: &Bed, line: &str, rules: Vec<Rule>, exit: i32, words: &[&str]) -
 #[track_caller]
 fn is_refusal(bed: &Bed, run: &Run, exit: i32, words: &[&str]) {
     run.exits(exit);
-    let told = format!("{}{}", run.stdout, run.stderr);
+    let reported = format!("{}{}", run.stdout, run.stderr);
     for word in words {
-        assert!(told.contains(word), "it does not say {word:?}: {run}");
+        assert!(reported.contains(word), "it does not say {word:?}: {run}");
     }
     unchanged(bed, run);
 }

@@ -72,7 +72,7 @@ fn status_tells_absent_healthy_drifted_and_unknown_apart() {
     bed.client().ec2("DeleteFlowLogs", &[("FlowLogId.1", census.id("kvstore-dev-fl-vpc"))]).xml();
     let (word, reasons) = verdict(10);
     assert_eq!(word, "DEGRADED");
-    assert!(reasons.contains("1 missing") && reasons.contains("not as wanted"), "{reasons}");
+    assert!(reasons.contains("1 missing") && reasons.contains("not as desired"), "{reasons}");
     let rule = refuse("DescribeFlowLogs", 403, "UnauthorizedOperation", "You may not.");
     refused(&bed, STATUS, vec![rule], 11, &["UNKNOWN", "ec2:DescribeFlowLogs"]);
 }

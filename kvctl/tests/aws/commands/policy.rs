@@ -38,7 +38,7 @@ fn who_has_the_policy_may_do_all_that_the_commands_do() {
     let patterns: BTreeSet<&str> =
         text.split('"').filter_map(|word| word.split_once(':').map(|(_, name)| name)).collect();
     let allowed = |call: &str| {
-        let name = BUCKETS.iter().find(|(told, _)| *told == call).map_or(call, |(_, name)| *name);
+        let name = BUCKETS.iter().find(|(reported, _)| *reported == call).map_or(call, |(_, name)| *name);
         patterns.iter().any(|pattern| {
             pattern
                 .strip_suffix('*')

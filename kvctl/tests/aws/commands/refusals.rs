@@ -53,7 +53,7 @@ fn credentials_that_end_midway_leave_a_run_that_goes_on() {
 }
 
 #[test]
-fn all_missing_permissions_are_told_at_once_and_before_the_first_change() {
+fn all_missing_permissions_are_reported_at_once_and_before_the_first_change() {
     let Some(bed) = Bed::make() else { return };
     let denied = ["ec2:AllocateAddress", "ec2:CreateNatGateway", "ec2:RunInstances"];
     bed.client().set(&json!({ "denied": denied }));
@@ -62,11 +62,11 @@ fn all_missing_permissions_are_told_at_once_and_before_the_first_change() {
 }
 
 #[test]
-fn a_quota_that_is_too_small_is_told_before_the_first_change() {
+fn a_quota_that_is_too_small_is_reported_before_the_first_change() {
     let Some(bed) = Bed::make() else { return };
     bed.client().set(&json!({ "quota_addresses": 2 }));
     refused(&bed, UP, Vec::new(), 13, &["needs 3 Elastic IPs (quota 2, used 0", "L-0263D0A3"]);
-    // A new account may run 5 vCPUs, and three machines of the default type have 6.
+    // A new account may run 5 vCPUs, and three instances of the default type have 6.
     bed.client().set(&json!({ "quota_addresses": 5, "quota_processors": 5 }));
     refused(&bed, UP, Vec::new(), 13, &["needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)", "L-1216C47A"]);
     bed.client().set(&json!({ "quota_processors": 64, "quota_vpcs": 1 }));
@@ -155,7 +155,7 @@ fn what_may_not_be_read_is_unknown_and_never_absent() {
 }
 
 #[test]
-fn a_program_for_another_processor_is_told_before_the_first_change() {
+fn a_program_for_another_processor_is_reported_before_the_first_change() {
     let Some(bed) = Bed::make() else { return };
     // No more than the head of a program for Arm: 64 bits, the lowest byte first, no segments.
     let mut program = vec![0_u8; 64];

@@ -14,7 +14,7 @@ fn key(value: &Value) -> String {
     format!("{}/{}", value["kind"].as_str().unwrap_or_default(), value["role"].as_str().unwrap_or_default())
 }
 
-/// Something that a plan mends.
+/// Something that a plan repairs.
 fn edit(bed: &Bed, days: u32) {
     let group = serde_json::json!({ "logGroupName": "kvstore-dev-lg-flow-logs", "retentionInDays": days });
     let reply = bed.client().json("logs", "Logs_20140328.PutRetentionPolicy", &group);

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::refused;
 use crate::change::cluster::Cluster;
 use crate::harness::{Bed, DOWN, UP};
-use crate::machines::with_addresses;
+use crate::instances::with_addresses;
 use crate::proxy::{Effect, Rule, When};
 
 const FETCH: &str = "cluster share --fetch -f cluster.yaml --state-dir second";
@@ -38,8 +38,8 @@ fn a_colleague_works_with_what_was_shared_and_a_folder_that_is_behind_changes_no
     refused(&bed, FETCH, Vec::new(), 1, &["nothing is shared"]);
     refused(&bed, "cluster share", Vec::new(), 13, &["the CA's key"]);
     bed.kvctl("cluster share --yes --kms-key alias/operators").exits(0);
-    let machine = bed.client().ec2("DescribeInstances", &[]).value("instanceId");
-    assert_eq!(bed.client().parameter_for(&machine, "/kvstore-dev.shared/current").code(), "AccessDeniedException");
+    let instance = bed.client().ec2("DescribeInstances", &[]).value("instanceId");
+    assert_eq!(bed.client().parameter_for(&instance, "/kvstore-dev.shared/current").code(), "AccessDeniedException");
     assert_eq!(
         ["aws policy", "aws policy --shared"].map(|line| bed.kvctl(line).stdout.contains(".shared/*")),
         [false, true]

@@ -113,7 +113,7 @@ fn other_clients_change_two_rules_and_nothing_else() {
 }
 
 #[test]
-fn larger_machines_are_new_machines_with_the_old_disks() {
+fn larger_instances_are_new_instances_with_the_old_disks() {
     let Some(bed) = Bed::make() else { return };
     write(&bed, &["a", "b", "c"], "");
     bed.kvctl(UP).exits(0);
@@ -132,8 +132,8 @@ fn larger_machines_are_new_machines_with_the_old_disks() {
         ]),
         "{planned:#?}"
     );
-    let machines = ["a1", "b1", "c1"].map(|node| format!("kvstore-dev-node-{node}"));
-    assert_eq!(lost(&before, &bed), BTreeSet::from(machines));
+    let instances = ["a1", "b1", "c1"].map(|node| format!("kvstore-dev-node-{node}"));
+    assert_eq!(lost(&before, &bed), BTreeSet::from(instances));
     let after = bed.census();
     assert!(after.of("instance").iter().all(|line| line.contains("m6i.xlarge")), "{}", after.text());
     assert_eq!(after.of("volume"), before.of("volume"));

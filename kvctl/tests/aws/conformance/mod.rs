@@ -4,7 +4,7 @@
 
 mod balancers;
 mod groups;
-mod machines;
+mod instances;
 mod models;
 mod network;
 mod parameters;

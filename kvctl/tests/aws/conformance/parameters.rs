@@ -6,7 +6,7 @@ use super::{image, refused, role, subnet, vpc};
 use crate::emulator;
 
 #[test]
-fn a_machine_reads_what_the_policies_of_its_role_allow() {
+fn an_instance_reads_what_the_policies_of_its_role_allow() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
     client.set(&json!({ "profile_propagation": 0.0 }));
@@ -23,13 +23,13 @@ fn a_machine_reads_what_the_policies_of_its_role_allow() {
         ("MinCount", "1"),
         ("MaxCount", "1"),
     ];
-    let machine = client.ec2("RunInstances", &asked).value("instanceId");
+    let instance = client.ec2("RunInstances", &asked).value("instanceId");
     for address in ["10.0.0.11", "10.0.0.12"] {
         let tags = json!([{ "Key": "address", "Value": address }]);
         let asked = json!({ "Name": format!("/c/{address}"), "Type": "String", "Value": "v", "Tags": tags });
         client.json("ssm", "AmazonSSM.PutParameter", &asked).json();
     }
-    let read = |address: &str| client.parameter_for(&machine, &format!("/c/{address}"));
+    let read = |address: &str| client.parameter_for(&instance, &format!("/c/{address}"));
     refused(&read("10.0.0.11"), "AccessDeniedException");
     let own = json!({ "StringEquals": { "aws:ResourceTag/address": "${aws:Ec2InstanceSourcePrivateIPv4}" } });
     let statement = json!({ "Effect": "Allow", "Action": ["ssm:Get*"], "Resource": ["*"], "Condition": own });

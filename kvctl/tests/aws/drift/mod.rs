@@ -5,7 +5,7 @@
 //! that was not made anew has kept its id; another plan has nothing to do.
 
 mod filters;
-mod machines;
+mod instances;
 mod neighbours;
 mod network;
 mod services;
@@ -148,7 +148,7 @@ struct World {
 }
 
 impl World {
-    fn look(client: Client) -> Self {
+    fn observe(client: Client) -> Self {
         Self { census: Census::take(client), details: details(client) }
     }
 
@@ -213,7 +213,7 @@ fn readable(document: &str) -> String {
     serde_json::from_str::<Value>(&text).map_or(text, |document| document.to_string())
 }
 
-/// Makes one edit and has it mended; tells what went wrong.
+/// Makes one edit and has it repaired; tells what went wrong.
 fn check(bed: &Bed, edit: &Edit, healthy: &World) -> Result<World, Vec<String>> {
     for call in edit.calls {
         call.make(bed.client(), &healthy.census);
@@ -231,7 +231,7 @@ fn check(bed: &Bed, edit: &Edit, healthy: &World) -> Result<World, Vec<String>> 
     if up.exit != Some(0) {
         wrong.push(format!("up: {up}"));
     }
-    let world = World::look(bed.client());
+    let world = World::observe(bed.client());
     wrong.extend(world.compare(healthy, edit.anew));
     let again = bed.kvctl(PLAN);
     if again.exit != Some(0) {
@@ -240,11 +240,11 @@ fn check(bed: &Bed, edit: &Edit, healthy: &World) -> Result<World, Vec<String>> 
     if wrong.is_empty() { Ok(world) } else { Err(wrong) }
 }
 
-/// Makes each edit of a table; after one that was not mended the next begins with a new cluster.
+/// Makes each edit of a table; after one that was not repaired the next begins with a new cluster.
 fn check_all(edits: &[Edit]) {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
-    let mut healthy = World::look(bed.client());
+    let mut healthy = World::observe(bed.client());
     let mut wrong = Vec::new();
     let edits = sample(edits, EDITS);
     for edit in &edits {
@@ -254,7 +254,7 @@ fn check_all(edits: &[Edit]) {
                 wrong.push(format!("{}:\n  {}", edit.name, reasons.join("\n  ")));
                 bed.clear();
                 bed.kvctl(UP).exits(0);
-                healthy = World::look(bed.client());
+                healthy = World::observe(bed.client());
             }
         }
     }
@@ -262,7 +262,7 @@ fn check_all(edits: &[Edit]) {
 }
 
 #[test]
-fn ids_are_told_from_names() {
+fn ids_are_reported_from_names() {
     for (text, id) in [("sgr-0a1b2c3d4e5f60718", true), ("kvstore-dev", false), ("us-east-1a", false), ("a1", false)] {
         assert_eq!(looks_like_id(text), id, "{text}");
     }

@@ -58,7 +58,7 @@ const TAKEN: [Taken; 8] = [
     Taken { name: "kvstore-dev-tg-nodes", make: |client| target_group(client, "kvstore-dev-tg-nodes") },
     Taken { name: "kvstore-dev-alb", make: |client| load_balancer(client, "kvstore-dev-alb") },
     Taken {
-        // All its own calls would succeed; what it says of its writer forbids them.
+        // All its own calls would succeed; what it says of its manager forbids them.
         name: "terraform",
         make: |client| {
             let vpc = client.ec2("CreateVpc", &[("CidrBlock", "10.0.0.0/16")]).value("vpcId");
@@ -156,8 +156,8 @@ fn a_name_that_somebody_else_has_forbids_everything_and_is_named() {
         for line in [PLAN, UP] {
             let run = bed.kvctl_with(line, Vec::new(), 0);
             run.exits(13);
-            let told = format!("{}{}", run.stdout, run.stderr);
-            assert!(told.contains(taken.name), "{line} does not name {}: {run}", taken.name);
+            let reported = format!("{}{}", run.stdout, run.stderr);
+            assert!(reported.contains(taken.name), "{line} does not name {}: {run}", taken.name);
             let changes: Vec<String> = bed.proxy.changes().into_iter().map(|call| call.action).collect();
             assert_eq!(changes, [""; 0], "{line}, {}", taken.name);
         }
@@ -166,7 +166,7 @@ fn a_name_that_somebody_else_has_forbids_everything_and_is_named() {
 }
 
 #[test]
-fn a_neighbour_of_another_writer_is_not_taken_down() {
+fn a_neighbour_of_another_manager_is_not_taken_down() {
     let Some(bed) = Bed::make() else { return };
     (TAKEN[7].make)(bed.client());
     let before = bed.census();

@@ -129,14 +129,14 @@ impl Shared {
 
     fn serve(&self, stream: TcpStream) -> std::io::Result<()> {
         stream.set_nodelay(true)?;
-        let mut writer = stream.try_clone()?;
+        let mut manager = stream.try_clone()?;
         let mut reader = BufReader::new(stream);
         while let Some(request) = Request::read(&mut reader)? {
             let (index, run, effect) = self.arrived(&request);
             let answer = self.answer(&request, effect);
             self.answered(index, run, answer.as_ref().ok());
             match answer {
-                Ok(response) => response.write(&mut writer, request.method == "HEAD")?,
+                Ok(response) => response.write(&mut manager, request.method == "HEAD")?,
                 Err(Lost) => break,
             }
         }

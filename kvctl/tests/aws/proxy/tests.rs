@@ -64,8 +64,8 @@ fn each_effect_does_what_it_says() {
         assert_eq!(vpcs() - before, made, "{effect:?}");
         match (&got, answer) {
             (None, None) => {}
-            (Some((status, body)), Some((wanted, part))) => {
-                assert_eq!(*status, wanted, "{effect:?}: {body}");
+            (Some((status, body)), Some((desired, part))) => {
+                assert_eq!(*status, desired, "{effect:?}: {body}");
                 assert!(body.contains(part), "{effect:?}: {body}");
             }
             _ => panic!("{effect:?}: {got:?}"),
@@ -77,7 +77,7 @@ fn each_effect_does_what_it_says() {
 }
 
 #[test]
-fn stale_reads_and_other_writers() {
+fn stale_reads_and_other_managers() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
     let proxy = Proxy::start(client);

@@ -1,4 +1,4 @@
-//! A cluster changes its writer, there and back: no id changes, nothing is interrupted, and a kill anywhere is mended by
+//! A cluster changes its manager, there and back: no id changes, nothing is interrupted, and a kill anywhere is repaired by
 //! calling again.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const TO_KVCTL: &str = "cluster adopt --engine sdk --yes";
 const VERIFY: &str = "verify all kvstore-dev --provider aws";
 /// Longest time for a process that was killed to be gone.
 const GONE: Duration = Duration::from_secs(30);
-/// Calls that write what is there already, or a tag: what a change of the writer may ask AWS for.
+/// Calls that write what is there already, or a tag: what a change of the manager may ask AWS for.
 const HARMLESS: [&str; 16] = [
     "AddTags",
     "AddTagsToCertificate",
@@ -39,14 +39,14 @@ const HARMLESS: [&str; 16] = [
 
 /// Asserts that everything that was there is there, as it was and under the id that it had, and who writes it.
 #[track_caller]
-fn same(lab: &Lab, before: &Census, writer: &str, context: &dyn std::fmt::Display) {
+fn same(lab: &Lab, before: &Census, manager: &str, context: &dyn std::fmt::Display) {
     let after = lab.census();
     after.is(&before.lines, context);
     assert_eq!(before.missing_in(&after), [""; 0], "made anew: {context}");
     assert_eq!(after.tags.len(), before.tags.len());
     for ((whose, tags), (other, mut expected)) in after.tags.into_iter().zip(before.tags.clone()) {
         assert_eq!(whose, other);
-        let _old = expected.insert("ManagedBy".to_owned(), writer.to_owned());
+        let _old = expected.insert("ManagedBy".to_owned(), manager.to_owned());
         assert_eq!(tags, expected, "{whose}: {context}");
     }
 }
@@ -88,8 +88,8 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     let run = lab.kvctl("cluster adopt --engine terraform --dry-run -o json");
     run.exits(10);
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
-    let told: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
-    assert_eq!((&told["imported"], &told["made"].as_array().map(Vec::len)), (&113.into(), &Some(3)), "{run}");
+    let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
+    assert_eq!((&reported["imported"], &reported["made"].as_array().map(Vec::len)), (&113.into(), &Some(3)), "{run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 
@@ -131,7 +131,7 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     lab.census().is(&[], &run);
 }
 
-/// A rule that somebody adds by hand: Terraform does not see it, verification does, and the writer stays until it is
+/// A rule that somebody adds by hand: Terraform does not see it, verification does, and the manager stays until it is
 /// gone.
 fn by_hand(lab: &Lab, before: &Census) {
     let group = before.id("kvstore-dev-sg-nodes").to_owned();
@@ -149,7 +149,7 @@ fn by_hand(lab: &Lab, before: &Census) {
 }
 
 #[test]
-fn a_kill_in_either_direction_is_mended_by_calling_again() {
+fn a_kill_in_either_direction_is_repaired_by_calling_again() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(harness::UP).exits(0);
     let before = lab.census();
@@ -187,7 +187,7 @@ fn a_kill_in_either_direction_is_mended_by_calling_again() {
     let mut kvctl = lab.start_until(TO_KVCTL, "CreateTags", 5);
     kvctl.kill().expect("it runs");
     assert_eq!(wait(&mut kvctl, GONE), None);
-    assert!(known(&lab) > 0, "Terraform knows everything until kvctl is the writer");
+    assert!(known(&lab) > 0, "Terraform knows everything until kvctl is the manager");
     let run = lab.kvctl("cluster up --engine sdk --yes");
     assert!(run.exits(13).stderr.contains("kvctl cluster adopt --engine sdk"), "{run}");
     let run = lab.kvctl(TO_KVCTL);

@@ -5,7 +5,7 @@
 use super::kit::Lab;
 use crate::change::cluster::{Cluster, UP};
 use crate::change::{LARGER, OTHER_ZONE};
-use crate::machines::with_addresses;
+use crate::instances::with_addresses;
 use crate::proxy::Effect::KillBefore;
 
 #[test]

@@ -85,7 +85,7 @@ fn both_engines_build_the_same() {
 }
 
 #[test]
-fn what_cannot_be_compared_is_told_by_its_exit_code() {
+fn what_cannot_be_compared_is_reported_by_its_exit_code() {
     let Some(bed) = Bed::make() else { return };
     std::fs::write(bed.file("wrong.json"), "{}").expect("written");
     let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../infra/src/comparison/fixtures/plan.json");

@@ -10,5 +10,5 @@ mod interruption;
 mod kit;
 mod lifecycle;
 mod locks;
+mod managers;
 mod program;
-mod writers;

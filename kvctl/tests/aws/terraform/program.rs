@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use crate::harness::Bed;
 
 #[test]
-fn a_terraform_that_does_not_do_is_told_before_anything_is_asked() {
+fn a_terraform_that_does_not_do_is_reported_before_anything_is_asked() {
     let Some(bed) = Bed::make() else { return };
     let script = |name: &str, text: &str| {
         let path = bed.file(name);

@@ -1,8 +1,8 @@
-//! `kvctl verify --fix` against the emulator: what somebody spoilt is found by its id, mended in one run, and nothing
-//! else is touched; what was mended can be taken back; what is another engine's is refused.
+//! `kvctl verify --fix` against the emulator: what somebody spoilt is found by its id, repaired in one run, and nothing
+//! else is touched; what was repaired can be taken back; what is another engine's is refused.
 //!
 //! One row is one defect. All share one cluster; after each the census is the healthy one again. Every defect of the
-//! checks' own tables is mended in `infra`, step by step; here the way to AWS and back.
+//! checks' own tables is repaired in `infra`, step by step; here the way to AWS and back.
 
 use super::{document, ids, verify};
 use crate::census::Census;
@@ -101,7 +101,7 @@ fn spoil(bed: &Bed, census: &Census, calls: &[Call]) {
 }
 
 #[test]
-fn what_somebody_spoilt_is_mended_in_one_run_and_nothing_else_is_touched() {
+fn what_somebody_spoilt_is_repaired_in_one_run_and_nothing_else_is_touched() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
     let healthy = bed.census();
@@ -110,7 +110,7 @@ fn what_somebody_spoilt_is_mended_in_one_run_and_nothing_else_is_touched() {
         assert_eq!(verify(&bed, "", Vec::new(), 10), defect.found);
         let dry = bed.kvctl_with(&FIX.replace("--yes", "--dry-run"), Vec::new(), 0);
         dry.exits(10);
-        assert!(bed.proxy.changes().is_empty() && dry.stderr.contains("would mend it"), "{dry}");
+        assert!(bed.proxy.changes().is_empty() && dry.stderr.contains("would repair it"), "{dry}");
         let run = bed.kvctl_with(FIX, Vec::new(), 0);
         run.exits(0);
         assert_eq!(ids(&document(&run)), [""; 0], "{:?}: {run}", defect.found);
@@ -144,7 +144,7 @@ fn a_repair_is_taken_back_and_done_again() {
 }
 
 #[test]
-fn what_is_written_differently_needs_no_mending_and_what_is_anothers_is_refused() {
+fn what_is_written_differently_needs_no_repairing_and_what_is_anothers_is_refused() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
     let census = bed.census();
@@ -165,9 +165,9 @@ fn what_is_written_differently_needs_no_mending_and_what_is_anothers_is_refused(
     run.exits(0);
     assert!(bed.proxy.changes().is_empty(), "{run}");
 
-    let writer: Call =
+    let manager: Call =
         ("CreateTags", &[("ResourceId.1", "@vpc"), ("Tag.1.Key", "ManagedBy"), ("Tag.1.Value", "terraform")]);
-    spoil(&bed, &census, &[writer]);
+    spoil(&bed, &census, &[manager]);
     let run = bed.kvctl_with(FIX, Vec::new(), 0);
     run.exits(13);
     assert!(bed.proxy.changes().is_empty() && run.stderr.contains("managed by terraform"), "{run}");

@@ -72,8 +72,8 @@ fn every_check_is_explained_and_wrong_ids_are_not() {
     let all = all.as_array().expect("a list").clone();
     assert!(all.len() > 30, "{}", all.len());
     for id in [&all[0], all.last().expect("some")].map(|one| one["id"].as_str().expect("an id")) {
-        let told = bed.kvctl(&format!("explain {id}"));
-        assert!(told.exits(0).stdout.starts_with(id), "{told}");
+        let reported = bed.kvctl(&format!("explain {id}"));
+        assert!(reported.exits(0).stdout.starts_with(id), "{reported}");
     }
     let run = bed.kvctl("explain KV-FLOW-01");
     assert!(run.exits(2).stderr.contains("did you mean KV-FLOW-001"), "{run}");

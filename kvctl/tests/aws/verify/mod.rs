@@ -12,7 +12,7 @@ use crate::harness::{Bed, Run, UP};
 use crate::proxy::{Effect, Rule, When};
 
 const VERIFY: &str = "verify all kvstore-dev --provider aws";
-/// Most calls of one look at the reference network; it is 60, and who we are is asked twice.
+/// Most calls of one observation of the reference network; it is 60, and who we are is asked twice.
 const MOST_CALLS: usize = 64;
 
 fn refuse(actions: &'static str, code: &'static str) -> Rule {
@@ -63,7 +63,7 @@ fn the_reference_network_is_found_as_intended_whatever_it_is_seen_through() {
     assert!(bed.proxy.changes().is_empty(), "{run}");
     let saved = std::fs::read_to_string(bed.file("seen.json")).expect("written");
     assert!(!saved.contains("123456789012"), "the account is left out");
-    // Another machine, without a memory of the cluster or its program.
+    // Another instance, without a memory of the cluster or its program.
     bed.forget_state();
     std::fs::remove_file(bed.file("bin/kvnode")).expect("it is there");
     assert_eq!(verify(&bed, "", Vec::new(), 0), [""; 0]);
@@ -92,7 +92,7 @@ fn a_finding_is_found_known_waived_and_unknown() {
 }
 
 #[test]
-fn what_somebody_set_differently_is_read_back_and_told() {
+fn what_somebody_set_differently_is_read_back_and_reported() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
     let (census, client) = (bed.census(), bed.client());
@@ -114,7 +114,7 @@ fn what_somebody_set_differently_is_read_back_and_told() {
 }
 
 #[test]
-fn what_cannot_be_looked_at_is_told_by_its_exit_code() {
+fn what_cannot_be_looked_at_is_reported_by_its_exit_code() {
     let Some(bed) = Bed::make() else { return };
     assert_eq!(verify(&bed, "", Vec::new(), 10), ["KV-CLUSTER-003"], "nothing is there");
     std::fs::write(bed.file("wrong.json"), "{}").expect("written");

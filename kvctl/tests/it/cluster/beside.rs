@@ -8,9 +8,12 @@ use super::local::{Local, free_ports};
 
 /// What follows `what` on its line: a command to paste, without the program's name.
 #[track_caller]
-fn advice<'a>(told: &'a str, what: &str) -> &'a str {
-    let line =
-        told.lines().find_map(|line| line.split_once(what)).unwrap_or_else(|| panic!("no {what:?} in: {told}")).1;
+fn advice<'a>(reported: &'a str, what: &str) -> &'a str {
+    let line = reported
+        .lines()
+        .find_map(|line| line.split_once(what))
+        .unwrap_or_else(|| panic!("no {what:?} in: {reported}"))
+        .1;
     line.strip_prefix("kvctl ").unwrap_or_else(|| panic!("{line}"))
 }
 
@@ -23,10 +26,10 @@ fn a_second_cluster_beside_the_first_leaves_it_alone() {
     assert!(refused.contains("is taken by pid"), "{refused}");
     let pasted = advice(&refused, "other ports: ");
     assert!(pasted.starts_with("cluster up stage --api-port "), "{refused}");
-    let told = local.exits(0, pasted);
-    assert!(told.contains("Cluster stage is up"), "{told}");
+    let reported = local.exits(0, pasted);
+    assert!(reported.contains("Cluster stage is up"), "{reported}");
     assert_eq!(local.succeeds("context show").lines().next(), Some("name        stage"));
-    local.exits(0, advice(&told, "later commands mean stage now; as before: "));
+    local.exits(0, advice(&reported, "later commands mean stage now; as before: "));
     assert_eq!(local.pids(), pids, "the first one was not touched");
     let stopped = local.exits(0, "cluster down stage");
     assert!(stopped.contains("start: kvctl cluster up stage"), "{stopped}");
@@ -50,9 +53,9 @@ fn other_ports_reach_the_nodes_one_by_one() {
             }
             written
         });
-        let told = local.run(&format!("cluster up --api-port {api}"));
+        let reported = local.run(&format!("cluster up --api-port {api}"));
         done.store(true, Ordering::SeqCst);
-        assert_eq!(told.exit, 0, "{told}");
+        assert_eq!(reported.exit, 0, "{reported}");
         writes.join().expect("every write succeeds")
     });
     assert!(written > 10, "{written}");

@@ -30,9 +30,9 @@ impl Dashboard {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("kvctl runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
-        let told: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        assert_eq!(told["cluster"], "local");
-        Self { child, link: told["url"].as_str().expect("an address").to_owned() }
+        let reported: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
+        assert_eq!(reported["cluster"], "local");
+        Self { child, link: reported["url"].as_str().expect("an address").to_owned() }
     }
 
     /// `http://127.0.0.1:port`.
@@ -88,8 +88,11 @@ fn the_page_and_the_cluster_come_through_kvctl_and_nothing_else_does() {
         serde_json::from_str(body).unwrap_or_else(|error| panic!("{path}: {error}: {answer}"))
     };
     let answering = || {
-        let looks = json("/looks.json")["looks"].as_array().expect("looks").clone();
-        looks.iter().filter(|look| look["cluster"].is_object() && look["metrics"].is_string()).count()
+        let observations = json("/looks.json")["looks"].as_array().expect("looks").clone();
+        observations
+            .iter()
+            .filter(|observation| observation["cluster"].is_object() && observation["metrics"].is_string())
+            .count()
     };
 
     let page = get("/ui/").1;
@@ -118,15 +121,16 @@ fn the_page_and_the_cluster_come_through_kvctl_and_nothing_else_does() {
 }
 
 #[test]
-fn a_terminal_is_told_what_the_cluster_is_asked() {
+fn a_terminal_is_reported_what_the_cluster_is_asked() {
     let local = Local::started();
     let mut top =
         local.command("top -n 20 --interval 200ms -o jsonl").stdout(Stdio::piped()).spawn().expect("kvctl runs");
-    let looks = BufReader::new(top.stdout.take().expect("piped")).lines();
-    let mut looks = looks.map(|line| serde_json::from_str::<Value>(&line.expect("text")).expect("a document"));
-    assert_eq!(looks.next().expect("a look")["requests_per_second"], 0.0, "nobody asks for a key yet");
+    let observations = BufReader::new(top.stdout.take().expect("piped")).lines();
+    let mut observations =
+        observations.map(|line| serde_json::from_str::<Value>(&line.expect("text")).expect("a document"));
+    assert_eq!(observations.next().expect("a look")["requests_per_second"], 0.0, "nobody asks for a key yet");
     local.succeeds("-q kv put a/b value");
-    let busy = looks.find(|look| look["requests_per_second"].as_f64() > Some(0.0));
+    let busy = observations.find(|observation| observation["requests_per_second"].as_f64() > Some(0.0));
     let busy = busy.expect("a look that saw the request");
     assert_eq!((&busy["verdict"], &busy["failed_per_second"]), (&"healthy".into(), &0.0.into()));
     let asked = |node: &Value| node["requests_per_second"].as_f64() > Some(0.0);
@@ -135,9 +139,9 @@ fn a_terminal_is_told_what_the_cluster_is_asked() {
     top.wait().expect("a child of this test");
 
     local.kill([&local.pids()["a1"]]);
-    let (mut told, seen) = (String::new(), ["DEGRADED", "requests/s, 0 failed/s", "a1", "█", "epoch 1: "]);
+    let (mut reported, seen) = (String::new(), ["DEGRADED", "requests/s, 0 failed/s", "a1", "█", "epoch 1: "]);
     eventually("the verdict is that of the status", || {
-        told = local.succeeds("top -n 1 --interval 100ms");
-        seen.iter().all(|part| told.contains(part))
+        reported = local.succeeds("top -n 1 --interval 100ms");
+        seen.iter().all(|part| reported.contains(part))
     });
 }

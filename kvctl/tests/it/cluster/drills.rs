@@ -22,12 +22,12 @@ fn is_stopped(pid: u32) -> bool {
 }
 
 #[test]
-fn drills_break_measure_and_mend() {
+fn drills_break_measure_and_repair() {
     let local = Local::started();
     let before = local.pids();
 
-    let told = local.exits(0, &format!("drill zone-loss b --dry-run {SHORT}"));
-    assert!(told.starts_with("SAFE  the loss of zone b"), "{told}");
+    let reported = local.exits(0, &format!("drill zone-loss b --dry-run {SHORT}"));
+    assert!(reported.starts_with("SAFE  the loss of zone b"), "{reported}");
     assert_eq!(local.pids(), before, "nothing was done");
 
     let drilled = local.json(0, &format!("drill zone-loss b {SHORT}"));
@@ -46,12 +46,12 @@ fn drills_break_measure_and_mend() {
     for (line, code) in [("drill node-loss z9", 2), ("drill zone-loss a1", 2), ("drill node-loss -c 0", 2)] {
         local.exits(code, line);
     }
-    interrupted_drills_mend(&local);
+    interrupted_drills_repair(&local);
     drills_refuse_what_costs_a_quorum(&local);
 }
 
 /// Once asks for an orderly end, twice ends it at once: in both cases the node goes on.
-fn interrupted_drills_mend(local: &Local) {
+fn interrupted_drills_repair(local: &Local) {
     let c1 = local.pids()["c1"];
     for interruptions in 1..=2 {
         let mut drill = local.command("drill partition c --for 60s --margin 0s -c 2");
@@ -70,7 +70,7 @@ fn interrupted_drills_mend(local: &Local) {
 fn drills_refuse_what_costs_a_quorum(local: &Local) {
     let pids = local.pids();
     local.kill([&pids["a1"]]);
-    let told = local.exits(13, &format!("drill zone-loss b {SHORT}"));
-    assert!(told.contains("a1") && told.contains("nothing was changed"), "{told}");
+    let reported = local.exits(13, &format!("drill zone-loss b {SHORT}"));
+    assert!(reported.contains("a1") && reported.contains("nothing was changed"), "{reported}");
     assert_eq!(local.pids()["b1"], pids["b1"]);
 }

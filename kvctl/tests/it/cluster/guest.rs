@@ -27,8 +27,8 @@ fn exits(home: &Home, code: i32, line: &str) -> String {
 fn a_cluster_made_elsewhere_is_served_by_its_api() {
     let local = Local::started();
     let (home, way) = colleague(&local);
-    let told = exits(&home, 0, &format!("context add prod {way}"));
-    assert!(told.contains("added prod"), "{told}");
+    let reported = exits(&home, 0, &format!("context add prod {way}"));
+    assert!(reported.contains("added prod"), "{reported}");
     exits(&home, 0, "kv put greeting hello");
     assert_eq!(local.succeeds("kv get greeting"), "hello");
     for (line, essential) in [
@@ -40,8 +40,8 @@ fn a_cluster_made_elsewhere_is_served_by_its_api() {
         ("doctor", "prod: certificates"),
         ("bench --duration 1s --warmup 0s -c 1 --keys 10 --fail-on-errors", "connections"),
     ] {
-        let told = exits(&home, 0, line);
-        assert!(told.contains(essential), "kvctl {line}: {told}");
+        let reported = exits(&home, 0, line);
+        assert!(reported.contains(essential), "kvctl {line}: {reported}");
     }
     for line in ["cluster up prod", "cluster down", "logs", "certs show", "token list", "rolling-restart"] {
         let refused = home.run(line);
@@ -49,12 +49,12 @@ fn a_cluster_made_elsewhere_is_served_by_its_api() {
     }
     local.kill([&local.pids()["c1"]]);
     eventually("the others take it for dead", || home.run("cluster status").exit == 10);
-    let told = exits(&home, 10, "cluster status");
-    assert!(told.starts_with("DEGRADED  prod: "), "{told}");
+    let reported = exits(&home, 10, "cluster status");
+    assert!(reported.starts_with("DEGRADED  prod: "), "{reported}");
     // Only what works here: the nodes are started where they were made.
     assert!(
-        told.contains("kvctl doctor") && !told.contains("kvctl cluster up") && !told.contains("kvctl logs"),
-        "{told}"
+        reported.contains("kvctl doctor") && !reported.contains("kvctl cluster up") && !reported.contains("kvctl logs"),
+        "{reported}"
     );
     exits(&home, 0, "context delete prod");
     assert_eq!(local.pids().len(), 2);
@@ -82,9 +82,9 @@ fn the_token_of_kvctl_is_replaced_while_others_use_the_old_one() {
     let (home, way) = colleague(&local);
     exits(&home, 0, &format!("context add prod {way}"));
     let (.., old) = local.credentials();
-    let told = local.exits(0, "token rotate");
+    let reported = local.exits(0, "token rotate");
     let (.., new) = local.credentials();
-    assert!(old != new && told.contains("kvctl token revoke kvctl.previous"), "{told}");
+    assert!(old != new && reported.contains("kvctl token revoke kvctl.previous"), "{reported}");
     exits(&home, 0, "kv put greeting hello");
     local.exits(0, "kv get greeting");
     local.exits(0, "token revoke kvctl.previous");

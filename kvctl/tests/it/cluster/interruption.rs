@@ -52,10 +52,10 @@ fn of_two_at_once_one_works_and_the_other_says_so() {
     let outputs = children.into_iter().map(|child| child.wait_with_output().expect("it ends"));
     let mut succeeded = 0;
     for output in outputs {
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
+        let reported = String::from_utf8_lossy(&output.stderr).into_owned();
         match output.status.code() {
             Some(0) => succeeded += 1,
-            code => assert!(code == Some(1) && told.contains("another kvctl (pid "), "{code:?}: {told}"),
+            code => assert!(code == Some(1) && reported.contains("another kvctl (pid "), "{code:?}: {reported}"),
         }
     }
     assert!(succeeded >= 1);

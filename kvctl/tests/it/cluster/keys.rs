@@ -77,7 +77,7 @@ fn keys_of_any_bytes_are_told_apart() {
 }
 
 #[test]
-fn what_is_not_there_is_told_and_deleting_it_is_no_error() {
+fn what_is_not_there_is_reported_and_deleting_it_is_no_error() {
     let local = Local::started();
     let run = local.run("kv get nothing");
     insta::assert_snapshot!(run, @r"

@@ -27,12 +27,12 @@ pub(super) fn check_keys(local: &Local) {
 #[test]
 fn the_first_up_tells_how_to_use_the_cluster() {
     let local = Local::new();
-    let told = local.succeeds(&local.first_up());
+    let reported = local.succeeds(&local.first_up());
     let context = serde_json::from_str::<Value>(&local.succeeds("context show -o json")).expect("a document");
     let first = context["endpoints"][0].as_str().expect("an endpoint");
-    let curl = told.lines().find_map(|line| line.trim().strip_prefix("use it    ")).expect("a line to paste");
-    assert!(told.starts_with("Cluster local is up: 3 nodes in 3 zones; any one zone may fail.\n"), "{told}");
-    assert!(curl.starts_with("curl --cacert ") && curl.contains(first), "{told}");
+    let curl = reported.lines().find_map(|line| line.trim().strip_prefix("use it    ")).expect("a line to paste");
+    assert!(reported.starts_with("Cluster local is up: 3 nodes in 3 zones; any one zone may fail.\n"), "{reported}");
+    assert!(curl.starts_with("curl --cacert ") && curl.contains(first), "{reported}");
     let pasted = Command::new("sh").args(["-c", &format!("{curl} --silent --show-error --fail")]).output();
     let pasted = pasted.expect("sh runs");
     assert!(pasted.status.success(), "{curl}: {}", String::from_utf8_lossy(&pasted.stderr));
@@ -76,15 +76,18 @@ fn the_second_up_does_nothing() {
 }
 
 #[test]
-fn one_killed_node_is_told_and_brought_back_alone() {
+fn one_killed_node_is_reported_and_brought_back_alone() {
     let local = Local::started();
     write_keys(&local);
     let before = local.pids();
     local.kill([&before["b1"]]);
     let status = local.json(10, "cluster status");
     assert_eq!((status["verdict"].as_str(), status["nodes"][1]["state"].as_str()), (Some("degraded"), Some("dead")));
-    let told = local.exits(10, "cluster status");
-    assert!(told.starts_with("DEGRADED  local: b1 is dead (") && told.contains("reads and writes go on"), "{told}");
+    let reported = local.exits(10, "cluster status");
+    assert!(
+        reported.starts_with("DEGRADED  local: b1 is dead (") && reported.contains("reads and writes go on"),
+        "{reported}"
+    );
     check_keys(&local);
     let plan = local.exits(10, "cluster plan");
     assert!(plan.starts_with("CHANGES  local: 1 to start"), "{plan}");
@@ -134,10 +137,10 @@ fn down_keeps_the_data_until_told_otherwise() {
 fn deleting_data_needs_consent() {
     let local = Local::started();
     let (pids, tree) = (local.pids(), local.tree());
-    let told = local.exits(13, "cluster down --delete-data");
-    assert!(told.contains("nothing was changed") && told.contains("add --yes"), "{told}");
-    let told = local.exits(10, "cluster down --delete-data --dry-run");
-    assert!(told.contains(&format!("would stop a1 (pid {})", pids["a1"])), "{told}");
+    let reported = local.exits(13, "cluster down --delete-data");
+    assert!(reported.contains("nothing was changed") && reported.contains("add --yes"), "{reported}");
+    let reported = local.exits(10, "cluster down --delete-data --dry-run");
+    assert!(reported.contains(&format!("would stop a1 (pid {})", pids["a1"])), "{reported}");
     assert_eq!(local.pids(), pids);
     assert_eq!(local.tree(), tree);
 }

@@ -197,7 +197,7 @@ impl Drop for Local {
 }
 
 fn end(pid: u32) {
-    // One that has ended meanwhile is as wanted.
+    // One that has ended meanwhile is as desired.
     kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), Signal::SIGKILL).ok();
 }
 

@@ -75,8 +75,8 @@ fn certificates_are_renewed_under_load() {
     let mut load = local.command("-q bench -o json --fail-on-errors -c 4 --keys 50 --warmup 0s --duration 2s");
     let load = load.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("kvctl runs");
     for _ in 0..3 {
-        let told = local.exits(0, "certs renew");
-        assert!(told.contains("a1, b1, c1 read them again now"), "{told}");
+        let reported = local.exits(0, "certs renew");
+        assert!(reported.contains("a1, b1, c1 read them again now"), "{reported}");
     }
     let load = load.wait_with_output().expect("it ends");
     assert!(load.status.success(), "{}", String::from_utf8_lossy(&load.stdout));
@@ -106,8 +106,8 @@ fn views_say_the_essential() {
         ("token list", "admin"),
         ("doctor", "certificates"),
     ] {
-        let told = local.exits(0, line);
-        assert!(told.contains(essential), "kvctl {line}: {told}");
+        let reported = local.exits(0, line);
+        assert!(reported.contains(essential), "kvctl {line}: {reported}");
     }
     let ring = local.json(0, "ring show");
     assert_eq!(ring["partitions"]["partitions"].as_array().map(Vec::len), Some(256));
@@ -117,8 +117,11 @@ fn views_say_the_essential() {
     assert!(local.exits(0, "kv delete nosuch").contains("nosuch was not there"));
     local.succeeds("cluster down");
     for line in ["ring show", "node list", "kv get x"] {
-        let told = local.exits(1, line);
-        assert!(told.starts_with("error: ") && told.contains("kvctl cluster status"), "kvctl {line}: {told}");
+        let reported = local.exits(1, line);
+        assert!(
+            reported.starts_with("error: ") && reported.contains("kvctl cluster status"),
+            "kvctl {line}: {reported}"
+        );
     }
 }
 

@@ -69,11 +69,11 @@ fn digest(path: &Path) -> Vec<u8> {
 /// Every node runs a copy of this program, and the next start of the cluster would too.
 #[track_caller]
 fn run_copies_of(local: &Local, program: &Path) {
-    let wanted = digest(program);
+    let desired = digest(program);
     let found: Vec<PathBuf> = programs(local).into_values().collect();
     assert_eq!(found.len(), 6);
     assert!(found.iter().all(|path| *path == found[0]), "{found:?}");
-    assert!(digest(&found[0]) == wanted, "{} is no copy of {}", found[0].display(), program.display());
+    assert!(digest(&found[0]) == desired, "{} is no copy of {}", found[0].display(), program.display());
     assert!(local.exits(0, "cluster up").contains("nothing to do"));
 }
 

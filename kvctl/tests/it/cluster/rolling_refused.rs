@@ -50,8 +50,8 @@ fn what_is_unsafe_or_does_not_work_leaves_the_cluster_as_it_was() {
     let lines = command_lines(&pids);
 
     lease_of_another(&local, 600);
-    let told = local.exits(13, "rolling-restart");
-    assert!(told.contains("ann, moving house"), "{told}");
+    let reported = local.exits(13, "rolling-restart");
+    assert!(reported.contains("ann, moving house"), "{reported}");
     assert_eq!(local.pids(), pids, "nothing was done");
     lease_of_another(&local, 0);
 
@@ -60,8 +60,8 @@ fn what_is_unsafe_or_does_not_work_leaves_the_cluster_as_it_was() {
 
     let pids = local.pids();
     local.kill([&pids["a1"]]);
-    let told = local.exits(13, "rolling-restart");
-    assert!(told.contains("a1 does not answer"), "{told}");
+    let reported = local.exits(13, "rolling-restart");
+    assert!(reported.contains("a1 does not answer"), "{reported}");
     let after = local.pids();
     assert_eq!([&after["b1"], &after["c1"]], [&pids["b1"], &pids["c1"]], "nobody else was touched");
     local.exits(0, "cluster up");
@@ -72,8 +72,8 @@ fn what_is_unsafe_or_does_not_work_leaves_the_cluster_as_it_was() {
 fn a_program_that_does_not_start_is_taken_back(local: &Local, lines: &BTreeMap<String, Vec<u8>>) {
     let before = local.pids();
     let broken = impostor(local, "broken", "exit 7");
-    let told = local.exits(1, &format!("rolling-restart --dwell 1s --upgrade {}", broken.display()));
-    assert!(told.contains("no luck"), "its last words are told: {told}");
+    let reported = local.exits(1, &format!("rolling-restart --dwell 1s --upgrade {}", broken.display()));
+    assert!(reported.contains("no luck"), "its last words are told: {reported}");
     let after = local.pids();
     assert_eq!(after.iter().filter(|(node, pid)| before[*node] != **pid).count(), 1, "{before:?}, {after:?}");
     assert_eq!(command_lines(&after), *lines, "each runs what it ran");
@@ -85,8 +85,8 @@ fn a_configuration_that_is_refused_stops_no_node(local: &Local) {
     let before = local.pids();
     let config = local.path("node.toml");
     std::fs::write(&config, "cache-seize = \"32MiB\"\n").expect("written");
-    let told = local.run(&format!("rolling-restart --config {}", config.display()));
-    assert!(told.exit != 0 && told.to_string().contains("did you mean cache-size?"), "{told}");
+    let reported = local.run(&format!("rolling-restart --config {}", config.display()));
+    assert!(reported.exit != 0 && reported.to_string().contains("did you mean cache-size?"), "{reported}");
     assert_eq!(local.pids(), before, "no node was stopped");
     std::fs::write(&config, "cache-size = \"32MiB\"\n").expect("written");
     local.exits(0, &format!("rolling-restart --dwell 1s --config {} --certs", config.display()));

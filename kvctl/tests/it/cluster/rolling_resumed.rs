@@ -67,12 +67,12 @@ fn a_node_that_never_gets_ready_ends_the_roll_until_it_does() {
     let before = local.pids();
     let mut command = local.command("rolling-restart --dwell 1s --timeout 5s -o jsonl");
     let mut roll = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("kvctl runs");
-    let mut told = events(&mut roll);
-    assert!(told.any(|event| event["gate"] == "restart"), "no node was restarted");
+    let mut reported = events(&mut roll);
+    assert!(reported.any(|event| event["gate"] == "restart"), "no node was restarted");
     let (node, pid) = local.pids().into_iter().find(|(node, pid)| before[node] != *pid).expect("the restarted one");
     let pid = Pid::from_raw(i32::try_from(pid).expect("a pid"));
     kill(pid, Signal::SIGSTOP).expect("it runs");
-    let end = told.last().expect("an end");
+    let end = reported.last().expect("an end");
     assert_eq!(roll.wait().expect("a child of this test").code(), Some(12), "{end}");
     kill(pid, Signal::SIGCONT).expect("it runs");
 

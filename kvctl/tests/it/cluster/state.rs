@@ -11,15 +11,15 @@ use std::process::{Child, Command};
 use super::local::Local;
 
 /// Another program of this machine, which happens to have the pid that a record names.
-struct Stranger(Child);
+struct Unmanaged(Child);
 
-impl Stranger {
+impl Unmanaged {
     fn new() -> Self {
         Self(Command::new("sleep").arg("600").spawn().expect("sleep runs"))
     }
 }
 
-impl Drop for Stranger {
+impl Drop for Unmanaged {
     fn drop(&mut self) {
         self.0.kill().expect("a child of this test");
         self.0.wait().expect("a child of this test");
@@ -31,8 +31,8 @@ impl Drop for Stranger {
 fn refused(local: &Local, lines: &[&str], code: i32, what: &[&str]) {
     let before = local.tree();
     for line in lines {
-        let told = local.exits(code, line);
-        assert!(what.iter().all(|word| told.contains(word)), "kvctl {line}: {told}");
+        let reported = local.exits(code, line);
+        assert!(what.iter().all(|word| reported.contains(word)), "kvctl {line}: {reported}");
         assert_eq!(local.tree(), before, "kvctl {line}");
         assert_eq!(local.processes(), Vec::<u32>::new(), "kvctl {line}");
     }
@@ -49,19 +49,19 @@ fn a_pid_that_another_program_has_now_is_left_alone() {
     let file = local.folder().join("b1/process.json");
     let mut record: serde_json::Value =
         serde_json::from_slice(&fs::read(&file).expect("readable")).expect("a document");
-    let mut stranger = Stranger::new();
-    record["pid"] = stranger.0.id().into();
+    let mut unmanaged = Unmanaged::new();
+    record["pid"] = unmanaged.0.id().into();
     fs::write(&file, record.to_string()).expect("written");
-    let named = format!("its pid {} is sleep now", stranger.0.id());
+    let named = format!("its pid {} is sleep now", unmanaged.0.id());
     assert!(local.exits(10, "cluster status").contains(&named));
     let plan = local.exits(10, "cluster plan");
-    assert!(plan.contains(&format!("pid {} is sleep now and is left alone", stranger.0.id())), "{plan}");
+    assert!(plan.contains(&format!("pid {} is sleep now and is left alone", unmanaged.0.id())), "{plan}");
     local.succeeds("cluster up");
     local.exits(0, "cluster status");
     fs::write(&file, record.to_string()).expect("written");
     local.succeeds("cluster down");
     assert_eq!(local.processes(), Vec::<u32>::new(), "the real b1 was found without its record");
-    assert!(stranger.0.try_wait().expect("a child of this test").is_none(), "the stranger was ended");
+    assert!(unmanaged.0.try_wait().expect("a child of this test").is_none(), "the stranger was ended");
 }
 
 #[test]
@@ -74,8 +74,8 @@ fn a_lost_or_half_written_record_of_a_running_node_stops_nothing() {
     local.succeeds("cluster up");
     assert_eq!(local.pids(), pids, "it was adopted");
     fs::write(&file, "{\"pid\": 1").expect("written");
-    let told = local.exits(13, "cluster up");
-    assert!(told.contains("c1/process.json") && told.contains("nothing was changed"), "{told}");
+    let reported = local.exits(13, "cluster up");
+    assert!(reported.contains("c1/process.json") && reported.contains("nothing was changed"), "{reported}");
     assert_eq!(local.processes().len(), 3);
     local.succeeds("cluster down");
     assert_eq!(local.processes(), Vec::<u32>::new());

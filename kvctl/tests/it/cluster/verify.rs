@@ -23,7 +23,7 @@ fn ids(document: &Value, own: Option<&TcpListener>) -> Vec<String> {
 }
 
 /// A program of somebody else at a node's address.
-fn stranger() -> TcpListener {
+fn unmanaged() -> TcpListener {
     TcpListener::bind("127.0.1.1:0").expect("bound")
 }
 
@@ -40,31 +40,34 @@ fn a_healthy_cluster_stands_every_check_and_every_dial() {
     let document = local.json(0, "verify --probe --fail-on high");
     assert_eq!((ids(&document, None), outcomes(&document, "skipped")), (Vec::new(), 0));
     assert!(outcomes(&document, "pass") >= 8, "{document}");
-    let told = local.exits(0, "verify cluster");
-    assert!(told.starts_with("PASS  1 check passed"), "{told}");
+    let reported = local.exits(0, "verify cluster");
+    assert!(reported.starts_with("PASS  1 check passed"), "{reported}");
     local.exits(2, "verify sg-rules local");
     local.exits(2, "verify --save-snapshot seen.json");
 }
 
 #[test]
-fn what_is_wrong_is_told_once_and_what_is_known_does_not_count() {
+fn what_is_wrong_is_reported_once_and_what_is_known_does_not_count() {
     let local = Local::started();
-    let listener = stranger();
+    let listener = unmanaged();
     let document = local.json(10, "verify --probe --write-baseline known.json");
     assert_eq!(ids(&document, Some(&listener)), ["KV-LOCAL-003"], "{document}");
     let address = listener.local_addr().expect("bound");
-    let told = local.exits(10, "verify");
-    assert!(told.contains(&format!("pid {} ", std::process::id())), "{told}");
-    assert!(told.contains(&format!("tcp 127.0.0.1:40000 → {address} passes")), "{told}");
-    let told = local.exits(0, "verify --baseline known.json --fail-on high");
-    assert!(told.contains(" accepted, ") && told.contains("accepted   by baseline"), "{told}");
+    let reported = local.exits(10, "verify");
+    assert!(reported.contains(&format!("pid {} ", std::process::id())), "{reported}");
+    assert!(reported.contains(&format!("tcp 127.0.0.1:40000 → {address} passes")), "{reported}");
+    let reported = local.exits(0, "verify --baseline known.json --fail-on high");
+    assert!(reported.contains(" accepted, ") && reported.contains("accepted   by baseline"), "{reported}");
     local.kill([&local.pids()["b1"]]);
     let document = local.json(10, "verify --probe --baseline known.json --fail-on high");
     assert_eq!(ids(&document, Some(&listener)), ["KV-LOCAL-001", "KV-LOCAL-003"], "{document}");
     drop(listener);
-    let told = local.exits(10, "verify --baseline known.json");
-    assert!(told.contains(&format!("KV-LOCAL-003/tcp {address}")), "{told}");
-    assert!(told.contains("not found any more") && told.contains("b1 does not listen at tcp 127.0.2.1:"), "{told}");
+    let reported = local.exits(10, "verify --baseline known.json");
+    assert!(reported.contains(&format!("KV-LOCAL-003/tcp {address}")), "{reported}");
+    assert!(
+        reported.contains("not found any more") && reported.contains("b1 does not listen at tcp 127.0.2.1:"),
+        "{reported}"
+    );
 }
 
 #[test]
@@ -80,18 +83,18 @@ fn watching_tells_what_comes_and_goes_and_ends_with_the_last_verdict() {
     // What other tests do is told as well.
     let mut next = |event: &str, about: Option<String>| loop {
         let line = lines.next().expect("a line").expect("text");
-        let told: Value = serde_json::from_str(&line).expect("a document");
+        let reported: Value = serde_json::from_str(&line).expect("a document");
         let place = about.as_ref().map(|address| format!("tcp {address}"));
-        if told["event"] == event && place.is_none_or(|place| told["resource"]["id"] == place) {
-            break told;
+        if reported["event"] == event && place.is_none_or(|place| reported["resource"]["id"] == place) {
+            break reported;
         }
     };
-    let listener = stranger();
+    let listener = unmanaged();
     let address = listener.local_addr().expect("bound").to_string();
     assert_eq!(next("new", Some(address.clone()))["id"], "KV-LOCAL-003");
     drop(listener);
     assert_eq!(next("gone", Some(address))["id"], "KV-LOCAL-003");
-    let listener = stranger();
+    let listener = unmanaged();
     let address = listener.local_addr().expect("bound").to_string();
     assert_eq!(next("new", Some(address))["severity"], "medium");
     kill(Pid::from_raw(i32::try_from(watch.id()).expect("a pid")), Signal::SIGINT).expect("it runs");

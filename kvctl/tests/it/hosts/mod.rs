@@ -149,9 +149,9 @@ fn an_inventory_names_files_and_never_secrets() {
     let program = stand.programs().join("inventory");
     std::fs::write(&program, script).expect("written");
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("changed");
-    let told = std::process::Command::new(&program).arg("--list").output().expect("runs");
-    let told = String::from_utf8_lossy(&told.stdout).replace(&*stand.home.path().to_string_lossy(), "HOME");
-    assert_eq!(serde_json::from_str::<Value>(&told).expect("JSON"), inventory);
+    let reported = std::process::Command::new(&program).arg("--list").output().expect("runs");
+    let reported = String::from_utf8_lossy(&reported.stdout).replace(&*stand.home.path().to_string_lossy(), "HOME");
+    assert_eq!(serde_json::from_str::<Value>(&reported).expect("JSON"), inventory);
 }
 
 #[test]

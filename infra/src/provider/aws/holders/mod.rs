@@ -241,7 +241,7 @@ mod tests {
         let held =
             vec![Held::new("subnet", Some("subnet-1"), "exists"), Held::new("subnet", Some("subnet-2"), "exists")];
         let holders = judge(held, Some("kvstore-dev"), &clusters);
-        let told: Vec<_> = holders.iter().map(|one| (one.what.as_str(), one.ours)).collect();
-        assert_eq!(told, [("subnet subnet-1", true), ("subnet subnet-2", false)]);
+        let reported: Vec<_> = holders.iter().map(|one| (one.what.as_str(), one.ours)).collect();
+        assert_eq!(reported, [("subnet subnet-1", true), ("subnet subnet-2", false)]);
     }
 }

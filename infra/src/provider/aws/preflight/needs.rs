@@ -29,12 +29,12 @@ pub(super) struct Needs {
     pub(super) zones: BTreeSet<String>,
     /// Addresses of networks that are made.
     pub(super) networks: BTreeSet<Ipv4Net>,
-    /// Types of machines and where they are made.
-    pub(super) machines: BTreeSet<(String, Place)>,
-    /// How many machines of each type are made.
-    pub(super) made_machines: BTreeMap<String, usize>,
+    /// Types of instances and where they are made.
+    pub(super) instances: BTreeSet<(String, Place)>,
+    /// How many instances of each type are made.
+    pub(super) made_instances: BTreeMap<String, usize>,
     /// How many of each type that run are deleted.
-    pub(super) deleted_machines: BTreeMap<String, usize>,
+    pub(super) deleted_instances: BTreeMap<String, usize>,
     /// Images, by id or public parameter.
     pub(super) images: BTreeSet<String>,
     /// Certificates that somebody else made, by ARN.
@@ -53,7 +53,7 @@ impl Needs {
                     if let Spec::Instance(instance) = &found.spec
                         && instance.running
                     {
-                        *needs.deleted_machines.entry(instance.instance_type.clone()).or_default() += 1;
+                        *needs.deleted_instances.entry(instance.instance_type.clone()).or_default() += 1;
                     }
                 }
                 Action::Await { .. } => {}
@@ -82,9 +82,9 @@ impl Needs {
             Spec::NatGateway(gateway) => self.gateways.extend(place(plan, &gateway.subnet)),
             Spec::Instance(instance) => {
                 let place = place(plan, &instance.subnet);
-                self.machines.extend(place.map(|place| (instance.instance_type.clone(), place)));
+                self.instances.extend(place.map(|place| (instance.instance_type.clone(), place)));
                 self.images.insert(instance.image.clone());
-                *self.made_machines.entry(instance.instance_type.clone()).or_default() += 1;
+                *self.made_instances.entry(instance.instance_type.clone()).or_default() += 1;
             }
             other => self.certificate(other),
         }

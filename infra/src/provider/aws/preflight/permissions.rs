@@ -121,11 +121,11 @@ fn stand_in(prefix: &str) -> String {
 }
 
 fn judge(verdicts: &[(&str, Verdict)]) -> Preflight {
-    let of = |wanted: &dyn Fn(&Verdict) -> Option<String>| -> Vec<String> {
-        let told = verdicts.iter().filter_map(|(action, verdict)| Some((action, wanted(verdict)?)));
-        told.map(|(action, more)| format!("{action}{more}")).collect()
+    let of = |desired: &dyn Fn(&Verdict) -> Option<String>| -> Vec<String> {
+        let reported = verdicts.iter().filter_map(|(action, verdict)| Some((action, desired(verdict)?)));
+        reported.map(|(action, more)| format!("{action}{more}")).collect()
     };
-    let plain = |wanted: Verdict| of(&|verdict| (*verdict == wanted).then(String::new));
+    let plain = |desired: Verdict| of(&|verdict| (*verdict == desired).then(String::new));
     let (allowed, missing, done) = (plain(Verdict::Allowed), plain(Verdict::Missing), plain(Verdict::Done));
     let open = of(&|verdict| match verdict {
         Verdict::Open(code) => Some(format!(" ({code})")),
@@ -165,18 +165,18 @@ mod tests {
 
     #[test]
     fn answers_to_dry_runs_are_verdicts() {
-        for (answer, told) in [
+        for (answer, reported) in [
             (Err(failure("DryRunOperation", Class::Invalid)), Verdict::Allowed),
             (Err(failure("UnauthorizedOperation", Class::Denied)), Verdict::Missing),
             (Err(failure("InvalidVpcID.NotFound", Class::Gone)), Verdict::Open("InvalidVpcID.NotFound".to_owned())),
             (Ok(()), Verdict::Done),
         ] {
-            assert_eq!(verdict(answer), told);
+            assert_eq!(verdict(answer), reported);
         }
     }
 
     #[test]
-    fn everything_that_is_missing_is_told_at_once() {
+    fn everything_that_is_missing_is_reported_at_once() {
         let found = judge(&[
             ("ec2:AllocateAddress", Verdict::Missing),
             ("ec2:CreateSubnet", Verdict::Open("InvalidVpcID.NotFound".to_owned())),

@@ -24,14 +24,14 @@ const WITHOUT_AGENT: [&str; 4] = ["al2023-ami-minimal-", "debian-", "RHEL-", "Ro
 fn agentless(name: &str) -> String {
     format!(
         "image {name} comes without amazon-ssm-agent: logs, shells, rolling restarts, and changed tokens and certificates will \
-         not reach its machines; take the standard Amazon Linux, or an image of your own with the agent"
+         not reach its instances; take the standard Amazon Linux, or an image of your own with the agent"
     )
 }
 
 pub(super) async fn check(clients: &Clients, needs: &Needs, cluster: &str) -> Preflight {
     let (zones, types, images, certificates, networks) = tokio::join!(
         zones(clients, &needs.zones),
-        machine_types(clients, &needs.machines),
+        instance_types(clients, &needs.instances),
         images(clients, &needs.images),
         certificates(clients, &needs.certificates),
         networks(clients, &needs.networks, cluster),
@@ -43,22 +43,22 @@ pub(super) async fn check(clients: &Clients, needs: &Needs, cluster: &str) -> Pr
     found
 }
 
-async fn zones(clients: &Clients, wanted: &BTreeSet<String>) -> Preflight {
-    if wanted.is_empty() {
+async fn zones(clients: &Clients, desired: &BTreeSet<String>) -> Preflight {
+    if desired.is_empty() {
         return Preflight::default();
     }
     let call = || clients.ec2.describe_availability_zones().send();
     match clients.read("ec2:DescribeAvailabilityZones", call).await {
-        Ok(answer) => judge_zones(wanted, answer.availability_zones()),
+        Ok(answer) => judge_zones(desired, answer.availability_zones()),
         Err(failure) => Preflight::untold("whether the zones are there", &failure),
     }
 }
 
-fn judge_zones(wanted: &BTreeSet<String>, there: &[AvailabilityZone]) -> Preflight {
+fn judge_zones(desired: &BTreeSet<String>, there: &[AvailabilityZone]) -> Preflight {
     let names: BTreeSet<&str> = there.iter().filter_map(AvailabilityZone::zone_name).collect();
     let names = names.into_iter().collect::<Vec<_>>().join(", ");
     let mut found = Preflight::default();
-    for name in wanted {
+    for name in desired {
         let zone = there.iter().find(|zone| zone.zone_name() == Some(name));
         let state = zone.map(|zone| zone.state().map_or("available", |state| state.as_str()));
         found.add(match (zone, state) {
@@ -80,34 +80,34 @@ fn judge_zones(wanted: &BTreeSet<String>, there: &[AvailabilityZone]) -> Preflig
     found
 }
 
-/// Types of machines by the zones that they are wanted in.
-async fn machine_types(clients: &Clients, machines: &BTreeSet<(String, Place)>) -> Preflight {
+/// Types of instances by the zones that they are desired in.
+async fn instance_types(clients: &Clients, instances: &BTreeSet<(String, Place)>) -> Preflight {
     let mut found = Preflight::default();
-    let mut wanted: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    let zones = if machines.iter().any(|(_, place)| matches!(place, Place::Subnet(_))) {
+    let mut desired: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let zones = if instances.iter().any(|(_, place)| matches!(place, Place::Subnet(_))) {
         // Without it fewer zones are checked, which the zones' own check tells.
         zones_of_subnets(clients).await.unwrap_or_default()
     } else {
         BTreeMap::new()
     };
-    for (machine_type, place) in machines {
+    for (instance_type, place) in instances {
         let zone = match place {
             Place::Zone(zone) => Some(zone),
             Place::Subnet(id) => zones.get(id),
         };
-        wanted.entry(machine_type).or_default().extend(zone.cloned());
+        desired.entry(instance_type).or_default().extend(zone.cloned());
     }
-    for (machine_type, wanted) in wanted {
-        found.add(match offered(clients, machine_type).await {
-            Ok(there) => judge_offers(machine_type, &wanted, &there),
-            Err(failure) => Preflight::untold(&format!("where {machine_type} is offered"), &failure),
+    for (instance_type, desired) in desired {
+        found.add(match offered(clients, instance_type).await {
+            Ok(there) => judge_offers(instance_type, &desired, &there),
+            Err(failure) => Preflight::untold(&format!("where {instance_type} is offered"), &failure),
         });
     }
     found
 }
 
-async fn offered(clients: &Clients, machine_type: &str) -> Result<BTreeSet<String>, Failure> {
-    let filter = Filter::builder().name("instance-type").values(machine_type).build();
+async fn offered(clients: &Clients, instance_type: &str) -> Result<BTreeSet<String>, Failure> {
+    let filter = Filter::builder().name("instance-type").values(instance_type).build();
     let page = |token| {
         let call = clients.ec2.describe_instance_type_offerings().location_type(LocationType::AvailabilityZone);
         call.filters(filter.clone()).set_next_token(token).send()
@@ -120,26 +120,26 @@ async fn offered(clients: &Clients, machine_type: &str) -> Result<BTreeSet<Strin
     Ok(offers.into_iter().filter_map(|offer| offer.location).collect())
 }
 
-fn judge_offers(machine_type: &str, wanted: &BTreeSet<String>, there: &BTreeSet<String>) -> Preflight {
-    let missing: Vec<&str> = wanted.difference(there).map(String::as_str).collect();
+fn judge_offers(instance_type: &str, desired: &BTreeSet<String>, there: &BTreeSet<String>) -> Preflight {
+    let missing: Vec<&str> = desired.difference(there).map(String::as_str).collect();
     match (there.is_empty(), missing.is_empty()) {
         (true, _) => Preflight::problem(
             Topic::Missing,
-            format!("instance type {machine_type} is not offered in this region"),
+            format!("instance type {instance_type} is not offered in this region"),
             "take another instance type in cluster.yaml",
         ),
         (false, false) => Preflight::problem(
             Topic::Missing,
-            format!("instance type {machine_type} is not offered in {}", missing.join(", ")),
+            format!("instance type {instance_type} is not offered in {}", missing.join(", ")),
             "take another instance type or other zones in cluster.yaml",
         ),
         (false, true) => Preflight::default(),
     }
 }
 
-async fn images(clients: &Clients, wanted: &BTreeSet<String>) -> Preflight {
+async fn images(clients: &Clients, desired: &BTreeSet<String>) -> Preflight {
     let mut found = Preflight::default();
-    for image in wanted {
+    for image in desired {
         found.add(match look_up_image(clients, image).await {
             Ok(there) => judge_image(image, there.as_ref()),
             Err(failure) => Preflight::untold(&format!("whether image {image} is there"), &failure),
@@ -168,15 +168,15 @@ async fn look_up_image(clients: &Clients, image: &str) -> Result<Option<Image>, 
     }
 }
 
-fn judge_image(wanted: &str, image: Option<&Image>) -> Preflight {
+fn judge_image(desired: &str, image: Option<&Image>) -> Preflight {
     let fix = "name another image in cluster.yaml, by ami-… of this region or by public parameter";
     let Some(image) = image else {
-        return Preflight::problem(Topic::Missing, format!("there is no image {wanted} in this region"), fix);
+        return Preflight::problem(Topic::Missing, format!("there is no image {desired} in this region"), fix);
     };
-    let (id, name) = (image.image_id().unwrap_or(wanted), image.name().unwrap_or("nameless"));
+    let (id, name) = (image.image_id().unwrap_or(desired), image.name().unwrap_or("nameless"));
     match image.state().map_or("available", |state| state.as_str()) {
         "available" => Preflight {
-            facts: vec![format!("image {wanted} is {id} ({name})")],
+            facts: vec![format!("image {desired} is {id} ({name})")],
             warnings: WITHOUT_AGENT
                 .iter()
                 .any(|start| name.starts_with(start))
@@ -185,13 +185,13 @@ fn judge_image(wanted: &str, image: Option<&Image>) -> Preflight {
                 .collect(),
             ..Preflight::default()
         },
-        state => Preflight::problem(Topic::Missing, format!("image {wanted} is {state}"), fix),
+        state => Preflight::problem(Topic::Missing, format!("image {desired} is {state}"), fix),
     }
 }
 
-async fn certificates(clients: &Clients, wanted: &BTreeSet<String>) -> Preflight {
+async fn certificates(clients: &Clients, desired: &BTreeSet<String>) -> Preflight {
     let mut found = Preflight::default();
-    for arn in wanted {
+    for arn in desired {
         let call = || clients.acm.describe_certificate().certificate_arn(arn).send();
         found.add(match if_there(clients.read("acm:DescribeCertificate", call).await) {
             Ok(answer) => {
@@ -221,18 +221,18 @@ fn judge_certificate(arn: &str, status: Option<Option<&CertificateStatus>>) -> P
     }
 }
 
-async fn networks(clients: &Clients, wanted: &BTreeSet<Ipv4Net>, cluster: &str) -> Preflight {
-    if wanted.is_empty() {
+async fn networks(clients: &Clients, desired: &BTreeSet<Ipv4Net>, cluster: &str) -> Preflight {
+    if desired.is_empty() {
         return Preflight::default();
     }
     let page = |token| clients.ec2.describe_vpcs().set_next_token(token).send();
     match clients.pages("ec2:DescribeVpcs", page, |answer| (answer.vpcs, answer.next_token)).await {
-        Ok(there) => judge_networks(wanted, &there, cluster),
+        Ok(there) => judge_networks(desired, &there, cluster),
         Err(failure) => Preflight::untold("whether other networks overlap", &failure),
     }
 }
 
-fn judge_networks(wanted: &BTreeSet<Ipv4Net>, there: &[Vpc], cluster: &str) -> Preflight {
+fn judge_networks(desired: &BTreeSet<Ipv4Net>, there: &[Vpc], cluster: &str) -> Preflight {
     let mut found = Preflight::default();
     for vpc in there {
         let tags = tags_of(vpc.tags());
@@ -241,7 +241,7 @@ fn judge_networks(wanted: &BTreeSet<Ipv4Net>, there: &[Vpc], cluster: &str) -> P
         }
         let (id, name) = (vpc.vpc_id().unwrap_or_default(), tags.get("Name").map_or("nameless", String::as_str));
         for theirs in addresses(vpc) {
-            for ours in wanted.iter().filter(|ours| ours.contains(&theirs) || theirs.contains(*ours)) {
+            for ours in desired.iter().filter(|ours| ours.contains(&theirs) || theirs.contains(*ours)) {
                 found.warnings.push(format!(
                     "{ours} overlaps {theirs} of {id} ({name}): the two networks can never be joined by peering"
                 ));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_are_told_with_their_ids_or_refused() {
+    fn zones_are_reported_with_their_ids_or_refused() {
         let zone =
             |name: &str, id: &str, state| AvailabilityZone::builder().zone_name(name).zone_id(id).state(state).build();
         let there = [
@@ -290,12 +290,12 @@ mod tests {
 
     #[test]
     fn types_must_be_offered_in_every_zone() {
-        for (wanted, there, problem) in [
+        for (desired, there, problem) in [
             (&["a", "b"][..], &["a", "b", "c"][..], None),
             (&["a", "b"], &["a"], Some("instance type t9.huge is not offered in b")),
             (&["a"], &[], Some("instance type t9.huge is not offered in this region")),
         ] {
-            let found = judge_offers("t9.huge", &set(wanted), &set(there));
+            let found = judge_offers("t9.huge", &set(desired), &set(there));
             assert_eq!(problems(&found).first().copied(), problem);
         }
     }

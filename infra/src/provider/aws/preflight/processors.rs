@@ -1,7 +1,7 @@
 //! Whether the account may run as many processors as a plan wants: a new account has room for five.
 //!
-//! The quota counts virtual processors of running machines, not machines, and is one for all the usual families. Of
-//! others nothing is said. Machines that the plan deletes make room for those that it makes.
+//! The quota counts virtual processors of running instances, not instances, and is one for all the usual families. Of
+//! others nothing is said. Instances that the plan deletes make room for those that it makes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,11 @@ const STANDARD: [&str; 11] = ["a", "c", "d", "h", "i", "im", "is", "m", "r", "t"
 /// Most types that one call takes.
 const TYPES_AT_ONCE: usize = 100;
 
-/// How many machines there are of each type.
+/// How many instances there are of each type.
 type Count = BTreeMap<String, usize>;
 
 pub(super) async fn check(clients: &Clients, needs: &Needs) -> Preflight {
-    let made = standard(&needs.made_machines);
+    let made = standard(&needs.made_instances);
     if made.is_empty() {
         return Preflight::default();
     }
@@ -39,29 +39,29 @@ pub(super) async fn check(clients: &Clients, needs: &Needs) -> Preflight {
         Ok(sizes) => sizes,
         Err(failure) => return Preflight::untold(question, &failure),
     };
-    let used = processors(&running, &sizes).saturating_sub(processors(&standard(&needs.deleted_machines), &sizes));
+    let used = processors(&running, &sizes).saturating_sub(processors(&standard(&needs.deleted_instances), &sizes));
     answer(&PROCESSORS, "", processors(&made, &sizes), Ok(used), limit)
 }
 
-fn standard(machines: &Count) -> Count {
+fn standard(instances: &Count) -> Count {
     let is_standard = |kind: &str| {
         let letters = kind.find(|letter: char| !letter.is_ascii_lowercase()).unwrap_or(kind.len());
         STANDARD.contains(&&kind[..letters])
     };
-    machines.iter().filter(|(kind, _)| is_standard(kind)).map(|(kind, count)| (kind.clone(), *count)).collect()
+    instances.iter().filter(|(kind, _)| is_standard(kind)).map(|(kind, count)| (kind.clone(), *count)).collect()
 }
 
-fn processors(machines: &Count, sizes: &Count) -> usize {
-    machines.iter().map(|(kind, count)| count * sizes.get(kind).copied().unwrap_or_default()).sum()
+fn processors(instances: &Count, sizes: &Count) -> usize {
+    instances.iter().map(|(kind, count)| count * sizes.get(kind).copied().unwrap_or_default()).sum()
 }
 
-/// The machines of the region that the quota counts.
+/// The instances of the region that the quota counts.
 async fn running(clients: &Clients) -> Result<Count, Failure> {
     let states = Filter::builder().name("instance-state-name").values("pending").values("running").build();
     let mut count = Count::new();
-    for machine in instance::list(clients, &[states]).await? {
-        if machine.instance_lifecycle() != Some(&InstanceLifecycleType::Spot)
-            && let Some(kind) = machine.instance_type()
+    for instance in instance::list(clients, &[states]).await? {
+        if instance.instance_lifecycle() != Some(&InstanceLifecycleType::Spot)
+            && let Some(kind) = instance.instance_type()
         {
             *count.entry(kind.as_str().to_owned()).or_default() += 1;
         }
@@ -69,7 +69,7 @@ async fn running(clients: &Clients) -> Result<Count, Failure> {
     Ok(standard(&count))
 }
 
-/// Virtual processors of a machine of each type.
+/// Virtual processors of an instance of each type.
 async fn sizes(clients: &Clients, types: &BTreeSet<&String>) -> Result<Count, Failure> {
     let types: Vec<InstanceType> = types.iter().map(|kind| InstanceType::from(kind.as_str())).collect();
     let mut sizes = Count::new();
@@ -94,11 +94,11 @@ mod tests {
 
     #[test]
     fn processors_of_the_usual_families_count() {
-        let machines =
+        let instances =
             count(&[("m6i.large", 3), ("t3.micro", 1), ("im4gn.large", 1), ("p4d.24xlarge", 1), ("trn1.2xlarge", 1)]);
         let sizes = count(&[("m6i.large", 2), ("t3.micro", 2), ("im4gn.large", 2), ("p4d.24xlarge", 96)]);
-        assert_eq!(standard(&machines), count(&[("im4gn.large", 1), ("m6i.large", 3), ("t3.micro", 1)]));
-        assert_eq!(processors(&standard(&machines), &sizes), 10);
+        assert_eq!(standard(&instances), count(&[("im4gn.large", 1), ("m6i.large", 3), ("t3.micro", 1)]));
+        assert_eq!(processors(&standard(&instances), &sizes), 10);
         let found = answer(&PROCESSORS, "", 6, Ok(0), Ok(5));
         assert_eq!(found.problems[0].what, "needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)");
         assert!(found.problems[0].fix.contains("L-1216C47A"));

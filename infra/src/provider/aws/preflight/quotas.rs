@@ -227,10 +227,10 @@ mod tests {
 
     #[test]
     fn quotas_are_whole_numbers() {
-        for (told, read) in
+        for (reported, read) in
             [(Some(5.0), Some(5)), (Some(5.9), Some(5)), (Some(-1.0), None), (Some(f64::NAN), None), (None, None)]
         {
-            assert_eq!(whole(told), read, "{told:?}");
+            assert_eq!(whole(reported), read, "{reported:?}");
         }
     }
 }

@@ -23,19 +23,20 @@ pub(super) type Groups = BTreeMap<String, Neighbour>;
 /// The groups around the cluster's.
 pub(super) async fn around(clients: &Clients, networks: &[String], observed: &Observed) -> Result<Groups, Failure> {
     let ours: BTreeSet<&str> = observed.of(Kind::SecurityGroup).map(|group| group.id.as_str()).collect();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     if !networks.is_empty() {
-        told = security_group::describe(clients, &[inside(networks)]).await?;
+        reported = security_group::describe(clients, &[inside(networks)]).await?;
     }
-    let known: BTreeSet<&str> = told.iter().filter_map(SecurityGroup::group_id).chain(ours.iter().copied()).collect();
+    let known: BTreeSet<&str> =
+        reported.iter().filter_map(SecurityGroup::group_id).chain(ours.iter().copied()).collect();
     let elsewhere: Vec<String> = named(observed).into_iter().filter(|id| !known.contains(id.as_str())).collect();
     for some in elsewhere.chunks(MAX_FILTER_VALUES) {
         // A filter rather than ids: with ids, one that is gone hides the others.
         let filter = Filter::builder().name("group-id").set_values(Some(some.to_vec())).build();
-        told.extend(security_group::describe(clients, &[filter]).await?);
+        reported.extend(security_group::describe(clients, &[filter]).await?);
     }
     let mut groups = Groups::new();
-    for group in told.iter().filter(|group| !group.group_id().is_some_and(|id| ours.contains(id))) {
+    for group in reported.iter().filter(|group| !group.group_id().is_some_and(|id| ours.contains(id))) {
         let unreadable = || incomplete(security_group::DESCRIBE, "group id", Class::Transient);
         groups.insert(group.group_id().ok_or_else(unreadable)?.to_owned(), neighbour(group));
     }

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interface_is_told_in_full() {
+    fn an_interface_is_reported_in_full() {
         let one = NetworkInterface::builder()
             .network_interface_id("eni-1")
             .subnet_id("subnet-1")

@@ -1,4 +1,4 @@
-//! What is around a cluster's resources: the looks that only verification takes.
+//! What is around a cluster's resources: the queries that only verification takes.
 //!
 //! Everything is asked of the cluster's networks as a whole, in pages, all looks at once and paced like every call. A
 //! look that is refused is told as unseen and is never taken for an empty one; any other failure ends it. Nothing is
@@ -20,17 +20,17 @@ use super::target_registration;
 use crate::observed::{Found, Observed};
 use crate::provider::{Class, Cloud, Failure};
 use crate::resource::{Kind, Resource};
-use crate::verify::snapshot::{FORMAT, Look, Snapshot, Source, Surroundings, UnseenLook};
+use crate::verify::snapshot::{FORMAT, Query, Snapshot, Source, Surroundings, UnseenQuery};
 
 /// Everything that verification looks at, as it is now. `taken` is the moment, RFC 3339 in UTC.
 ///
 /// # Errors
 /// What went wrong; calls that were refused for want of permission are no errors but stand in the snapshot.
-pub async fn snapshot(aws: &Aws, cluster: &str, wanted: &[Resource], taken: String) -> Result<Snapshot, Failure> {
+pub async fn snapshot(aws: &Aws, cluster: &str, desired: &[Resource], taken: String) -> Result<Snapshot, Failure> {
     let clients = aws.clients();
     let before = clients.log().count();
     let account = clients.caller().await?.account;
-    let observed = aws.observe(cluster, wanted).await?;
+    let observed = aws.observe(cluster, desired).await?;
     let surroundings = surroundings(clients, &observed).await?;
     let source = Source::Live { account, region: clients.region().to_owned() };
     let calls = clients.log().count() - before;
@@ -54,12 +54,12 @@ pub async fn surroundings(clients: &Clients, observed: &Observed) -> Result<Surr
     )
     .await;
     let mut seen = Surroundings::default();
-    seen.interfaces = taken(Look::Interfaces, interfaces, &mut seen.unseen)?;
+    seen.interfaces = taken(Query::Interfaces, interfaces, &mut seen.unseen)?;
     let (groups, lists) = groups;
-    seen.groups = taken(Look::Groups, groups, &mut seen.unseen)?;
-    seen.prefix_lists = taken(Look::PrefixLists, lists, &mut seen.unseen)?;
-    seen.target_health = taken(Look::TargetHealth, health, &mut seen.unseen)?;
-    if let Some((neighbours, blocks)) = taken(Look::Neighbours, neighbours, &mut seen.unseen)? {
+    seen.groups = taken(Query::Groups, groups, &mut seen.unseen)?;
+    seen.prefix_lists = taken(Query::PrefixLists, lists, &mut seen.unseen)?;
+    seen.target_health = taken(Query::TargetHealth, health, &mut seen.unseen)?;
+    if let Some((neighbours, blocks)) = taken(Query::Neighbours, neighbours, &mut seen.unseen)? {
         (seen.neighbours, seen.vpc_ipv6) = (Some(neighbours), blocks);
     }
     Ok(seen)
@@ -67,17 +67,17 @@ pub async fn surroundings(clients: &Clients, observed: &Observed) -> Result<Surr
 
 /// Without knowing the networks nothing can be said of what is in them.
 fn nothing(action: &str, reason: &str) -> Surroundings {
-    let looks = [Look::Interfaces, Look::PrefixLists, Look::Groups, Look::Neighbours, Look::TargetHealth];
-    let unseen = looks.map(|look| UnseenLook { look, action: action.to_owned(), reason: reason.to_owned() });
+    let queries = [Query::Interfaces, Query::PrefixLists, Query::Groups, Query::Neighbours, Query::TargetHealth];
+    let unseen = queries.map(|query| UnseenQuery { query, action: action.to_owned(), reason: reason.to_owned() });
     Surroundings { unseen: unseen.into(), ..Surroundings::default() }
 }
 
-/// What a look told; nothing, and a line in `unseen`, where it was refused.
-fn taken<T>(look: Look, answer: Result<T, Failure>, unseen: &mut Vec<UnseenLook>) -> Result<Option<T>, Failure> {
+/// What a query told; nothing, and a line in `unseen`, where it was refused.
+fn taken<T>(query: Query, answer: Result<T, Failure>, unseen: &mut Vec<UnseenQuery>) -> Result<Option<T>, Failure> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
         Err(Failure { class: Class::Denied, action, message, .. }) => {
-            unseen.push(UnseenLook { look, action, reason: message });
+            unseen.push(UnseenQuery { query, action, reason: message });
             Ok(None)
         }
         Err(failure) => Err(failure),
@@ -119,16 +119,16 @@ mod tests {
     #[test]
     fn a_refused_look_is_unseen_and_any_other_failure_ends_it() {
         let mut unseen = Vec::new();
-        assert_eq!(taken(Look::Interfaces, Ok(7), &mut unseen), Ok(Some(7)));
-        assert_eq!(taken::<u8>(Look::Interfaces, Err(failed(Class::Denied)), &mut unseen), Ok(None));
-        let expected = UnseenLook {
-            look: Look::Interfaces,
+        assert_eq!(taken(Query::Interfaces, Ok(7), &mut unseen), Ok(Some(7)));
+        assert_eq!(taken::<u8>(Query::Interfaces, Err(failed(Class::Denied)), &mut unseen), Ok(None));
+        let expected = UnseenQuery {
+            query: Query::Interfaces,
             action: "ec2:DescribeNetworkInterfaces".to_owned(),
             reason: "no".to_owned(),
         };
         assert_eq!(unseen, [expected]);
         for class in [Class::Throttled, Class::Transient, Class::Credentials, Class::Gone, Class::Invalid] {
-            assert_eq!(taken::<u8>(Look::Interfaces, Err(failed(class)), &mut unseen), Err(failed(class)));
+            assert_eq!(taken::<u8>(Query::Interfaces, Err(failed(class)), &mut unseen), Err(failed(class)));
         }
         assert_eq!(unseen.len(), 1);
     }
@@ -136,9 +136,9 @@ mod tests {
     #[test]
     fn without_networks_everything_is_unseen() {
         let seen = nothing("ec2:DescribeVpcs", "no");
-        for look in [Look::Interfaces, Look::PrefixLists, Look::Groups, Look::Neighbours, Look::TargetHealth] {
-            assert!(!seen.was_taken(look));
-            assert_eq!(seen.refused(look).map(|one| one.action.as_str()), Some("ec2:DescribeVpcs"), "{look:?}");
+        for query in [Query::Interfaces, Query::PrefixLists, Query::Groups, Query::Neighbours, Query::TargetHealth] {
+            assert!(!seen.was_taken(query));
+            assert_eq!(seen.refused(query).map(|one| one.action.as_str()), Some("ec2:DescribeVpcs"), "{query:?}");
         }
     }
 }

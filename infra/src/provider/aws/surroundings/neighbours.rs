@@ -71,9 +71,9 @@ fn is_main(table: &RouteTable) -> bool {
 
 /// All routes of a table by destination.
 fn routes(table: &RouteTable) -> Routes {
-    let told =
+    let reported =
         table.routes().iter().filter_map(|one| Some((route::any_destination(one)?.to_owned(), route::leads(one))));
-    told.collect()
+    reported.collect()
 }
 
 /// The routes of each subnet that uses a table which is not the cluster's, other than by default.
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_of_others_are_told_with_the_clouds_own() {
+    fn routes_of_others_are_reported_with_the_clouds_own() {
         let other = |id: &str| RouteTarget::Other(id.to_owned());
         let expected = Routes::from([
             ("0.0.0.0/0".to_owned(), RouteTarget::InternetGateway(Reference::Id("igw-1".to_owned()))),
@@ -146,14 +146,14 @@ mod tests {
     }
 
     #[test]
-    fn every_entry_of_another_list_is_told() {
+    fn every_entry_of_another_list_is_reported() {
         let entry = |number: i32| NetworkAclEntry::builder().rule_number(number).protocol("-1").egress(true);
         let list = NetworkAcl::builder()
             .network_acl_id("acl-1")
             .entries(entry(100).cidr_block("0.0.0.0/0").rule_action(RuleAction::Allow).build())
             .entries(entry(32768).ipv6_cidr_block("::/0").rule_action(RuleAction::Deny).build())
             .build();
-        let told = |number, allow, cidr: &str| ListEntry {
+        let reported = |number, allow, cidr: &str| ListEntry {
             direction: Direction::Out,
             number,
             allow,
@@ -161,7 +161,7 @@ mod tests {
             ports: None,
             cidr: cidr.parse().unwrap(),
         };
-        let expected = vec![told(100, true, "0.0.0.0/0"), told(32768, false, "::/0")];
+        let expected = vec![reported(100, true, "0.0.0.0/0"), reported(32768, false, "::/0")];
         let lists = std::slice::from_ref(&list);
         assert_eq!(foreign(lists, &BTreeSet::new()), Ok(BTreeMap::from([("acl-1".to_owned(), expected)])));
         assert_eq!(foreign(lists, &["acl-1"].into()), Ok(BTreeMap::new()));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn subnets_of_others_are_told_by_their_block() {
+    fn subnets_of_others_are_reported_by_their_block() {
         let subnet = |id: &str, cidr: &str| Subnet::builder().subnet_id(id).cidr_block(cidr).build();
         let subnets = [subnet("subnet-1", "10.0.0.0/24"), subnet("subnet-2", "10.0.1.0/24")];
         let expected = BTreeMap::from([("subnet-2".to_owned(), "10.0.1.0/24".parse().unwrap())]);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_that_are_gone_are_not_told() {
+    fn blocks_that_are_gone_are_not_reported() {
         let block = |cidr: &str, state| {
             let state = VpcCidrBlockState::builder().state(state).build();
             VpcIpv6CidrBlockAssociation::builder().ipv6_cidr_block(cidr).ipv6_cidr_block_state(state).build()

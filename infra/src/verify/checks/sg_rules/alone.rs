@@ -1,6 +1,6 @@
 //! Each group judged by itself: what it admits without the other groups that its wearers happen to carry today.
 //!
-//! The machines of a cluster carry two groups, so that a rule which one of them lacks may stand in the other, and no
+//! The instances of a cluster carry two groups, so that a rule which one of them lacks may stand in the other, and no
 //! packet shows it. It shows on the day when somebody wears only one. What is wrong already today is told elsewhere.
 
 use super::extra;
@@ -16,8 +16,8 @@ pub(super) fn alone(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     context.memo.alone.get_or_init(|| every(check, context)).clone()
 }
 
-/// Whether a rule, by its id or its wanted key, is told here.
-pub(super) fn is_told(context: &Context<'_>, which: impl Fn(&Finding) -> bool) -> bool {
+/// Whether a rule, by its id or its desired key, is told here.
+pub(super) fn is_reported(context: &Context<'_>, which: impl Fn(&Finding) -> bool) -> bool {
     context.memo.alone.get_or_init(|| every(&super::ALONE, context)).iter().any(which)
 }
 
@@ -51,13 +51,13 @@ fn lacking(check: &Check, judged: &Judged<'_>, unit: &Unit<'_>, direction: Direc
             }
             let Some(key) = judged.key(row.rule) else { continue };
             let (role, words) = (group.role(), judged.row_words(row.rule));
-            let summary = format!("{role} has no rule of its own for {words}: another group of the same machines has");
+            let summary = format!("{role} has no rule of its own for {words}: another group of the same instances has");
             let finding = check.finding(judged.subject(*group), &[&key.role], summary);
             all.push(Finding {
                 because: vec![(*id).to_owned()],
                 intended: format!("{words} ({})", row.rule.description),
                 fix: format!("authorise {key}"),
-                wanted: vec![key],
+                desired: vec![key],
                 ..finding
             });
         }
@@ -81,7 +81,7 @@ fn surplus(
         for rule in grown.rules_of(&[*id], direction) {
             let Ok(form) = &rule.form else { continue };
             let extra = form.packets(direction, &locals).difference(&intended);
-            if extra.is_empty() || extra::is_told(judged.context, rule.id) {
+            if extra.is_empty() || extra::is_reported(judged.context, rule.id) {
                 continue;
             }
             let (role, what, peer) = (group.role(), form.what(), peer_words(rule));
@@ -91,9 +91,9 @@ fn surplus(
                 toward(direction)
             );
             let because = vec![rule.id.to_owned()];
-            let wanted = extra::carried(judged, unit, &[*group], direction, &form.packets(direction, &locals));
-            let fix = extra::revoke(&because, &wanted);
-            all.push(Finding { because, fix, wanted, ..check.finding(judged.subject(*group), &[thing], summary) });
+            let desired = extra::carried(judged, unit, &[*group], direction, &form.packets(direction, &locals));
+            let fix = extra::revoke(&because, &desired);
+            all.push(Finding { because, fix, desired, ..check.finding(judged.subject(*group), &[thing], summary) });
         }
     }
     all

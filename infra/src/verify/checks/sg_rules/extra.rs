@@ -15,12 +15,12 @@ use crate::verify::finding::{Finding, Severity, Status};
 use crate::verify::layers::groups::{Form, GroupRule, PeerIs, Unit};
 use packets::{Block, ICMP, ICMP_V6, PacketSet, TCP, UDP, everywhere};
 
-/// Where machines are administered: SSH, Telnet, RDP, WinRM, VNC.
+/// Where instances are administered: SSH, Telnet, RDP, WinRM, VNC.
 const ADMINISTRATION: [u16; 6] = [22, 23, 3389, 5900, 5985, 5986];
 /// As many ports as this are all of them: those that need no privileges.
 const MANY_PORTS: usize = 64_512;
 /// Most blocks that a sentence names; the rest is counted.
-const PIECES_TOLD: usize = 3;
+const PIECES_REPORTED: usize = 3;
 
 /// What is wrong with an extra rule; the first that fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,7 @@ enum Class {
     Foreign,
     /// It is for all ports or all protocols.
     Everything,
-    /// It is for a port where machines are administered.
+    /// It is for a port where instances are administered.
     Administration,
     /// The world comes through, alone or with others.
     World,
@@ -79,7 +79,7 @@ pub(super) fn findings(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 }
 
 /// Whether a rule admits more than is intended for those who carry its group today.
-pub(super) fn is_told(context: &Context<'_>, rule: &str) -> bool {
+pub(super) fn is_reported(context: &Context<'_>, rule: &str) -> bool {
     let all = context.memo.extra_rules.get_or_init(|| every(context));
     all.iter().any(|one| one.because.iter().any(|id| id == rule))
 }
@@ -173,34 +173,34 @@ fn tell(check: &Check, judged: &Judged<'_>, class: Class, extra: &Extra<'_>) -> 
     finding.severity = severity(check, judged, class, extra);
     let passing = passing(extra);
     let packets = passing.difference(&judged.intended(extra.unit, direction));
-    let told = if class == Class::Administration { packets.intersection(&administration()) } else { packets };
-    finding.witness = judged.witness(extra.unit, direction, &told, true);
+    let reported = if class == Class::Administration { packets.intersection(&administration()) } else { packets };
+    finding.witness = judged.witness(extra.unit, direction, &reported, true);
     finding.intended = judged.intended_words(extra.unit, direction, &extra.form);
-    if let Some(reason) = denied(judged, extra, &told) {
+    if let Some(reason) = denied(judged, extra, &reported) {
         finding.severity = finding.severity.max(Severity::High);
         finding.intended = format!("{}; cluster.yaml denies it: {reason}", finding.intended);
     }
     finding.because = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
-    finding.wanted = carried(judged, extra.unit, &extra.unit.groups, direction, &passing);
-    finding.fix = revoke(&finding.because, &finding.wanted);
+    finding.desired = carried(judged, extra.unit, &extra.unit.groups, direction, &passing);
+    finding.fix = revoke(&finding.because, &finding.desired);
     finding
 }
 
 /// What takes rules away, in words; what they stand in for is made first.
-pub(super) fn revoke(rules: &[String], wanted: &[Key]) -> String {
+pub(super) fn revoke(rules: &[String], desired: &[Key]) -> String {
     let revoke = format!("revoke {}", rules.join(", "));
-    if wanted.is_empty() {
+    if desired.is_empty() {
         return revoke;
     }
-    let keys: Vec<String> = wanted.iter().map(ToString::to_string).collect();
+    let keys: Vec<String> = desired.iter().map(ToString::to_string).collect();
     format!("authorise {} first, then {revoke}", keys.join(", "))
 }
 
 /// The blocks that together are the internet.
 fn pieces(extra: &Extra<'_>) -> String {
-    let mut pieces: Vec<String> = extra.rules.iter().take(PIECES_TOLD).map(|(rule, _)| peer_words(rule)).collect();
-    if extra.rules.len() > PIECES_TOLD {
-        pieces.push(format!("{} more", extra.rules.len() - PIECES_TOLD));
+    let mut pieces: Vec<String> = extra.rules.iter().take(PIECES_REPORTED).map(|(rule, _)| peer_words(rule)).collect();
+    if extra.rules.len() > PIECES_REPORTED {
+        pieces.push(format!("{} more", extra.rules.len() - PIECES_REPORTED));
     }
     pieces.join(", ")
 }
@@ -223,14 +223,15 @@ fn passing(extra: &Extra<'_>) -> PacketSet {
 }
 
 /// Why cluster.yaml denies by name what passes, if it does.
-fn denied(judged: &Judged<'_>, extra: &Extra<'_>, told: &PacketSet) -> Option<String> {
+fn denied(judged: &Judged<'_>, extra: &Extra<'_>, reported: &PacketSet) -> Option<String> {
     let locals = extra.unit.locals();
     let rows = if extra.direction == Direction::In { judged.groups.denied(extra.group) } else { Vec::new() };
-    let hit = rows.into_iter().find(|(_, form)| !form.packets(extra.direction, &locals).intersection(told).is_empty());
+    let hit =
+        rows.into_iter().find(|(_, form)| !form.packets(extra.direction, &locals).intersection(reported).is_empty());
     hit.map(|(row, _)| row.reason.clone())
 }
 
-/// Wanted rows of these groups that are not there and whose packets other rules let pass meanwhile.
+/// Desired rows of these groups that are not there and whose packets other rules let pass meanwhile.
 pub(super) fn carried(
     judged: &Judged<'_>,
     unit: &Unit<'_>,

@@ -23,17 +23,17 @@ const NEARLY: usize = 54;
 
 pub(super) fn default_group(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let is_default = |spec: &Spec| matches!(spec, Spec::SecurityGroup(group) if group.default);
-    let Some(wanted) = context.wanted.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
-    let id = context.drift.ids.iter().find(|(key, _)| *key == wanted.key).map(|(_, id)| id.clone());
-    let mut finding = check.finding(Subject::missing(wanted), &["default"], String::new());
+    let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
+    let id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
+    let mut finding = check.finding(Subject::missing(desired), &["default"], String::new());
     let Some(id) = id else {
         // A file may leave it out; the cloud makes it nevertheless, with rules.
         let steps = &context.drift.steps;
         let is_made =
             |kind: Kind| steps.iter().any(|step| step.kind() == kind && matches!(step.action, Action::Create { .. }));
-        let unmanaged = steps.iter().any(|step| step.key == wanted.key) && !is_made(Kind::Vpc);
+        let unmanaged = steps.iter().any(|step| step.key == desired.key) && !is_made(Kind::Vpc);
         "nobody looks after the network's default group: it lets its members talk".clone_into(&mut finding.summary);
-        finding.wanted = vec![wanted.key.clone()];
+        finding.desired = vec![desired.key.clone()];
         return if unmanaged { vec![finding] } else { Vec::new() };
     };
     let inside = |spec: &Spec| match spec {
@@ -64,7 +64,7 @@ pub(super) fn missing(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let tell = |group: &Resource| {
         let summary = format!("{} does not exist", group.name);
         let finding = check.finding(Subject::missing(group), &[&group.key.role], summary);
-        Finding { wanted: vec![group.key.clone()], ..finding }
+        Finding { desired: vec![group.key.clone()], ..finding }
     };
     groups.map(tell).collect()
 }
@@ -73,7 +73,7 @@ pub(super) fn orphans(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let observed = &context.snapshot.observed;
     let ours = observed.of(Kind::SecurityGroup).filter(|found| found.cluster() == Some(observed.cluster.as_str()));
     let roles: Vec<&str> = context
-        .wanted
+        .desired
         .iter()
         .filter_map(|resource| (resource.key.kind == Kind::SecurityGroup).then_some(resource.key.role.as_str()))
         .collect();
@@ -139,7 +139,7 @@ pub(super) fn redundant_rules(check: &Check, context: &Context<'_>) -> Vec<Findi
     for unit in &judged.units {
         for direction in DIRECTIONS {
             for (group, rule) in redundant(&judged, unit, direction) {
-                if alone::is_told(context, |one| one.because.iter().any(|id| id == rule.id)) {
+                if alone::is_reported(context, |one| one.because.iter().any(|id| id == rule.id)) {
                     continue;
                 }
                 let what = rule.what();
@@ -156,7 +156,7 @@ pub(super) fn redundant_rules(check: &Check, context: &Context<'_>) -> Vec<Findi
     findings
 }
 
-/// Rules that could all be revoked at once without any packet being lost. None of them is wanted, and none admits
+/// Rules that could all be revoked at once without any packet being lost. None of them is desired, and none admits
 /// anything unintended: those are told as what they are.
 fn redundant<'j, 'a>(judged: &'j Judged<'a>, unit: &Unit<'a>, direction: Direction) -> Vec<(Group, &'j GroupRule<'a>)> {
     let locals = unit.locals();
@@ -166,7 +166,7 @@ fn redundant<'j, 'a>(judged: &'j Judged<'a>, unit: &Unit<'a>, direction: Directi
         Some((group, rule, form))
     });
     let (others, fixed): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, form)| {
-        !judged.is_wanted(rule.id) && form.packets(direction, &locals).difference(&intended).is_empty()
+        !judged.is_desired(rule.id) && form.packets(direction, &locals).difference(&intended).is_empty()
     });
     let fixed: Vec<Block> = fixed.iter().map(|(_, _, form)| form.block(direction, &locals)).collect();
     let mut kept = PacketSet::of(&fixed);
@@ -206,7 +206,7 @@ pub(super) fn one_by_one(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             let single = |form: &Form| rows.iter().any(|row| stands_for_member(row, form));
             let rules = judged.rules(unit, direction).into_iter().filter_map(|(group, rule)| {
                 let form = rule.form.as_ref().ok()?;
-                (!judged.is_wanted(rule.id) && single(form)).then_some((group, rule, form))
+                (!judged.is_desired(rule.id) && single(form)).then_some((group, rule, form))
             });
             let rules: Vec<_> = rules.collect();
             if rules.is_empty() {
@@ -244,7 +244,7 @@ pub(super) fn description(check: &Check, context: &Context<'_>) -> Vec<Finding> 
         let summary = format!("{} says {said} of itself", step.key);
         let mut finding = check.finding(resource, &[&step.key.role], summary);
         finding.because = vec![id.clone()];
-        finding.wanted = vec![step.key.clone()];
+        finding.desired = vec![step.key.clone()];
         finding.intended.clone_from(&change.to);
         findings.push(finding);
     }
@@ -256,20 +256,21 @@ pub(super) fn other_words(check: &Check, context: &Context<'_>) -> Vec<Finding> 
     let mut findings = Vec::new();
     for step in judged.creates().filter(|step| step.kind() == Kind::SecurityGroupRule) {
         let Some(group) = group_of(context, &step.key) else { continue };
-        let told = is_missed(&judged, &step.key) || alone::is_told(context, |one| one.wanted.contains(&step.key));
-        if judged.groups.id(group).is_none() || told {
+        let reported =
+            is_missed(&judged, &step.key) || alone::is_reported(context, |one| one.desired.contains(&step.key));
+        if judged.groups.id(group).is_none() || reported {
             continue;
         }
         let summary = format!("{} is not there, and its packets pass by other rules", step.key);
         let mut finding = check.finding(judged.subject(group), &[&step.key.role], summary);
-        finding.wanted = vec![step.key.clone()];
+        finding.desired = vec![step.key.clone()];
         findings.push(finding);
     }
     findings
 }
 
 fn group_of(context: &Context<'_>, key: &Key) -> Option<Group> {
-    let resource = context.wanted.iter().find(|resource| resource.key == *key)?;
+    let resource = context.desired.iter().find(|resource| resource.key == *key)?;
     let Spec::SecurityGroupRule(rule) = &resource.spec else { return None };
     let Reference::Key(group) = &rule.group else { return None };
     Group::ALL.into_iter().find(|one| one.role() == group.role)

@@ -22,20 +22,20 @@ pub(super) struct Judged<'a> {
     pub(super) context: &'a Context<'a>,
     pub(super) groups: Groups<'a>,
     pub(super) units: Vec<Unit<'a>>,
-    wanted_ids: BTreeSet<&'a str>,
+    desired_ids: BTreeSet<&'a str>,
 }
 
 impl<'a> Judged<'a> {
     pub(super) fn of(context: &'a Context<'a>) -> Self {
         let groups = Groups::of(context.network, context.snapshot, context.drift);
-        let units = groups.units(context.wanted);
-        let wanted_ids = context.drift.ids.iter().map(|(_, id)| id.as_str()).collect();
-        Self { context, groups, units, wanted_ids }
+        let units = groups.units(context.desired);
+        let desired_ids = context.drift.ids.iter().map(|(_, id)| id.as_str()).collect();
+        Self { context, groups, units, desired_ids }
     }
 
-    /// Whether a found thing is one of the wanted, as a row.
-    pub(super) fn is_wanted(&self, id: &str) -> bool {
-        self.wanted_ids.contains(id)
+    /// Whether a found thing is one of the desired, as a row.
+    pub(super) fn is_desired(&self, id: &str) -> bool {
+        self.desired_ids.contains(id)
     }
 
     /// All rules of a unit's groups, each with its group.
@@ -62,7 +62,7 @@ impl<'a> Judged<'a> {
         Subject { kind: Some(Kind::SecurityGroup), id, name }
     }
 
-    /// The wanted resource that is this row.
+    /// The desired resource that is this row.
     pub(super) fn key(&self, row: &Rule) -> Option<Key> {
         let protocol = match row.packets {
             Packets::All => "-1",
@@ -83,7 +83,7 @@ impl<'a> Judged<'a> {
             }
             _ => false,
         };
-        self.context.wanted.iter().find(|resource| is(&resource.spec)).map(|resource| resource.key.clone())
+        self.context.desired.iter().find(|resource| is(&resource.spec)).map(|resource| resource.key.clone())
     }
 
     /// Whether the row itself is still to be made.

@@ -1,6 +1,6 @@
-//! Checks of who carries which group: machines of ours against what is wanted, and interfaces of others.
+//! Checks of who carries which group: instances of ours against what is desired, and interfaces of others.
 //!
-//! By interface where those were seen, because a second one may carry other groups; else as the machine says. Groups
+//! By interface where those were seen, because a second one may carry other groups; else as the instance says. Groups
 //! that do not exist yet cannot be lacking. The load balancer's groups are a difference like any other.
 
 use std::collections::BTreeSet;
@@ -12,15 +12,15 @@ use crate::verify::check::{Check, Context};
 use crate::verify::finding::{Finding, Subject};
 use crate::verify::snapshot::Interface;
 
-/// One interface of a machine, or the machine itself.
+/// One interface of an instance, or the instance itself.
 struct Carrier {
     key: Key,
     resource: Subject,
-    /// Where it was seen: an interface's id or the machine's.
+    /// Where it was seen: an interface's id or the instance's.
     at: String,
-    /// Ids of groups that are wanted and not carried.
+    /// Ids of groups that are desired and not carried.
     lacking: Vec<String>,
-    /// Ids of groups that are carried and not wanted.
+    /// Ids of groups that are carried and not desired.
     unwanted: Vec<String>,
 }
 
@@ -28,18 +28,18 @@ struct Carrier {
 fn all(context: &Context<'_>) -> Vec<Carrier> {
     let id_of = |key: &Key| context.drift.ids.iter().find(|(known, _)| known == key).map(|(_, id)| id.as_str());
     let mut all = Vec::new();
-    for resource in context.wanted {
+    for resource in context.desired {
         let Spec::Instance(instance) = &resource.spec else { continue };
         let Some(id) = id_of(&resource.key) else { continue };
-        let wanted: BTreeSet<&str> = instance.groups.iter().filter_map(|group| id_of(group.key()?)).collect();
+        let desired: BTreeSet<&str> = instance.groups.iter().filter_map(|group| id_of(group.key()?)).collect();
         for (at, carried) in carried(context, id) {
             let kind = Some(Kind::Instance);
             all.push(Carrier {
                 key: resource.key.clone(),
                 resource: Subject { kind, id: id.to_owned(), name: resource.name.clone() },
                 at: at.to_owned(),
-                lacking: wanted.difference(&carried).map(|id| (*id).to_owned()).collect(),
-                unwanted: carried.difference(&wanted).map(|id| (*id).to_owned()).collect(),
+                lacking: desired.difference(&carried).map(|id| (*id).to_owned()).collect(),
+                unwanted: carried.difference(&desired).map(|id| (*id).to_owned()).collect(),
             });
         }
     }
@@ -96,12 +96,12 @@ fn tell(
         let summary = words(&carrier.resource.name, &named.join(", "));
         let thing = format!("{}/{}", carrier.key.role, named.join(","));
         let finding = check.finding(carrier.resource, &[thing], summary);
-        Finding { because: vec![carrier.at], wanted: vec![carrier.key], ..finding }
+        Finding { because: vec![carrier.at], desired: vec![carrier.key], ..finding }
     };
     carriers.map(tell).collect()
 }
 
-pub(super) fn strangers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
+pub(super) fn unmanaged(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let judged = Judged::of(context);
     let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
     let mut findings = Vec::new();
@@ -123,11 +123,11 @@ pub(super) fn strangers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Of a machine of ours, or of our load balancer.
+/// Of an instance of ours, or of our load balancer.
 fn is_ours(context: &Context<'_>, interface: &Interface) -> bool {
     let observed = &context.snapshot.observed;
-    let machine = interface.instance.as_ref().is_some_and(|id| observed.of(Kind::Instance).any(|one| one.id == *id));
-    machine
+    let instance = interface.instance.as_ref().is_some_and(|id| observed.of(Kind::Instance).any(|one| one.id == *id));
+    instance
         || observed
             .of(Kind::LoadBalancer)
             .any(|one| interface.description.starts_with(&format!("ELB app/{}/", one.name)))

@@ -101,7 +101,7 @@ pub(super) fn lacks<'a>(judged: &Judged<'a>, unit: &Unit<'a>, direction: Directi
     lacks.filter(|(_, packets)| !packets.is_empty()).collect()
 }
 
-/// Whether a wanted row that is not there is missed by anybody.
+/// Whether a desired row that is not there is missed by anybody.
 pub(super) fn is_missed(judged: &Judged<'_>, key: &Key) -> bool {
     judged.units.iter().any(|unit| {
         DIRECTIONS.into_iter().any(|direction| {
@@ -145,9 +145,9 @@ fn tell(check: &Check, judged: &Judged<'_>, missing: &Missing<'_>) -> Finding {
     let words = judged.row_words(rule);
     let summary = format!("{} needs {words}, and not all of it passes", group.role());
     let rows = std::iter::once(&missing.row).chain(&missing.same);
-    let wanted: Vec<Key> = rows.filter_map(|row| judged.key(row.rule)).collect();
+    let desired: Vec<Key> = rows.filter_map(|row| judged.key(row.rule)).collect();
     let other = || format!("{}/{}/{}", group.role(), way(missing.direction), missing.row.form.what());
-    let fingerprint = wanted.first().map_or_else(other, |key| key.role.clone());
+    let fingerprint = desired.first().map_or_else(other, |key| key.role.clone());
     let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
     finding.witness = judged.witness(missing.unit, missing.direction, &missing.packets, false);
     finding.because = missing.unit.ids.iter().map(|(_, id)| (*id).to_owned()).collect();
@@ -156,8 +156,8 @@ fn tell(check: &Check, judged: &Judged<'_>, missing: &Missing<'_>) -> Finding {
     if rule.packets == Packets::TOO_LARGE {
         finding.severity = Severity::Low;
     }
-    let keys: Vec<String> = wanted.iter().map(ToString::to_string).collect();
+    let keys: Vec<String> = desired.iter().map(ToString::to_string).collect();
     finding.fix = format!("authorise {}", keys.join(", "));
-    finding.wanted = wanted;
+    finding.desired = desired;
     finding
 }

@@ -15,7 +15,7 @@ mod world;
 use crate::resource::Kind;
 use crate::verify::check::{Check, Topic};
 use crate::verify::finding::Severity;
-use crate::verify::snapshot::Look;
+use crate::verify::snapshot::Query;
 
 /// What every check of packets must have seen.
 const GROUPS: &[Kind] = &[Kind::SecurityGroup, Kind::SecurityGroupRule];
@@ -51,7 +51,7 @@ const ADMINISTRATION: Check = Check {
     id: "KV-SG-003",
     severity: Severity::High,
     title: "Nobody reaches a port of remote administration",
-    rationale: "SSH, RDP, WinRM, Telnet and VNC are tried by everybody who finds them, all day; machines here are \
+    rationale: "SSH, RDP, WinRM, Telnet and VNC are tried by everybody who finds them, all day; instances here are \
         reached through the session manager.",
     fix: "revoke the rules that are named and use `aws ssm start-session`",
     example: "the internet may reach tcp/22 of nodes; tcp 203.0.113.9:40000 -> 10.0.0.11:22 passes",
@@ -106,7 +106,7 @@ const FOREIGN_REFERENCE: Check = Check {
     id: "KV-SG-009",
     severity: Severity::High,
     title: "No rule admits the members of a group that is not the cluster's",
-    rationale: "Whoever may put a machine into that group lets it in, and nobody of this cluster is asked.",
+    rationale: "Whoever may put an instance into that group lets it in, and nobody of this cluster is asked.",
     fix: "revoke the rules that are named; if it is meant, write the addresses into `rules` of cluster.yaml",
     example: "group jenkins may reach tcp/7946 of nodes; tcp 10.0.96.20:40000 -> 10.0.0.11:7946 passes",
     ..EXTRA
@@ -147,10 +147,10 @@ const ALONE: Check = Check {
     id: "KV-SG-024",
     severity: Severity::Low,
     title: "Every group is as intended by itself, whatever else its wearers carry",
-    rationale: "Machines carry several groups, and each packet needs the consent of one. A rule that stands in the \
+    rationale: "Instances carry several groups, and each packet needs the consent of one. A rule that stands in the \
         wrong group, or names the wrong one, shows when somebody wears only one of them.",
     fix: "authorise the rules that are named, and revoke those that are too many",
-    example: "nodes has no rule of its own for all to 0.0.0.0/0: another group of the same machines has",
+    example: "nodes has no rule of its own for all to 0.0.0.0/0: another group of the same instances has",
     run: alone::alone,
     ..EXTRA
 };
@@ -172,7 +172,7 @@ pub(super) const CHECKS: &[Check] = &[
             guard.",
         fix: "revoke the rule, and authorise what it was for if that is missing",
         example: "a rule of nodes for tcp/7946 names a group that does not exist",
-        looks: &[Look::Groups],
+        queries: &[Query::Groups],
         run: groups::stale_reference,
         ..EXTRA
     },
@@ -206,16 +206,16 @@ pub(super) const CHECKS: &[Check] = &[
         rationale: "Rules name groups: whoever is in the nodes' group is taken for a node.",
         fix: "take the group off that interface; kvctl touches nothing that is not the cluster's",
         example: "nodes guards eni-0a1 (10.0.96.20, i-0b2), which is not the cluster's",
-        looks: &[Look::Interfaces],
-        run: members::strangers,
+        queries: &[Query::Interfaces],
+        run: members::unmanaged,
         ..CARRIER
     },
     Check {
         id: "KV-SG-013",
         severity: Severity::High,
-        title: "No machine carries a group that is not wanted there",
+        title: "No instance carries a group that is not desired there",
         rationale: "A group adds its rules to all others of an interface: one that lets everything in undoes them.",
-        fix: "take the group off the machine",
+        fix: "take the group off the instance",
         example: "node-a1 carries launch-wizard-1, which nobody wants there",
         run: members::unwanted,
         ..CARRIER
@@ -223,9 +223,9 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-SG-014",
         severity: Severity::High,
-        title: "Every machine carries its groups",
+        title: "Every instance carries its groups",
         rationale: "A node without the nodes' group is reached by nobody, and no other node takes what it sends.",
-        fix: "put the group on the machine",
+        fix: "put the group on the instance",
         example: "node-a1 lacks kvstore-dev-sg-nodes",
         ..CARRIER
     },
@@ -266,8 +266,8 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-SG-021",
         severity: Severity::Medium,
-        title: "Every group of the cluster is wanted",
-        rationale: "A leftover group is taken for one that means something, and is put on the next machine.",
+        title: "Every group of the cluster is desired",
+        rationale: "A leftover group is taken for one that means something, and is put on the next instance.",
         fix: "delete the group",
         example: "kvstore-dev-sg-old is tagged as the cluster's (old), and nobody wants it",
         run: groups::orphans,
@@ -286,10 +286,10 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-SG-023",
         severity: Severity::Info,
-        title: "Every wanted rule is written as wanted",
+        title: "Every desired rule is written as desired",
         rationale: "The same packets pass; whoever compares rows, as Terraform does, sees a difference and writes it \
             back.",
-        fix: "authorise the wanted rule, then revoke the others",
+        fix: "authorise the desired rule, then revoke the others",
         example: "security-group-rule/nodes/in/tcp/8080/10.0.0.0/16 is not there, and its packets pass by other rules",
         run: groups::other_words,
         ..EXTRA

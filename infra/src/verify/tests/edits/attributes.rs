@@ -1,4 +1,4 @@
-//! Edits of resources by their attributes: fields, tags, conditions, copies, and what is around machines.
+//! Edits of resources by their attributes: fields, tags, conditions, copies, and what is around instances.
 //!
 //! `KIND/ROLE` names a resource (`flow-log/flow-logs`), `KIND/` the first of a kind. A value is JSON; `@KIND/ROLE` in
 //! its place is a reference to that resource.
@@ -110,8 +110,8 @@ fn copy(bed: &mut Bed, name: &str, id: &str, role: Option<&str>) {
 
 /// `add-interface SUBNET-ROLE ADDRESS PUBLIC|- MACHINE|ID`.
 fn add_interface(bed: &mut Bed, words: &[&str]) {
-    let machine = format!("instance/{}", words[3]);
-    let known = bed.snapshot.observed.found.iter().find(|one| plays(one, &machine)).cloned();
+    let key = format!("instance/{}", words[3]);
+    let known = bed.snapshot.observed.found.iter().find(|one| plays(one, &key)).cloned();
     let groups = match known.as_ref().map(|one| &one.spec) {
         Some(Spec::Instance(instance)) => instance.groups.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),

@@ -12,7 +12,7 @@ use crate::verify::tests::fixture::Bed;
 pub(in crate::verify::tests) const EDITS: &[(&str, Edit)] = &[
     ("acl-add", add),
     ("acl-remove", remove),
-    ("acl-never-wanted", never_wanted),
+    ("acl-never-wanted", never_desired),
     ("acl-cidr", |bed, words| change(bed, words, |entry, to| to[0].clone_into(&mut entry.cidr))),
     ("acl-ports", |bed, words| change(bed, words, |entry, to| entry.ports = ports(to[0]))),
     ("acl-protocol", |bed, words| change(bed, words, |entry, to| to[0].clone_into(&mut entry.protocol))),
@@ -64,21 +64,21 @@ fn remove(bed: &mut Bed, words: &[&str]) {
     assert_eq!(bed.remove(which), 1, "{words:?}");
 }
 
-/// `private out 502`: as if the model had forgotten it: neither wanted nor there.
-fn never_wanted(bed: &mut Bed, words: &[&str]) {
+/// `private out 502`: as if the model had forgotten it: neither desired nor there.
+fn never_desired(bed: &mut Bed, words: &[&str]) {
     remove(bed, words);
     let (list, direction, number) = (words[0], way(words[1]), words[2]);
-    let before = bed.wanted.len();
-    bed.wanted.retain(|resource| match &resource.spec {
+    let before = bed.desired.len();
+    bed.desired.retain(|resource| match &resource.spec {
         Spec::NetworkAclEntry(entry) => {
             let list = Reference::Key(Key::new(Kind::NetworkAcl, list));
             entry.acl != list || entry.direction != direction || entry.number.to_string() != number
         }
         _ => true,
     });
-    assert_eq!(bed.wanted.len() + 1, before, "{words:?}");
-    let keys: BTreeSet<Key> = bed.wanted.iter().map(|resource| resource.key.clone()).collect();
-    bed.wanted.iter_mut().for_each(|resource| resource.needs.retain(|key| keys.contains(key)));
+    assert_eq!(bed.desired.len() + 1, before, "{words:?}");
+    let keys: BTreeSet<Key> = bed.desired.iter().map(|resource| resource.key.clone()).collect();
+    bed.desired.iter_mut().for_each(|resource| resource.needs.retain(|key| keys.contains(key)));
 }
 
 fn change(bed: &mut Bed, words: &[&str], change: impl FnOnce(&mut NetworkAclEntry, &[&str])) {

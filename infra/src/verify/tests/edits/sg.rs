@@ -10,7 +10,7 @@ use crate::observed::{Condition, Found};
 use crate::resource::{
     CLUSTER_TAG, Direction, Kind, Peer, PortRange, ROLE_TAG, Reference, SecurityGroup, SecurityGroupRule, Spec,
 };
-use crate::verify::snapshot::{Interface, Look, Neighbour, UnseenLook};
+use crate::verify::snapshot::{Interface, Neighbour, Query, UnseenQuery};
 use crate::verify::tests::Edit;
 use crate::verify::tests::fixture::Bed;
 
@@ -24,7 +24,7 @@ pub(in crate::verify::tests) const EDITS: &[(&str, Edit)] = &[
     ("sg-ipv6", ipv6),
     ("sg-carry", carry),
     ("sg-drop", drop),
-    ("sg-stranger", stranger),
+    ("sg-stranger", unmanaged),
     ("sg-orphan", orphan),
     ("sg-delete-group", delete_group),
     ("sg-no-interfaces", no_interfaces),
@@ -110,7 +110,7 @@ fn describe(bed: &mut Bed, words: &[&str]) {
     );
 }
 
-/// `ID vpc|elsewhere [ADDRESS]`: somebody else's group, with a machine in it.
+/// `ID vpc|elsewhere [ADDRESS]`: somebody else's group, with an instance in it.
 fn neighbour(bed: &mut Bed, words: &[&str]) {
     let vpc = if words[1] == "vpc" {
         bed.snapshot.observed.of(Kind::Vpc).next().expect("one").id.clone()
@@ -142,7 +142,7 @@ fn interface(bed: &mut Bed, address: &str, group: &str) {
 }
 
 /// `ADDRESS GROUP`: somebody else's interface carries one of our groups.
-fn stranger(bed: &mut Bed, words: &[&str]) {
+fn unmanaged(bed: &mut Bed, words: &[&str]) {
     let group = group(bed, words[1]);
     interface(bed, words[0], &group);
 }
@@ -159,7 +159,7 @@ fn ipv6(bed: &mut Bed, words: &[&str]) {
     bed.snapshot.surroundings.vpc_ipv6.push(words[0].parse().expect("a block"));
 }
 
-/// `NODE GROUP`: the machine carries it too.
+/// `NODE GROUP`: the instance carries it too.
 fn carry(bed: &mut Bed, words: &[&str]) {
     let group = group(bed, words[1]);
     groups_of(bed, words[0], |groups| {
@@ -168,7 +168,7 @@ fn carry(bed: &mut Bed, words: &[&str]) {
     });
 }
 
-/// `NODE GROUP`: the machine no longer carries it.
+/// `NODE GROUP`: the instance no longer carries it.
 fn drop(bed: &mut Bed, words: &[&str]) {
     let group = group(bed, words[1]);
     groups_of(bed, words[0], |groups| {
@@ -226,13 +226,13 @@ fn no_interfaces(bed: &mut Bed, _words: &[&str]) {
     (around.interfaces, around.groups, around.prefix_lists) = (None, None, None);
 }
 
-/// `interfaces|groups`: the look was refused.
+/// `interfaces|groups`: the query was refused.
 fn refuse(bed: &mut Bed, words: &[&str]) {
     let around = &mut bed.snapshot.surroundings;
-    let (look, action) = match words[0] {
-        "interfaces" => (Look::Interfaces, "ec2:DescribeNetworkInterfaces"),
-        "groups" => (Look::Groups, "ec2:DescribeSecurityGroups"),
+    let (query, action) = match words[0] {
+        "interfaces" => (Query::Interfaces, "ec2:DescribeNetworkInterfaces"),
+        "groups" => (Query::Groups, "ec2:DescribeSecurityGroups"),
         other => panic!("{other} is no look"),
     };
-    around.unseen.push(UnseenLook { look, action: action.to_owned(), reason: "AccessDenied".to_owned() });
+    around.unseen.push(UnseenQuery { query, action: action.to_owned(), reason: "AccessDenied".to_owned() });
 }

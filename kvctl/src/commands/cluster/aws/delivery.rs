@@ -1,7 +1,7 @@
 //! Changed tokens and certificates on their way to AWS: from the cluster's folder into the parameters, then to the nodes.
 //!
-//! What is on its way stands in a file from before it is changed until every machine has it. Whatever ends a command on
-//! the way, the next one goes on: `token`, `certs`, `cluster up`. Machines that are made later read the parameters.
+//! What is on its way stands in a file from before it is changed until every instance has it. Whatever ends a command on
+//! the way, the next one goes on: `token`, `certs`, `cluster up`. Instances that are made later read the parameters.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use crate::commands::kept::Changed;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
-use crate::provider::aws::machines::{Done, Machines};
+use crate::provider::aws::instances::{Done, InstanceList};
 use crate::session::Session;
 use crate::state::{self, Folder, read_bounded};
 
@@ -100,7 +100,7 @@ impl<'a> Delivery<'a> {
     /// Brings everything that is on its way to the nodes; tells which run with it.
     ///
     /// # Errors
-    /// AWS refuses, or a machine takes no commands; calling `cluster up` goes on.
+    /// AWS refuses, or an instance takes no commands; calling `cluster up` goes on.
     pub(in crate::commands) async fn deliver(&self) -> Result<Vec<String>, CommandError> {
         deliver(self.session, self.target, &self.connected).await
     }
@@ -128,14 +128,14 @@ async fn deliver(session: &Session, target: &Target, connected: &Connected) -> R
             .map_err(failed)?;
     }
     let haste = session.settings.aws.haste;
-    let machines = Machines::find(&connected.cloud, network, &connected.wanted, haste).await.map_err(failed)?;
+    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, haste).await.map_err(failed)?;
     let (nodes, mut running, mut missed) = (pending.nodes(), BTreeSet::new(), Vec::new());
     let mut taken = Vec::new();
     if !nodes.is_empty() {
-        taken.extend(machines.take_up_certificates(&nodes).await);
+        taken.extend(instances.take_up_certificates(&nodes).await);
     }
     if pending.0.contains(TOKENS) {
-        taken.extend(machines.take_up_tokens().await);
+        taken.extend(instances.take_up_tokens().await);
     }
     for (node, done) in taken {
         match done {
@@ -149,7 +149,7 @@ async fn deliver(session: &Session, target: &Target, connected: &Connected) -> R
         return Ok(running.into_iter().collect());
     }
     Err(failure::of_silent(Exit::Partial, &missed)
-        .hint("it is changed here and in AWS, but not on these machines; bring it there: kvctl cluster up"))
+        .hint("it is changed here and in AWS, but not on these instances; bring it there: kvctl cluster up"))
 }
 
 /// Works on parameters; a busy service gets its time.

@@ -26,9 +26,9 @@ use crate::ui::Output;
 /// Removals carried out in one call: the second takes what only became visible meanwhile.
 const MAX_ROUNDS: u32 = 3;
 /// Looks before "nothing is left" is believed.
-const LOOKS: u32 = 2;
+const OBSERVATIONS: u32 = 2;
 /// Wait between such looks.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const OBSERVE_AGAIN: Duration = Duration::from_millis(500);
 
 /// Where a command stands that has begun to change things.
 const AFTER: Stage = Stage::Changed("kvctl cluster down");
@@ -40,7 +40,7 @@ const MOST_NAMES: usize = 8;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 /// What the command line says.
-pub(super) struct Wish {
+pub(super) struct Options {
     pub(super) delete_data: bool,
     pub(super) dry_run: bool,
     pub(super) timeout: Duration,
@@ -59,15 +59,15 @@ struct Document<'a> {
     seconds: f64,
 }
 
-pub(super) async fn run(session: &Session, target: &Target, wish: &Wish) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &Target, options: &Options) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     let connected = target.connect_without_program(session).await?;
-    if wish.dry_run {
-        return show(session, &look(target, &connected, wish.delete_data, Stage::Untouched).await?.1);
+    if options.dry_run {
+        return show(session, &observe(target, &connected, options.delete_data, Stage::Untouched).await?.1);
     }
     Folder::ensure_dir(target.folder.root())?;
     let lock = target.folder.lock()?;
-    let mut plan = nothing_left(target, &connected, wish.delete_data, Stage::Untouched).await?;
+    let mut plan = nothing_left(target, &connected, options.delete_data, Stage::Untouched).await?;
     let mut deleted = 0;
     if !plan.is_empty() {
         refuse_blocked(&plan, Stage::Untouched)?;
@@ -82,7 +82,7 @@ pub(super) async fn run(session: &Session, target: &Target, wish: &Wish) -> Resu
         session.ui.confirm(&what, target.name.as_str())?;
         if !session.settings.yes {
             // The question took its time.
-            let (observed, _) = look(target, &connected, wish.delete_data, Stage::Untouched).await?;
+            let (observed, _) = observe(target, &connected, options.delete_data, Stage::Untouched).await?;
             plan.check(&observed).map_err(|stale| {
                 CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; call again")
             })?;
@@ -97,16 +97,16 @@ pub(super) async fn run(session: &Session, target: &Target, wish: &Wish) -> Resu
         }
         let stage = if rounds == 1 { Stage::Untouched } else { AFTER };
         refuse_blocked(&plan, stage)?;
-        let left = wish.timeout.saturating_sub(clock::monotonic_now().duration_since(began));
+        let left = options.timeout.saturating_sub(clock::monotonic_now().duration_since(began));
         let outcome = carry_out(session, &connected.cloud, &plan, left, String::new(), stage).await?;
         deleted += outcome.done.len();
         if let Some(error) = failure::of_outcome(&outcome, "kvctl cluster down", &target.network) {
             return Err(error);
         }
-        plan = nothing_left(target, &connected, wish.delete_data, AFTER).await?;
+        plan = nothing_left(target, &connected, options.delete_data, AFTER).await?;
     }
     drop(lock);
-    if wish.delete_data {
+    if options.delete_data {
         target.forget(session).await?;
     }
     let document = Document {
@@ -114,7 +114,7 @@ pub(super) async fn run(session: &Session, target: &Target, wish: &Wish) -> Resu
         label: &target.home.label,
         deleted,
         kept: kept(&plan),
-        data_deleted: wish.delete_data,
+        data_deleted: options.delete_data,
         calls: connected.cloud.clients().log().count(),
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
     };
@@ -122,13 +122,13 @@ pub(super) async fn run(session: &Session, target: &Target, wish: &Wish) -> Resu
 }
 
 /// What is ours now, and what would have to be done to remove it.
-async fn look(
+async fn observe(
     target: &Target,
     connected: &Connected,
     delete_data: bool,
     stage: Stage,
 ) -> Result<(Observed, Plan), CommandError> {
-    let observed = connected.cloud.observe(target.name.as_str(), &connected.wanted).await;
+    let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
     let observed = observed.map_err(|failure| failure::of_call(&failure, &target.network, stage))?;
     let plan = Plan::removal(&observed, !delete_data);
     Ok((observed, plan))
@@ -141,14 +141,14 @@ async fn nothing_left(
     delete_data: bool,
     stage: Stage,
 ) -> Result<Plan, CommandError> {
-    let mut looks = 1;
+    let mut observations = 1;
     loop {
-        let (_, plan) = look(target, connected, delete_data, stage).await?;
-        if !plan.is_empty() || looks == LOOKS {
+        let (_, plan) = observe(target, connected, delete_data, stage).await?;
+        if !plan.is_empty() || observations == OBSERVATIONS {
             return Ok(plan);
         }
-        looks += 1;
-        clock::sleep(LOOK_AGAIN).await;
+        observations += 1;
+        clock::sleep(OBSERVE_AGAIN).await;
     }
 }
 
@@ -174,7 +174,7 @@ fn refuse_blocked(plan: &Plan, stage: Stage) -> Result<(), CommandError> {
     let unseen = plan.blockers.iter().any(|one| matches!(one, infra::plan::Blocker::Unseen(_)));
     let exit = if unseen { Exit::Undetermined } else { Exit::Refused };
     let mut error = CommandError::new(exit, lines.join("\n"));
-    if failure::other_writer(&plan.blockers).is_some() {
+    if failure::other_manager(&plan.blockers).is_some() {
         error = failure::CHANGE_OVER.into_iter().fold(error, CommandError::hint);
     }
     Err(error.hint(stage.hint()))
@@ -207,10 +207,10 @@ fn text(document: &Document<'_>) -> String {
     };
     if !kept.is_empty() {
         for (kind, names) in kept {
-            let (told, more) = names.split_at(names.len().min(MOST_NAMES));
+            let (reported, more) = names.split_at(names.len().min(MOST_NAMES));
             let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
             let kind = plural(*kind, names.len());
-            text.push_str(&format!("\n  kept      {} {kind}: {}{more}", names.len(), told.join(", ")));
+            text.push_str(&format!("\n  kept      {} {kind}: {}{more}", names.len(), reported.join(", ")));
         }
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
     }
@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_told_by_kind_and_in_order() {
+    fn what_is_kept_is_reported_by_kind_and_in_order() {
         let note = |kind, name: &str| Note { key: Key::new(kind, name), name: name.to_owned(), text: String::new() };
         let mut plan = Plan::removal(&Observed::default(), true);
         plan.notes.extend((1..=10).rev().map(|at| note(Kind::Parameter, &format!("/kvstore-dev/nodes/a{at:02}"))));

@@ -10,10 +10,10 @@ use infra::topology::NodeName;
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::aws::machines::Silent;
+use crate::provider::aws::instances::Silent;
 
 /// Most failed steps that are told one by one.
-const MOST_TOLD: usize = 5;
+const MOST_REPORTED: usize = 5;
 
 /// What was done before something failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,22 +44,22 @@ impl Stage {
 
 /// What forbids a plan, a line each; that somebody else writes the cluster is one line, however large the cluster is.
 pub(super) fn blocker_lines(blockers: &[Blocker]) -> Vec<String> {
-    let others = blockers.iter().filter(|one| !matches!(one, Blocker::OtherWriter { .. })).map(ToString::to_string);
-    other_writer(blockers).into_iter().chain(others).collect()
+    let others = blockers.iter().filter(|one| !matches!(one, Blocker::OtherManager { .. })).map(ToString::to_string);
+    other_manager(blockers).into_iter().chain(others).collect()
 }
 
 /// That somebody else writes the cluster, if that is so.
-pub(super) fn other_writer(blockers: &[Blocker]) -> Option<String> {
+pub(super) fn other_manager(blockers: &[Blocker]) -> Option<String> {
     let mut others = blockers.iter().filter_map(|one| match one {
-        Blocker::OtherWriter { id, writer } => Some((id, writer)),
+        Blocker::OtherManager { id, manager } => Some((id, manager)),
         _ => None,
     });
-    let (id, writer) = others.next()?;
+    let (id, manager) = others.next()?;
     let more = match others.count() {
         0 => "is".to_owned(),
         more => format!("and {more} more are"),
     };
-    Some(format!("{id} {more} managed by {writer}; a cluster has one writer"))
+    Some(format!("{id} {more} managed by {manager}; a cluster has one manager"))
 }
 
 /// How to go on with a cluster that Terraform writes.
@@ -92,7 +92,7 @@ pub(super) fn of_silent(exit: Exit, silent: &[(NodeName, Silent)]) -> CommandErr
     }
 }
 
-/// A look that failed.
+/// An observation that failed.
 pub(super) fn of_call(failure: &Failure, network: &Network, stage: Stage) -> CommandError {
     let error = match failure.class {
         Class::Credentials => credentials(&failure.to_string(), network),
@@ -138,9 +138,9 @@ pub(super) fn of_outcome(outcome: &Outcome, command: &str, network: &Network) ->
         };
         return Some(CommandError::new(exit, message).hint(done).hint(format!("go on: {command}")));
     };
-    let mut lines: Vec<String> = outcome.failed.iter().take(MOST_TOLD).map(line).collect();
-    if outcome.failed.len() > MOST_TOLD {
-        lines.push(format!("and {} more", outcome.failed.len() - MOST_TOLD));
+    let mut lines: Vec<String> = outcome.failed.iter().take(MOST_REPORTED).map(line).collect();
+    if outcome.failed.len() > MOST_REPORTED {
+        lines.push(format!("and {} more", outcome.failed.len() - MOST_REPORTED));
     }
     let error = match &first.reason {
         Reason::Credentials { .. } => credentials(&lines.join("\n"), network),
@@ -188,12 +188,12 @@ mod tests {
             (Class::Throttled, Exit::Undetermined, Exit::Partial),
             (Class::Invalid, Exit::Undetermined, Exit::Partial),
         ] {
-            for (stage, exit, told) in
+            for (stage, exit, reported) in
                 [(Stage::Untouched, untouched, "nothing was changed"), (AFTER, after, "go on: kvctl cluster up")]
             {
                 let error = of_call(&failure("Code", class), &network(), stage);
                 assert_eq!(error.exit(), exit, "{class:?} {stage:?}");
-                assert!(error.render().contains(told), "{}", error.render());
+                assert!(error.render().contains(reported), "{}", error.render());
                 assert_eq!(error.render().contains("nothing was changed"), stage == Stage::Untouched);
             }
         }

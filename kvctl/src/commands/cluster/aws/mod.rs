@@ -1,4 +1,4 @@
-//! Commands on clusters in AWS. `target` finds out which one is meant, `look` observes and plans, `carry_out` applies;
+//! Commands on clusters in AWS. `target` finds out which one is meant, `observation` observes and plans, `carry_out` applies;
 //! each other file is one command.
 //!
 //! Decisions are `infra`'s. A cluster in AWS is told from a local one by `--provider`, by its file or by its context.
@@ -14,9 +14,9 @@ mod failure;
 mod home;
 mod journals;
 mod list;
-mod look;
-mod mending;
+mod observation;
 mod plan;
+mod repairer;
 mod roll;
 mod sessions;
 pub(super) mod share;
@@ -41,7 +41,7 @@ use crate::ui::Output;
 pub(in crate::commands) use delivery::Delivery;
 pub(in crate::commands) use journals::journals;
 pub(super) use list::{Known, clusters};
-pub(in crate::commands) use mending::Mending;
+pub(in crate::commands) use repairer::Repairer;
 pub(in crate::commands) use roll::instances;
 pub(in crate::commands) use sessions::{MOST as MOST_TUNNELS, Tunnels, shell, tunnels};
 pub(in crate::commands) use snapshot::snapshot;
@@ -71,8 +71,8 @@ pub(super) async fn plan(session: &Session, plan: &super::plan::Plan) -> Result<
     let target = target::resolve(session, plan.name.as_deref(), &plan.layout)?;
     if engine(&plan.engine, &target) == Engine::Terraform {
         let (terraform, plan) = (plan.engine.terraform.as_deref(), plan.out.as_deref());
-        let wish = terraform::Wish { terraform, plan, ..Default::default() };
-        return terraform::plan(session, &target, &wish).await;
+        let options = terraform::Options { terraform, plan, ..Default::default() };
+        return terraform::plan(session, &target, &options).await;
     }
     end(session, plan::run(session, &target, None, plan.out.as_deref()).await)
 }
@@ -85,18 +85,19 @@ pub(super) async fn up(session: &Session, up: &super::up::Up) -> Result<Exit, Co
         let timeout = up.timeout.unwrap_or(terraform::TIMEOUT);
         let (terraform, plan) = (up.engine.terraform.as_deref(), up.plan.as_deref());
         let accept_outage = up.accept_outage;
-        let wish = terraform::Wish { terraform, kvnode: program, plan, timeout, accept_outage, ..Default::default() };
+        let options =
+            terraform::Options { terraform, kvnode: program, plan, timeout, accept_outage, ..Default::default() };
         return match up.dry_run {
-            true => terraform::plan(session, &target, &wish).await,
-            false => terraform::up(session, &target, &wish).await,
+            true => terraform::plan(session, &target, &options).await,
+            false => terraform::up(session, &target, &options).await,
         };
     }
     if up.dry_run {
         return end(session, plan::run(session, &target, program, None).await);
     }
     let (saved_plan, timeout) = (up.plan.as_deref(), up.timeout.unwrap_or(up::TIMEOUT));
-    let wish = up::Wish { program, saved_plan, timeout, accept_outage: up.accept_outage };
-    end(session, share::around(session, &target, Box::pin(up::run(session, &target, &wish))).await)
+    let options = up::Options { program, saved_plan, timeout, accept_outage: up.accept_outage };
+    end(session, share::around(session, &target, Box::pin(up::run(session, &target, &options))).await)
 }
 
 /// `cluster down`.
@@ -107,15 +108,15 @@ pub(super) async fn down(session: &Session, down: &super::down::Down) -> Result<
         let timeout = down.timeout.unwrap_or(terraform::TIMEOUT);
         let (delete_data, dry_run) = (down.delete_data, down.dry_run);
         let terraform = down.engine.terraform.as_deref();
-        let wish = terraform::Wish { terraform, delete_data, dry_run, timeout, ..Default::default() };
-        return terraform::down(session, &target, &wish).await;
+        let options = terraform::Options { terraform, delete_data, dry_run, timeout, ..Default::default() };
+        return terraform::down(session, &target, &options).await;
     }
-    let wish = down::Wish {
+    let options = down::Options {
         delete_data: down.delete_data,
         dry_run: down.dry_run,
         timeout: down.timeout.unwrap_or(down::TIMEOUT),
     };
-    end(session, down::run(session, &target, &wish).await)
+    end(session, down::run(session, &target, &options).await)
 }
 
 /// `cluster adopt`.
@@ -124,10 +125,10 @@ pub(super) async fn adopt(session: &Session, adopt: &super::adopt::Adopt) -> Res
     let target = target::resolve(session, adopt.name.as_deref(), &layout)?;
     let (terraform, kvnode) = (adopt.terraform.as_deref(), adopt.kvnode.as_deref());
     let timeout = adopt.timeout.unwrap_or(terraform::TIMEOUT);
-    let wish = terraform::Wish { terraform, kvnode, dry_run: adopt.dry_run, timeout, ..Default::default() };
+    let options = terraform::Options { terraform, kvnode, dry_run: adopt.dry_run, timeout, ..Default::default() };
     end(
         session,
-        share::around(session, &target, Box::pin(terraform::adopt(session, &target, adopt.engine, &wish))).await,
+        share::around(session, &target, Box::pin(terraform::adopt(session, &target, adopt.engine, &options))).await,
     )
 }
 

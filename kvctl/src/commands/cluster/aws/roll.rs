@@ -1,6 +1,6 @@
-//! The way from a cluster to the machines that are to be rolled, with what a change brings them.
+//! The way from a cluster to the instances that are to be rolled, with what a change brings them.
 //!
-//! Nothing is changed here; what is done with the machines is `rolling`'s to decide.
+//! Nothing is changed here; what is done with the instances is `rolling`'s to decide.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::state::read_bounded;
 /// Longest file of settings: it travels in a command.
 const MAX_SETTINGS: u64 = 16 * 1024;
 
-/// Finds the machines of a cluster in AWS.
+/// Finds the instances of a cluster in AWS.
 ///
 /// # Errors
 /// A file of the change cannot be read, or AWS cannot be asked. Nothing was changed.
@@ -33,7 +33,7 @@ pub(in crate::commands) async fn instances(
         cloud: connected.cloud,
         folder: target.folder.clone(),
         network: target.network.clone(),
-        wanted: connected.wanted,
+        desired: connected.desired,
         haste: session.settings.aws.haste,
     };
     let found = Instances::find(place, change, settings).await;

@@ -1,4 +1,4 @@
-//! Ways to machines in AWS that only the agent on them opens: a shell, and the APIs of nodes as ports of this machine.
+//! Ways to instances in AWS that only the agent on them opens: a shell, and the APIs of nodes as ports of this machine.
 //!
 //! Which command needs which way is decided by `commands::way`; here it is opened.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use infra::network::Node;
-use infra::provider::aws::SessionWish;
+use infra::provider::aws::SessionOptions;
 use infra::topology::NodeName;
 use kvnode::client::{Client, Config};
 
@@ -16,7 +16,7 @@ use super::target::{Connected, Target, resolve};
 use crate::commands::cluster::target::Layout;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::aws::machines::{Machines, Silent};
+use crate::provider::aws::instances::{InstanceList, Silent};
 use crate::provider::aws::plugin::{Plugin, Tunnel};
 use crate::provider::local::observe::{Clients, credentials};
 use crate::session::{Session, here};
@@ -62,16 +62,17 @@ async fn begin(session: &Session, target: &Target) -> Result<(Plugin, Connected)
     Ok((plugin, target.connect_without_program(session).await?))
 }
 
-async fn machines<'a>(
+async fn instances<'a>(
     session: &Session,
     target: &Target,
     connected: &'a Connected,
-) -> Result<Machines<'a>, CommandError> {
-    let found = Machines::find(&connected.cloud, &target.network, &connected.wanted, session.settings.aws.haste).await;
+) -> Result<InstanceList<'a>, CommandError> {
+    let found =
+        InstanceList::find(&connected.cloud, &target.network, &connected.desired, session.settings.aws.haste).await;
     found.map_err(|failure| failure::of_call(&failure, &target.network, Stage::Untouched))
 }
 
-/// Becomes a shell on the machine of a node.
+/// Becomes a shell on the instance of a node.
 ///
 /// # Errors
 /// There is no such node, the program is missing, or no agent answers there.
@@ -81,8 +82,8 @@ pub(in crate::commands) async fn shell(session: &Session, node: &str) -> Result<
     let node =
         named.ok_or_else(|| CommandError::usage(format!("there is no node {node} in cluster {}", target.name)))?;
     let (plugin, connected) = begin(session, &target).await?;
-    let machines = machines(session, &target, &connected).await?;
-    let begun = machines.begin_session(&node.name, SessionWish::Shell).await;
+    let instances = instances(session, &target, &connected).await?;
+    let begun = instances.begin_session(&node.name, SessionOptions::Shell).await;
     let begun = begun.map_err(|silent| failure::of_silent(Exit::Error, &[(node.name.clone(), silent)]))?;
     let error = plugin.become_it(&begun);
     // It ends by itself too.
@@ -101,11 +102,11 @@ pub(in crate::commands) async fn tunnels(
 ) -> Result<Tunnels, CommandError> {
     let target = resolve(session, Some(cluster), &Layout::default())?;
     let (plugin, connected) = begin(session, &target).await?;
-    let machines = machines(session, &target, &connected).await?;
+    let instances = instances(session, &target, &connected).await?;
     let mut silent = Vec::new();
     // The next ones only where those before them do not answer.
     for nodes in spread(target.network.nodes()).chunks(count) {
-        let (tunnels, failed) = open(&plugin, &machines, nodes, target.network.ports().api).await;
+        let (tunnels, failed) = open(&plugin, &instances, nodes, target.network.ports().api).await;
         if !tunnels.open.is_empty() {
             return Ok(tunnels);
         }
@@ -124,17 +125,17 @@ pub(super) async fn to_nodes(
     nodes: &[&Node],
 ) -> Result<(Tunnels, Vec<(NodeName, Silent)>), CommandError> {
     let (plugin, connected) = begin(session, target).await?;
-    Ok(open(&plugin, &machines(session, target, &connected).await?, nodes, target.network.ports().api).await)
+    Ok(open(&plugin, &instances(session, target, &connected).await?, nodes, target.network.ports().api).await)
 }
 
 async fn open(
     plugin: &Plugin,
-    machines: &Machines<'_>,
+    instances: &InstanceList<'_>,
     nodes: &[&Node],
     port: u16,
 ) -> (Tunnels, Vec<(NodeName, Silent)>) {
     let opened = nodes.iter().map(|node| async move {
-        let begun = machines.begin_session(&node.name, SessionWish::Port { host: node.address, port }).await?;
+        let begun = instances.begin_session(&node.name, SessionOptions::Port { host: node.address, port }).await?;
         plugin.open(&begun).await.map_err(|why| Silent { why, agentless: false })
     });
     let (mut open, mut silent) = (Vec::new(), Vec::new());

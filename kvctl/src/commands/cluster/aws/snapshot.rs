@@ -20,6 +20,6 @@ pub(in crate::commands) async fn snapshot(
     taken: String,
 ) -> Result<Snapshot, CommandError> {
     let connected = target.connect_without_program(session).await?;
-    let snapshot = aws::snapshot(&connected.cloud, target.name.as_str(), &connected.wanted, taken).await;
+    let snapshot = aws::snapshot(&connected.cloud, target.name.as_str(), &connected.desired, taken).await;
     snapshot.map_err(|failure| failure::of_call(&failure, &target.network, Stage::Untouched))
 }

@@ -1,4 +1,4 @@
-//! `kvctl cluster status` on AWS: the verdict first, then how many of each kind are there and as wanted.
+//! `kvctl cluster status` on AWS: the verdict first, then how many of each kind are there and as desired.
 //!
 //! It reads and compares; it changes nothing. How the daemons do is asked through the load balancer by other commands.
 
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::board::plural;
 use super::failure::Stage;
-use super::look::{self, Look};
+use super::observation::{self, Observation};
 use super::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -33,7 +33,8 @@ struct Document<'a> {
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct Row {
     kind: String,
-    wanted: usize,
+    #[serde(rename = "wanted")]
+    desired: usize,
     there: usize,
     changed: usize,
     not_ready: Vec<String>,
@@ -41,28 +42,29 @@ struct Row {
 
 pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
     let connected = target.connect_without_program(session).await?;
-    let look = look::look_as_its_writer(target, &connected, Stage::Untouched).await?;
-    let mut wanted: BTreeMap<Kind, usize> = BTreeMap::new();
-    for resource in &connected.wanted {
-        *wanted.entry(resource.key.kind).or_default() += 1;
+    let observation = observation::observe_as_its_manager(target, &connected, Stage::Untouched).await?;
+    let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
+    for resource in &connected.desired {
+        *desired.entry(resource.key.kind).or_default() += 1;
     }
-    let rows = rows(&wanted, &look);
-    let reasons = reasons(&rows, &look);
-    let (verdict, tone, exit) = judge(&rows, &look);
+    let rows = rows(&desired, &observation);
+    let reasons = reasons(&rows, &observation);
+    let (verdict, tone, exit) = judge(&rows, &observation);
     match session.settings.output {
         Output::Table => {
-            let why = if reasons.is_empty() { "everything is as wanted".to_owned() } else { reasons.join("; ") };
+            let why = if reasons.is_empty() { "everything is as desired".to_owned() } else { reasons.join("; ") };
             let first = format!("{}  {}: {why}", session.ui.paint(tone, verdict), target.name);
             let cells = |row: &Row| {
                 let odd = if row.changed == 0 { String::new() } else { row.changed.to_string() };
-                [row.kind.clone(), format!("{} of {}", row.there, row.wanted), odd, row.not_ready.join(", ")]
+                [row.kind.clone(), format!("{} of {}", row.there, row.desired), odd, row.not_ready.join(", ")]
             };
             let cells: Vec<[String; 4]> = rows.iter().map(cells).collect();
             session.ui.advise(format!("{first}\n{}", table(["kind", "there", "differs", "not ready"], &cells)))?;
         }
         Output::Json | Output::Jsonl => {
             let cluster = target.name.as_str();
-            let document = Document { cluster, verdict, reasons, kinds: rows, read_at: &look.at, calls: look.calls };
+            let document =
+                Document { cluster, verdict, reasons, kinds: rows, read_at: &observation.at, calls: observation.calls };
             match session.settings.output {
                 Output::Jsonl => session.ui.json_line(&document)?,
                 _ => session.ui.json(&document)?,
@@ -72,40 +74,44 @@ pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, Comm
     Ok(exit)
 }
 
-fn rows(wanted: &BTreeMap<Kind, usize>, look: &Look) -> Vec<Row> {
-    let row = |(kind, wanted): (&Kind, &usize)| {
-        let steps = || look.plan.steps.iter().filter(|step| step.kind() == *kind);
+fn rows(desired: &BTreeMap<Kind, usize>, observation: &Observation) -> Vec<Row> {
+    let row = |(kind, desired): (&Kind, &usize)| {
+        let steps = || observation.plan.steps.iter().filter(|step| step.kind() == *kind);
         let missing = steps().filter(|step| matches!(step.action, Action::Create { .. })).count();
         let changed =
             steps().filter(|step| matches!(step.action, Action::Update { .. } | Action::Delete { .. })).count();
-        let not_ready = look.observed.of(*kind).filter_map(|found| match &found.condition {
+        let not_ready = observation.observed.of(*kind).filter_map(|found| match &found.condition {
             Condition::Ready | Condition::Gone => None,
             Condition::Pending { state } | Condition::Deleting { state } => Some(format!("{} {state}", found.id)),
             Condition::Failed { reason } => Some(format!("{} failed: {reason}", found.id)),
         });
         Row {
-            kind: plural(*kind, *wanted),
-            wanted: *wanted,
-            there: wanted.saturating_sub(missing),
+            kind: plural(*kind, *desired),
+            desired: *desired,
+            there: desired.saturating_sub(missing),
             changed,
             not_ready: not_ready.collect(),
         }
     };
-    wanted.iter().map(row).collect()
+    desired.iter().map(row).collect()
 }
 
-fn reasons(rows: &[Row], look: &Look) -> Vec<String> {
-    let mut reasons: Vec<String> =
-        look.observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
-    let kept = there(look).filter(|kind| is_data(*kind)).count();
-    if kept > 0 && kept == there(look).count() {
+fn reasons(rows: &[Row], observation: &Observation) -> Vec<String> {
+    let mut reasons: Vec<String> = observation
+        .observed
+        .unseen
+        .iter()
+        .map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason))
+        .collect();
+    let kept = there(observation).filter(|kind| is_data(*kind)).count();
+    if kept > 0 && kept == there(observation).count() {
         reasons
             .push(format!("only its data is there ({kept} volumes and parameters); kvctl cluster up goes on with it"));
     }
-    let missing: usize = rows.iter().map(|row| row.wanted - row.there).sum();
+    let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
     let changed: usize = rows.iter().map(|row| row.changed).sum();
     let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
-    for (count, what) in [(missing, "missing"), (changed, "not as wanted"), (waiting, "not ready")] {
+    for (count, what) in [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready")] {
         if count > 0 {
             reasons.push(format!("{count} {what}"));
         }
@@ -114,9 +120,9 @@ fn reasons(rows: &[Row], look: &Look) -> Vec<String> {
 }
 
 /// Kinds of what is there and the cluster's own, one for each.
-fn there(look: &Look) -> impl Iterator<Item = Kind> + '_ {
-    let ours = |found: &&Found| found.cluster() == Some(look.observed.cluster.as_str());
-    look.observed.found.iter().filter(ours).map(Found::kind)
+fn there(observation: &Observation) -> impl Iterator<Item = Kind> + '_ {
+    let ours = |found: &&Found| found.cluster() == Some(observation.observed.cluster.as_str());
+    observation.observed.found.iter().filter(ours).map(Found::kind)
 }
 
 /// What a `down` without `--delete-data` keeps.
@@ -124,13 +130,13 @@ const fn is_data(kind: Kind) -> bool {
     matches!(kind, Kind::Volume | Kind::Parameter)
 }
 
-fn judge(rows: &[Row], look: &Look) -> (&'static str, Tone, Exit) {
-    if !look.observed.unseen.is_empty() {
+fn judge(rows: &[Row], observation: &Observation) -> (&'static str, Tone, Exit) {
+    if !observation.observed.unseen.is_empty() {
         return ("UNKNOWN", Tone::Bad, Exit::Undetermined);
     }
-    if !there(look).any(|kind| !is_data(kind)) {
+    if !there(observation).any(|kind| !is_data(kind)) {
         return ("ABSENT", Tone::Bad, Exit::Findings);
     }
-    let well = look.plan.is_empty() && rows.iter().all(|row| row.not_ready.is_empty());
+    let well = observation.plan.is_empty() && rows.iter().all(|row| row.not_ready.is_empty());
     if well { ("HEALTHY", Tone::Good, Exit::Ok) } else { ("DEGRADED", Tone::Warning, Exit::Findings) }
 }

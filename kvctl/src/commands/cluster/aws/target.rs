@@ -1,4 +1,4 @@
-//! The way from a cluster to its account: who we are there, what is wanted, what is remembered afterwards.
+//! The way from a cluster to its account: who we are there, what is desired, what is remembered afterwards.
 //!
 //! Which cluster is meant was found out by `network_target`; what exists is asked from AWS each time.
 
@@ -40,8 +40,8 @@ pub(super) struct Connected {
     pub(super) program: (PathBuf, String),
     /// Who we are.
     pub(super) caller: Caller,
-    /// What is wanted.
-    pub(super) wanted: Vec<Resource>,
+    /// What is desired.
+    pub(super) desired: Vec<Resource>,
 }
 
 impl Connected {
@@ -72,7 +72,10 @@ impl Target {
     /// instances could not run the program.
     pub(super) async fn connect(&self, session: &Session, program: Option<&Path>) -> Result<Connected, CommandError> {
         let (program, digest) = self.program(session, program)?;
-        fit::check(&program, [(format!("instances {}", self.network.draft().instance_type), &machine(&self.network))])?;
+        fit::check(
+            &program,
+            [(format!("instances {}", self.network.draft().instance_type), &instance(&self.network))],
+        )?;
         self.connect_with(session, program, digest).await
     }
 
@@ -85,7 +88,7 @@ impl Target {
             Ok((program, digest)) => self.connect_with(session, program, digest).await,
             Err(_) => {
                 let mut connected = self.connect_with(session, PathBuf::new(), String::new()).await?;
-                connected.wanted.retain(|resource| resource.key.kind != Kind::Object);
+                connected.desired.retain(|resource| resource.key.kind != Kind::Object);
                 Ok(connected)
             }
         }
@@ -108,8 +111,8 @@ impl Target {
         let inputs = Inputs { account: caller.account.clone(), artifact_sha256: digest.clone() };
         let material = FolderMaterial::new(self.folder.clone(), program.clone(), digest.clone());
         let cloud = Aws::new(clients, Arc::new(material));
-        let wanted = desired::resources(&self.network, &inputs);
-        Ok(Connected { cloud, program: (program, digest), caller, wanted })
+        let desired = desired::resources(&self.network, &inputs);
+        Ok(Connected { cloud, program: (program, digest), caller, desired })
     }
 
     fn refuse_other_account(&self, caller: &Caller) -> Result<(), CommandError> {
@@ -215,7 +218,7 @@ impl Target {
 }
 
 /// What its instances have for a program.
-fn machine(network: &Network) -> fit::Machine {
+fn instance(network: &Network) -> fit::Machine {
     let processor = if network.has_arm_processors() { Processor::Aarch64 } else { Processor::X86_64 };
     let glibc = network.glibc().map(|(major, minor)| Glibc(major, minor));
     fit::Machine { processor: Some(processor), glibc }

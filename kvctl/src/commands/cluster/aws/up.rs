@@ -16,7 +16,7 @@ use super::carry_out::carry_out;
 use super::change::{self, Scope};
 use super::delivery;
 use super::failure::{self, Stage};
-use super::look::{self, Look, Word};
+use super::observation::{self, Observation, Word};
 use super::target::{Connected, Target};
 use crate::commands::cluster::remember;
 use crate::context::Engine;
@@ -27,12 +27,12 @@ use crate::session::Session;
 use crate::state::{Folder, read_bounded};
 use crate::ui::Output;
 
-/// Plans carried out in one call: the second mends what a lost reply or a late view left, the rest is for bad luck.
+/// Plans carried out in one call: the second repairs what a lost reply or a late view left, the rest is for bad luck.
 const MAX_ROUNDS: u32 = 4;
 /// Looks before a plan that should be empty is believed: what was just made may not be visible everywhere.
-const MAX_LOOKS: u32 = 4;
+const MAX_OBSERVATIONS: u32 = 4;
 /// First wait between such looks; doubles.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const OBSERVE_AGAIN: Duration = Duration::from_secs(1);
 /// Largest saved plan read: hundreds of nodes.
 const MAX_PLAN: u64 = 64 * 1024 * 1024;
 
@@ -44,7 +44,7 @@ const AFTER: Stage = Stage::Changed("kvctl cluster up");
 pub(super) const TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 /// What the command line says.
-pub(super) struct Wish<'a> {
+pub(super) struct Options<'a> {
     pub(super) program: Option<&'a Path>,
     pub(super) saved_plan: Option<&'a Path>,
     pub(super) accept_outage: bool,
@@ -76,66 +76,67 @@ struct Run<'a> {
     steps: usize,
 }
 
-pub(super) async fn run(session: &Session, target: &Target, wish: &Wish<'_>) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &Target, options: &Options<'_>) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     remember::check(session, &target.home.label)?;
-    let connected = target.connect(session, wish.program).await?;
+    let connected = target.connect(session, options.program).await?;
     Folder::ensure_dir(target.folder.root())?;
     let _lock = target.folder.lock()?;
-    let (mut look, mut change) = look::with_nodes(session, target, &connected).await?;
-    if let Some(path) = wish.saved_plan {
-        look.plan = saved_plan(path, &look)?;
+    let (mut observation, mut change) = observation::with_nodes(session, target, &connected).await?;
+    if let Some(path) = options.saved_plan {
+        observation.plan = saved_plan(path, &observation)?;
     }
-    look.refuse_blocked(None, Stage::Untouched)?;
+    observation.refuse_blocked(None, Stage::Untouched)?;
     // A saved plan is consented to as it stands, and no other one.
-    let consent = if session.settings.yes && wish.saved_plan.is_none() { Risk::Disruptive } else { Risk::Safe };
-    let mut run = Run { session, target, connected: &connected, began, deadline: wish.timeout, consent, steps: 0 };
-    change.admit(&look.plan, wish.saved_plan.is_some(), wish.accept_outage).await?;
-    look.include(&change);
-    if look.plan.is_empty() && !change.is_pending() {
+    let consent = if session.settings.yes && options.saved_plan.is_none() { Risk::Disruptive } else { Risk::Safe };
+    let mut run = Run { session, target, connected: &connected, began, deadline: options.timeout, consent, steps: 0 };
+    change.admit(&observation.plan, options.saved_plan.is_some(), options.accept_outage).await?;
+    observation.include(&change);
+    if observation.plan.is_empty() && !change.is_pending() {
         change.end()?;
-        return run.report(&look, false).await;
+        return run.report(&observation, false).await;
     }
-    let preflight = look::check(target, &connected, &look.plan).await;
-    session.ui.note(look.text(session, preflight.as_ref(), &look::estimate(target, &connected)));
-    look.refuse_blocked(preflight.as_ref(), Stage::Untouched)?;
+    let preflight = observation::check(target, &connected, &observation.plan).await;
+    session.ui.note(observation.text(session, preflight.as_ref(), &observation::estimate(target, &connected)));
+    observation.refuse_blocked(preflight.as_ref(), Stage::Untouched)?;
     if !session.settings.yes {
         let what = format!("Changes account {}", connected.caller.account);
         session.ui.confirm(&what, target.name.as_str())?;
-        look.plan
-            .check(&look::look(target, &connected, Stage::Untouched).await?.observed)
+        observation
+            .plan
+            .check(&observation::observe(target, &connected, Stage::Untouched).await?.observed)
             .map_err(|stale| refuse_stale(&stale))?;
     }
-    let exists = look.observed.of(Kind::Parameter).next().is_some();
+    let exists = observation.observed.of(Kind::Parameter).next().is_some();
     target.ensure_secrets(exists)?;
     change.begin()?;
     target.remember(session, &connected.caller, Engine::Sdk, None)?;
     if change.is_staged() {
-        Box::pin(change.carry_out(&change::Engine::Sdk { program: wish.program, timeout: wish.timeout })).await?;
-        run.steps = look.plan.steps.len();
+        Box::pin(change.carry_out(&change::Engine::Sdk { program: options.program, timeout: options.timeout })).await?;
+        run.steps = observation.plan.steps.len();
         // What is left, the wait for healthy targets, is a stage with time of its own.
         run.deadline += clock::monotonic_now().duration_since(began);
-        look = look::look(target, &connected, AFTER).await?;
-        Scope::default().permits(&look.plan.stopped_nodes())?;
+        observation = observation::observe(target, &connected, AFTER).await?;
+        Scope::default().permits(&observation.plan.stopped_nodes())?;
     }
-    let last = run.converge(look).await?;
+    let last = run.converge(observation).await?;
     change.end()?;
     run.report(&last, true).await
 }
 
 /// A saved plan, if the world is still the one it was made for.
-fn saved_plan(path: &Path, look: &Look) -> Result<Plan, CommandError> {
+fn saved_plan(path: &Path, observation: &Observation) -> Result<Plan, CommandError> {
     let bytes = read_bounded(path, MAX_PLAN)?.ok_or_else(|| {
         CommandError::usage(format!("there is no {}", path.display())).hint("make one: kvctl cluster plan --out FILE")
     })?;
     let text = String::from_utf8_lossy(&bytes);
     let plan = Plan::from_json(&text)
         .map_err(|error| CommandError::usage(format!("{} is no plan", path.display())).because(&error))?;
-    if plan.cluster != look.plan.cluster {
-        let message = format!("{} is for cluster {}, not {}", path.display(), plan.cluster, look.plan.cluster);
+    if plan.cluster != observation.plan.cluster {
+        let message = format!("{} is for cluster {}, not {}", path.display(), plan.cluster, observation.plan.cluster);
         return Err(CommandError::usage(message));
     }
-    plan.check(&look.observed).map_err(|stale| refuse_stale(&stale))?;
+    plan.check(&observation.observed).map_err(|stale| refuse_stale(&stale))?;
     Ok(plan)
 }
 
@@ -145,22 +146,26 @@ fn refuse_stale(stale: &infra::plan::Stale) -> CommandError {
 
 impl Run<'_> {
     /// Carries plans out until one is empty.
-    async fn converge(&mut self, mut look: Look) -> Result<Look, CommandError> {
+    async fn converge(&mut self, mut observation: Observation) -> Result<Observation, CommandError> {
         for round in 1..=MAX_ROUNDS {
-            self.carry_out(&look.plan).await?;
-            look = self.settled().await?;
-            if look.plan.is_empty() {
-                return Ok(look);
+            self.carry_out(&observation.plan).await?;
+            observation = self.settled().await?;
+            if observation.plan.is_empty() {
+                return Ok(observation);
             }
-            look.refuse_blocked(None, AFTER)?;
+            observation.refuse_blocked(None, AFTER)?;
             // Nobody consented to more than what was shown: what can hurt is not done without asking again.
-            if round == MAX_ROUNDS || look.plan.risk() > self.consent {
+            if round == MAX_ROUNDS || observation.plan.risk() > self.consent {
                 break;
             }
-            self.session.ui.note(look.text(self.session, None, &look::estimate(self.target, self.connected)));
+            self.session.ui.note(observation.text(
+                self.session,
+                None,
+                &observation::estimate(self.target, self.connected),
+            ));
         }
-        let verdict = look.plan.verdict();
-        Err(CommandError::new(Exit::Partial, format!("{} is not as wanted yet: {verdict}", self.target.name))
+        let verdict = observation.plan.verdict();
+        Err(CommandError::new(Exit::Partial, format!("{} is not as desired yet: {verdict}", self.target.name))
             .hint("look: kvctl cluster plan; go on: kvctl cluster up"))
     }
 
@@ -181,20 +186,20 @@ impl Run<'_> {
     }
 
     /// Looks until nothing is left to do, or what is left stays: a late view of what was just made passes.
-    async fn settled(&self) -> Result<Look, CommandError> {
-        let mut wait = LOOK_AGAIN;
-        for _ in 1..MAX_LOOKS {
-            let look = look::look(self.target, self.connected, AFTER).await?;
-            if look.plan.is_empty() {
-                return Ok(look);
+    async fn settled(&self) -> Result<Observation, CommandError> {
+        let mut wait = OBSERVE_AGAIN;
+        for _ in 1..MAX_OBSERVATIONS {
+            let observation = observation::observe(self.target, self.connected, AFTER).await?;
+            if observation.plan.is_empty() {
+                return Ok(observation);
             }
             RunClock::start(self.session.settings.aws.haste).sleep(wait).await;
             wait *= 2;
         }
-        look::look(self.target, self.connected, AFTER).await
+        observation::observe(self.target, self.connected, AFTER).await
     }
 
-    async fn report(&self, look: &Look, changed: bool) -> Result<Exit, CommandError> {
+    async fn report(&self, observation: &Observation, changed: bool) -> Result<Exit, CommandError> {
         let (session, target) = (self.session, self.target);
         delivery::finish(session, target, self.connected).await?;
         let name = target.network.name("alb");
@@ -217,22 +222,22 @@ impl Run<'_> {
         match session.settings.output {
             Output::Json => session.ui.json(&document)?,
             Output::Jsonl => session.ui.json_line(&document)?,
-            Output::Table => session.ui.outcome(advice(&document, look))?,
+            Output::Table => session.ui.outcome(advice(&document, observation))?,
         }
-        debug_assert_eq!(look.word(None), Word::NoChanges);
+        debug_assert_eq!(observation.word(None), Word::NoChanges);
         Ok(Exit::Ok)
     }
 }
 
-fn advice(document: &Document<'_>, look: &Look) -> String {
+fn advice(document: &Document<'_>, observation: &Observation) -> String {
     let Document { cluster, account, region, steps, calls, seconds, .. } = document;
     let mut text = match document.changed {
         true => format!(
             "Cluster {cluster} is up in {region}, account {account}: {steps} steps, {calls} calls, {seconds:.0} s."
         ),
-        false => format!("No changes: cluster {cluster} is as wanted in {region}, account {account} ({calls} calls)."),
+        false => format!("No changes: cluster {cluster} is as desired in {region}, account {account} ({calls} calls)."),
     };
-    for note in &look.plan.notes {
+    for note in &observation.plan.notes {
         text.push_str(&format!("\n  note      {}  {}", note.name, note.text));
     }
     if let Some(endpoint) = &document.endpoint {

@@ -12,7 +12,7 @@ use super::super::reshape::{Reshape, Reshaping, Shapes};
 use super::super::target::impossible;
 use super::down::stop;
 use super::failure;
-use super::look::{self, Seen};
+use super::observation::{self, Seen};
 use super::plan::is_set_up;
 use super::screen::Screen;
 use super::target::Target;
@@ -27,7 +27,7 @@ use crate::state::{Folder, secrets};
 pub(super) struct Change {
     folder: Folder,
     /// Those that stay or come.
-    wanted: Hosts,
+    desired: Hosts,
     /// Those whose nodes can be asked: these, and nodes that are to go and have not gone yet.
     pub(super) asked: Hosts,
     /// All that are to go.
@@ -44,9 +44,9 @@ impl Change {
     /// # Errors
     /// There would be too many machines at once. Nothing was changed.
     pub(super) fn begin<'a>(target: &Target, seen: Vec<Seen<'a>>) -> Result<(Self, Vec<Seen<'a>>), CommandError> {
-        let stays = |one: &Seen<'_>| target.wanted.host(&one.host.node.name).is_some();
+        let stays = |one: &Seen<'_>| target.desired.host(&one.host.node.name).is_some();
         let (staying, leaving): (Vec<_>, Vec<_>) = seen.into_iter().partition(stays);
-        let own = look::authority(&target.folder)?;
+        let own = observation::authority(&target.folder)?;
         let (mut reached, mut nodes, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         for one in &leaving {
             match why_lost(one, own.as_deref()) {
@@ -60,8 +60,8 @@ impl Change {
         }
         let change = Self {
             folder: target.folder.clone(),
-            wanted: target.wanted.clone(),
-            asked: target.wanted.with(nodes).map_err(|problems| impossible(&problems))?,
+            desired: target.desired.clone(),
+            asked: target.desired.with(nodes).map_err(|problems| impossible(&problems))?,
             leaving: leaving.iter().map(|one| one.host.node.clone()).collect(),
             reached,
             lost,
@@ -71,13 +71,13 @@ impl Change {
 
     /// What it is, and what it is to become.
     pub(super) fn shapes(&self) -> Shapes<'_> {
-        let (asked, wanted) = (self.asked.topology(), self.wanted.topology());
-        Shapes::direct(&self.folder, asked, wanted, &self.leaving)
+        let (asked, desired) = (self.asked.topology(), self.desired.topology());
+        Shapes::direct(&self.folder, asked, desired, &self.leaving)
     }
 
     /// What is to become of the ring; nothing, if there is none.
     pub(super) async fn reshape(&self, formed: bool) -> Reshape {
-        if formed { Reshape::look(self.shapes()).await } else { Reshape::default() }
+        if formed { Reshape::observe(self.shapes()).await } else { Reshape::default() }
     }
 
     /// Whether hosts are to go.
@@ -146,8 +146,8 @@ fn why_lost(seen: &Seen<'_>, own_authority: Option<&str>) -> Option<String> {
 /// # Errors
 /// The cluster's own certificate cannot be read.
 pub(super) fn without_lost<'a>(target: &Target, mut seen: Vec<Seen<'a>>) -> Result<Vec<Seen<'a>>, CommandError> {
-    let own = look::authority(&target.folder)?;
-    let leaves = |one: &Seen<'_>| target.wanted.host(&one.host.node.name).is_none();
+    let own = observation::authority(&target.folder)?;
+    let leaves = |one: &Seen<'_>| target.desired.host(&one.host.node.name).is_none();
     seen.retain(|one| !leaves(one) || why_lost(one, own.as_deref()).is_none());
     Ok(seen)
 }
@@ -167,17 +167,17 @@ mod tests {
     fn check(facts: Result<Facts, ssh::Error>, expected: (&str, &str)) {
         let temporary = tempfile::tempdir().expect("a folder");
         let mut draft = Draft::example(&infra::topology::Draft::default().zones);
-        let wanted = Hosts::parse(draft.clone()).expect("possible");
+        let desired = Hosts::parse(draft.clone()).expect("possible");
         draft.zones[0].hosts.push(HostDraft { address: "192.0.2.99".to_owned(), ..HostDraft::default() });
         let hosts = Hosts::parse(draft).expect("possible");
         let folder = memory::folder(temporary.path(), hosts.cluster());
         secrets::ensure(&folder, hosts.topology(), false).expect("made");
-        let own = look::authority(&folder).expect("there");
-        let target = Target { folder, memory: Memory::default(), hosts: hosts.clone(), wanted };
+        let own = observation::authority(&folder).expect("there");
+        let target = Target { folder, memory: Memory::default(), hosts: hosts.clone(), desired };
         let mut facts = Some(facts);
-        let look = |host| Seen {
+        let observe = |host| Seen {
             host,
-            facts: match target.wanted.host(&host.node.name) {
+            facts: match target.desired.host(&host.node.name) {
                 Some(_) => Ok(Facts::default()),
                 None => facts.take().expect("one leaves").map(|facts| Facts {
                     // `own` stands for the cluster's.
@@ -186,7 +186,7 @@ mod tests {
                 }),
             },
         };
-        let (change, staying) = Change::begin(&target, hosts.hosts().iter().map(look).collect()).expect("possible");
+        let (change, staying) = Change::begin(&target, hosts.hosts().iter().map(observe).collect()).expect("possible");
         assert_eq!((staying.len(), change.retires()), (3, true));
         let asked: Vec<&str> = change.asked.hosts().iter().map(|host| host.node.name.as_str()).collect();
         let lost: Vec<&str> = change.lost.iter().map(|(_, why)| why.as_str()).collect();

@@ -11,12 +11,12 @@ use kvnode::api::types::{NodeDocument, NodeState};
 use kvnode::runtime::clock;
 use kvnode::storage::Floor;
 
-use super::look::{self, Seen};
+use super::observation::{self, Seen};
 use super::status::offset;
 use super::target::Target;
 use crate::commands::certs::WARN_DAYS;
+use crate::commands::cluster::reported;
 use crate::commands::cluster::status::member;
-use crate::commands::cluster::told;
 use crate::commands::doctor::{Check, Grade, disk_grade};
 use crate::error::CommandError;
 use crate::provider::hosts::facts::Facts;
@@ -31,14 +31,14 @@ const CLOCK_LIMIT: Duration = Duration::from_millis(500);
 
 /// Looks at all hosts of a cluster and at what their nodes say of each other.
 pub(in crate::commands) async fn checks(session: &Session, target: &Target) -> Result<Vec<Check>, CommandError> {
-    let ssh = look::ssh(session, target)?;
+    let ssh = observation::ssh(session, target)?;
     let clients = Clients::new(&target.folder, target.hosts.topology())?;
     let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
     let views = join_all(views);
-    let (views, seen) = join(views, look::look(&ssh, &target.hosts)).await;
+    let (views, seen) = join(views, observation::observe(&ssh, &target.hosts)).await;
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     let mut checks: Vec<Check> = seen.iter().flat_map(|one| of_host(one, now)).collect();
-    checks.extend(told::checks(&views));
+    checks.extend(reported::checks(&views));
     let nodes = views.into_iter().map(|(name, view)| (name, view.map(|view| view.nodes)));
     checks.push(who_sees_whom(&nodes.collect::<Vec<_>>()));
     checks.push(versions(&seen));

@@ -8,7 +8,7 @@ use crate::rolling::observation::ClockOffset;
 
 const NOW: i64 = 1_800_000_000;
 
-fn told(checks: &[Check]) -> String {
+fn reported(checks: &[Check]) -> String {
     let line = |one: &Check| format!("{:?} {}: {}", one.grade, one.check, one.found);
     checks.iter().map(line).collect::<Vec<_>>().join("\n")
 }
@@ -33,7 +33,7 @@ fn good() -> Facts {
 
 #[test]
 fn a_host_in_order_is_good() {
-    insta::assert_snapshot!(told(&judge(&hosts().hosts()[0], &good(), NOW)), @r"
+    insta::assert_snapshot!(reported(&judge(&hosts().hosts()[0], &good(), NOW)), @r"
     Ok a1 service: runs
     Ok a1 clock: -3 ± 12 ms, synchronised
     Ok a1 disk: 60.0 GiB free (60 %)
@@ -42,7 +42,7 @@ fn a_host_in_order_is_good() {
 }
 
 #[test]
-fn what_is_wrong_is_told_with_what_it_is() {
+fn what_is_wrong_is_reported_with_what_it_is() {
     let bad = Facts {
         service: Some(Service { state: "failed".to_owned(), result: "exit-code".to_owned(), ..Service::default() }),
         certificate_end: Some(NOW + 3 * DAY),
@@ -51,13 +51,13 @@ fn what_is_wrong_is_told_with_what_it_is() {
         clock: Some(ClockOffset { micros: 2_000_000, uncertainty: Duration::from_millis(12) }),
         ..good()
     };
-    insta::assert_snapshot!(told(&judge(&hosts().hosts()[1], &bad, NOW)), @r"
+    insta::assert_snapshot!(reported(&judge(&hosts().hosts()[1], &bad, NOW)), @r"
     Fail b1 service: is failed (exit-code)
     Fail b1 clock: +2000 ± 12 ms
     Fail b1 disk: 512.0 MiB free (0 %)
     Warning b1 certificate: 3 days left
     ");
-    insta::assert_snapshot!(told(&judge(&hosts().hosts()[1], &Facts::default(), NOW)), @r"
+    insta::assert_snapshot!(reported(&judge(&hosts().hosts()[1], &Facts::default(), NOW)), @r"
     Fail b1 service: is not installed
     Unknown b1 clock: the host does not tell the time
     Unknown b1 disk: the host does not tell
@@ -80,7 +80,7 @@ fn programs_are_compared() {
             host,
             facts: Ok(Facts { next_program: next.map(str::to_owned), ..good() }),
         };
-        told(&[versions(&hosts.hosts().iter().zip(changes).map(one).collect::<Vec<_>>())])
+        reported(&[versions(&hosts.hosts().iter().zip(changes).map(one).collect::<Vec<_>>())])
     };
     assert_eq!(seen([Some("beef"), Some("beef")]), "Ok program: kvnode 0.1.0 everywhere");
     assert_eq!(seen([Some("feed"), Some("beef")]), "Warning program: 2 different programs are installed");
@@ -114,5 +114,5 @@ fn a_node_that_is_cut_off_is_named() {
     views[1].1 = Some(vec![node("a1", NodeState::Dead, false)]);
     views.push((name("c1"), None));
     let check = who_sees_whom(&views);
-    insta::assert_snapshot!(told(&[check]), @"Fail who sees whom: a1 has no connection to b1; a1 has never heard of c1; b1 sees a1 as dead; b1 has never heard of c1; c1 does not answer");
+    insta::assert_snapshot!(reported(&[check]), @"Fail who sees whom: a1 has no connection to b1; a1 has never heard of c1; b1 sees a1 as dead; b1 has never heard of c1; c1 does not answer");
 }

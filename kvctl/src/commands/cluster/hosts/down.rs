@@ -14,14 +14,14 @@ use super::change::without_lost;
 use super::screen::Screen;
 use super::target::Target;
 use super::up::find_ansible;
-use super::{failure, look};
+use super::{failure, observation};
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{Playbook, Workspace};
 use crate::provider::hosts::facts::Service;
 use crate::provider::hosts::inventory;
-use crate::provider::hosts::ssh::{Errand, Error, Ssh};
+use crate::provider::hosts::ssh::{Error, RemoteCommand, Ssh};
 use crate::session::Session;
 
 /// Longest stop: longer than the unit's own 90 s, after which systemd kills.
@@ -36,7 +36,7 @@ if systemctl is-active --quiet kvnode.service; then echo stopped; fi
 exec systemctl disable --now --quiet kvnode.service";
 
 pub(super) async fn run(session: &Session, target: &Target, down: &Down) -> Result<Exit, CommandError> {
-    let ssh = look::ssh(session, target)?;
+    let ssh = observation::ssh(session, target)?;
     let (cluster, count) = (target.name(), target.hosts.hosts().len());
     if down.dry_run {
         return dry_run(session, target, &ssh, down.delete_data).await;
@@ -47,7 +47,8 @@ pub(super) async fn run(session: &Session, target: &Target, down: &Down) -> Resu
     }
     let lock = target.folder.lock()?;
     // A host that belongs to another cluster is not stopped either.
-    let seen = look::refuse_strangers(target, without_lost(target, look::look(&ssh, &target.hosts).await)?)?;
+    let seen =
+        observation::refuse_unmanaged(target, without_lost(target, observation::observe(&ssh, &target.hosts).await)?)?;
     let hosts: Vec<Host> = seen.into_iter().map(|(host, _)| host.clone()).collect();
     let mut document = Document {
         cluster: cluster.to_string(),
@@ -84,8 +85,9 @@ pub(super) async fn run(session: &Session, target: &Target, down: &Down) -> Resu
 
 /// Stops a node; whether it ran.
 pub(super) async fn stop(ssh: &Ssh, host: &Host) -> Result<bool, Error> {
-    let errand = Errand { what: "stop kvnode", script: STOP, arguments: &[], input: None, limit: STOP_LIMIT };
-    Ok(ssh.run(host, &errand).await?.contains("stopped"))
+    let remote_command =
+        RemoteCommand { what: "stop kvnode", script: STOP, arguments: &[], input: None, limit: STOP_LIMIT };
+    Ok(ssh.run(host, &remote_command).await?.contains("stopped"))
 }
 
 async fn remove(session: &Session, target: &Target, hosts: &[Host], down: &Down) -> Result<(), CommandError> {
@@ -108,7 +110,8 @@ async fn remove(session: &Session, target: &Target, hosts: &[Host], down: &Down)
 }
 
 async fn dry_run(session: &Session, target: &Target, ssh: &Ssh, delete_data: bool) -> Result<Exit, CommandError> {
-    let seen = look::refuse_strangers(target, without_lost(target, look::look(ssh, &target.hosts).await)?)?;
+    let seen =
+        observation::refuse_unmanaged(target, without_lost(target, observation::observe(ssh, &target.hosts).await)?)?;
     let running = seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(Service::runs));
     let mut nothing = !delete_data;
     for (host, _) in running {

@@ -1,4 +1,4 @@
-//! Commands on clusters on machines that exist. `target` finds out which one is meant, `look` asks every host at once;
+//! Commands on clusters on machines that exist. `target` finds out which one is meant, `observation` asks every host at once;
 //! each other file is one command.
 //!
 //! A machine is set up by Ansible (`playbooks/`). Who may be touched, in which order the cluster comes to serve and what
@@ -8,7 +8,7 @@ mod change;
 mod checks;
 mod down;
 mod failure;
-mod look;
+mod observation;
 mod plan;
 mod screen;
 mod status;
@@ -27,7 +27,7 @@ use crate::session::Session;
 
 pub(in crate::commands) use checks::checks;
 pub(in crate::commands) use failure::of_ssh;
-pub(in crate::commands) use look::refuse_upgrade;
+pub(in crate::commands) use observation::refuse_upgrade;
 pub(in crate::commands) use target::{Target, apply, resolve};
 
 /// How contexts name this provider.
@@ -50,7 +50,7 @@ pub(super) async fn up(session: &Session, up: &super::up::Up) -> Result<Exit, Co
     if up.dry_run {
         return plan::run(session, &resolve(session, named, &up.layout)?, program, ansible).await;
     }
-    up::run(session, &up::Wish { named, layout: &up.layout, program, ansible, timeout: up.timeout }).await
+    up::run(session, &up::Options { named, layout: &up.layout, program, ansible, timeout: up.timeout }).await
 }
 
 /// `cluster down`.
@@ -68,7 +68,7 @@ pub(super) async fn status(session: &Session, named: Option<&str>, file: Option<
 /// Where a cluster is, for `cluster list`: nobody is asked.
 pub(super) fn place(session: &Session, name: &ClusterName) -> Result<String, CommandError> {
     let folder = memory::folder(&session.settings.state_dir, name);
-    let hosts = target::read(&memory::wish_file(&folder))?;
+    let hosts = target::read(&memory::specification_file(&folder))?;
     let count = hosts.hosts().len();
     let first = hosts.hosts().first().map(|host| host.ssh_host.clone()).unwrap_or_default();
     Ok(format!("{count} hosts, {first}{}", if count > 1 { " …" } else { "" }))

@@ -16,7 +16,7 @@ use super::change::Change;
 use super::screen::Screen;
 use super::target::Target;
 use super::up::{chosen, find_ansible};
-use super::{failure, look};
+use super::{failure, observation};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{Playbook, Workspace};
@@ -56,10 +56,10 @@ pub(super) async fn run(
     program: Option<&Path>,
     ansible: Option<&Path>,
 ) -> Result<Exit, CommandError> {
-    let ssh = look::ssh(session, target)?;
-    let (change, staying) = Change::begin(target, look::look(&ssh, &target.hosts).await)?;
-    let seen = look::refuse_strangers(target, staying)?;
-    look::refuse_misfits(&chosen(session, target, program)?, seen.iter().map(|(host, facts)| (*host, facts)))?;
+    let ssh = observation::ssh(session, target)?;
+    let (change, staying) = Change::begin(target, observation::observe(&ssh, &target.hosts).await)?;
+    let seen = observation::refuse_unmanaged(target, staying)?;
+    observation::refuse_misfits(&chosen(session, target, program)?, seen.iter().map(|(host, facts)| (*host, facts)))?;
     let known: Vec<String> =
         seen.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
     // Without secrets there is nothing to compare with; and then no host is set up either.
@@ -82,10 +82,10 @@ async fn check(
 ) -> Result<BTreeMap<String, Vec<String>>, CommandError> {
     const UNCHANGED: &str = "nothing was changed";
     let program = find_ansible(session, ansible).await?;
-    let inventory = inventory::of_hosts(&target.folder, &target.wanted, &target.memory).file();
+    let inventory = inventory::of_hosts(&target.folder, &target.desired, &target.memory).file();
     let workspace = Workspace::prepare(&target.folder, program, &inventory);
     let workspace = workspace.map_err(|error| failure::of_ansible(error, UNCHANGED))?;
-    let screen = Screen::new(session, target.wanted.hosts());
+    let screen = Screen::new(session, target.desired.hosts());
     let playbook = Playbook { name: "bootstrap.yml", only, variables: Value::Null, check: true, limit: LIMIT };
     let done = workspace.run(&playbook, &mut |event| screen.take(event)).await;
     let done = done.map_err(|error| failure::of_ansible(error, UNCHANGED))?;
@@ -102,7 +102,7 @@ fn row(host: &Host, facts: &Facts, changes: &BTreeMap<String, Vec<String>>) -> R
         _ if !is_set_up(facts) => ("set up", format!("{}; it is no node yet", facts.system)),
         (_, Some(service)) if !service.runs() => ("start", format!("its service is {}", service.state)),
         (Some(tasks), _) => ("change", tasks.join(", ")),
-        (None, _) => ("keep", "it is as wanted".to_owned()),
+        (None, _) => ("keep", "it is as desired".to_owned()),
     };
     Row { node, zone: host.node.zone.to_string(), host: host.ssh_host.clone(), action, because }
 }
@@ -166,7 +166,7 @@ mod tests {
         };
         check(0, &plain, ("set up", "Debian 12; it is no node yet"));
         check(0, &node("active"), ("change", "Write the configuration"));
-        check(1, &node("active"), ("keep", "it is as wanted"));
+        check(1, &node("active"), ("keep", "it is as desired"));
         check(1, &node("failed"), ("start", "its service is failed"));
         let (host, lost) = (&hosts.hosts()[2], [(hosts.hosts()[2].clone(), "no route to it".to_owned())]);
         let leaving = |lost: &[_]| {

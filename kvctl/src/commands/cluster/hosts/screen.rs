@@ -49,7 +49,7 @@ impl Screen {
         for (host, line) in &self.tasks {
             let counts = done.counts.get(host).copied().unwrap_or_default();
             line.done(&match counts.changed {
-                0 => "as wanted".to_owned(),
+                0 => "as desired".to_owned(),
                 changed => format!("{changed} of {} tasks changed something", counts.ok),
             });
         }

@@ -11,8 +11,8 @@ use infra::topology::NodeName;
 use kvnode::client::Client;
 use serde::Serialize;
 
-use super::super::status::{self, Looked};
-use super::look::{self, Seen};
+use super::super::status::{self, Assessment};
+use super::observation::{self, Seen};
 use super::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -46,27 +46,27 @@ pub(in crate::commands::cluster) struct Row {
 }
 
 pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
-    let ssh = look::ssh(session, target)?;
+    let ssh = observation::ssh(session, target)?;
     let topology = target.hosts.topology();
     let clients = Clients::new(&target.folder, topology)?;
     let asked = join_all(clients.all().map(|(name, client)| async move { (name.clone(), ask(client).await) }));
-    let (answers, seen) = join(asked, look::look(&ssh, &target.hosts)).await;
+    let (answers, seen) = join(asked, observation::observe(&ssh, &target.hosts)).await;
     let answers: BTreeMap<NodeName, Option<Observed>> = answers.into_iter().collect();
     let observed = seen.iter().map(|one| {
         let answer = answers.get(&one.host.node.name).cloned().flatten();
         (one.host.node.name.clone(), answer.unwrap_or_else(|| silent(one)))
     });
-    let looked = Looked::at(target.name().as_str(), topology, &observed.collect(), &clients).await;
+    let assessment = Assessment::at(target.name().as_str(), topology, &observed.collect(), &clients).await;
     let now = i64::try_from(kvnode::runtime::clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     let rows: Vec<Row> = seen.iter().map(|one| row(one, now)).collect();
     if session.machine() {
-        looked.document(session, target.memory.formed, &rows)?;
+        assessment.document(session, target.memory.formed, &rows)?;
     } else {
-        looked.draw(session)?;
+        assessment.draw(session)?;
         session.ui.line("")?;
         session.ui.line(draw(&rows))?;
     }
-    Ok(status::exit(&looked))
+    Ok(status::exit(&assessment))
 }
 
 /// What a node says of itself; none if it is silent.

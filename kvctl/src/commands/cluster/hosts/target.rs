@@ -28,7 +28,7 @@ pub(in crate::commands) struct Target {
     /// Its machines, and those that are still to leave.
     pub(in crate::commands) hosts: Hosts,
     /// What it shall look like once they have left.
-    pub(in crate::commands) wanted: Hosts,
+    pub(in crate::commands) desired: Hosts,
 }
 
 /// Finds out what a command means.
@@ -58,14 +58,14 @@ pub(in crate::commands) fn resolve(
     let folder = memory::folder(&session.settings.state_dir, hosts.cluster());
     let memory = Memory::load(&folder)?;
     if !memory.formed {
-        return Ok(Target { folder, memory, wanted: hosts.clone(), hosts });
+        return Ok(Target { folder, memory, desired: hosts.clone(), hosts });
     }
-    let formed = read(&memory::wish_file(&folder))?;
-    let wanted = parse(draft.after(&formed))?;
-    refuse_fixed(&formed, &wanted)?;
-    let leaving = formed.hosts().iter().filter(|host| wanted.host(&host.node.name).is_none());
-    let hosts = wanted.with(leaving).map_err(|problems| impossible(&problems))?;
-    Ok(Target { folder, memory, hosts, wanted })
+    let formed = read(&memory::specification_file(&folder))?;
+    let desired = parse(draft.after(&formed))?;
+    refuse_fixed(&formed, &desired)?;
+    let leaving = formed.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
+    let hosts = desired.with(leaving).map_err(|problems| impossible(&problems))?;
+    Ok(Target { folder, memory, hosts, desired })
 }
 
 fn parse(draft: Draft) -> Result<Hosts, CommandError> {
@@ -86,7 +86,7 @@ pub(in crate::commands) fn apply(layout: &Layout, mut draft: Draft) -> Draft {
 fn remembered(session: &Session, named: Option<&str>) -> Result<Hosts, CommandError> {
     let name = session.cluster_name(named)?;
     let folder = memory::folder(&session.settings.state_dir, &name);
-    let paths = [memory::next_file(&folder), memory::wish_file(&folder)];
+    let paths = [memory::next_file(&folder), memory::specification_file(&folder)];
     if let Some(path) = paths.iter().find(|path| path.exists()) {
         return read(path);
     }
@@ -106,10 +106,10 @@ pub(super) fn read(path: &Path) -> Result<Hosts, CommandError> {
 }
 
 /// What a formed ring does not let go of: copies, partitions, and which node is where.
-fn refuse_fixed(formed: &Hosts, wanted: &Hosts) -> Result<(), CommandError> {
+fn refuse_fixed(formed: &Hosts, desired: &Hosts) -> Result<(), CommandError> {
     let cluster = formed.cluster();
     let refused = |message: String, hint: &str| Err(CommandError::new(Exit::Refused, message).hint(hint));
-    let (before, after) = (formed.topology().draft(), wanted.topology().draft());
+    let (before, after) = (formed.topology().draft(), desired.topology().draft());
     for (what, before, after) in [
         ("replicas", u32::from(before.replicas), u32::from(after.replicas)),
         ("partitions", before.partitions, after.partitions),
@@ -119,7 +119,7 @@ fn refuse_fixed(formed: &Hosts, wanted: &Hosts) -> Result<(), CommandError> {
             return refused(message, "nothing was changed");
         }
     }
-    for Host { node, .. } in wanted.hosts() {
+    for Host { node, .. } in desired.hosts() {
         let address = node.api.ip();
         if let Some(Host { node: known, .. }) = formed.host(&node.name) {
             if known.api.ip() != address || known.zone != node.zone {
@@ -153,7 +153,7 @@ impl Target {
 
     /// Hosts that are still there and are to go.
     pub(super) fn leaving(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.hosts().iter().filter(|host| self.wanted.host(&host.node.name).is_none())
+        self.hosts.hosts().iter().filter(|host| self.desired.host(&host.node.name).is_none())
     }
 
     /// The way to its API.
@@ -161,7 +161,7 @@ impl Target {
         Context {
             provider: super::PROVIDER.to_owned(),
             cluster: self.name().to_string(),
-            endpoints: self.wanted.topology().nodes().iter().map(endpoint).collect(),
+            endpoints: self.desired.topology().nodes().iter().map(endpoint).collect(),
             ca_file: secrets::ca_file(&self.folder),
             token_file: self.folder.admin_token_file(),
             aws: None,
@@ -185,8 +185,9 @@ mod tests {
     fn a_formed_ring_keeps_its_nodes_where_they_are() {
         let formed = hosts(|_| {});
         let check = |change: fn(&mut Draft), expected: &str| {
-            let told = refuse_fixed(&formed, &hosts(change)).map_or_else(|error| error.render(), |()| String::new());
-            assert!(told.contains(expected) && (told.is_empty() == expected.is_empty()), "{told}");
+            let reported =
+                refuse_fixed(&formed, &hosts(change)).map_or_else(|error| error.render(), |()| String::new());
+            assert!(reported.contains(expected) && (reported.is_empty() == expected.is_empty()), "{reported}");
         };
         check(|draft| draft.ssh.port = 2222, "");
         let one_copy = |draft: &mut Draft| {

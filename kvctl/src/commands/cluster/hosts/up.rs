@@ -19,7 +19,7 @@ use super::super::up::{Document, NodeDocument, seconds_since};
 use super::change::Change;
 use super::screen::Screen;
 use super::target::{Target, resolve};
-use super::{failure, look};
+use super::{failure, observation};
 use crate::advice::quoted;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -40,7 +40,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 pub(super) const GO_ON: &str = "what was done stays; go on: kvctl cluster up";
 
 /// What was asked for.
-pub(super) struct Wish<'a> {
+pub(super) struct Options<'a> {
     pub(super) named: Option<&'a str>,
     pub(super) layout: &'a Layout,
     pub(super) program: Option<&'a Path>,
@@ -49,21 +49,21 @@ pub(super) struct Wish<'a> {
     pub(super) timeout: Option<Duration>,
 }
 
-pub(super) async fn run(session: &Session, wish: &Wish<'_>) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, options: &Options<'_>) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
-    let target = resolve(session, wish.named, wish.layout)?;
+    let target = resolve(session, options.named, options.layout)?;
     remember::check(session, target.name().as_str())?;
-    let ssh = look::ssh(session, &target)?;
+    let ssh = observation::ssh(session, &target)?;
     let lock = target.folder.lock()?;
     // Another kvctl may have changed what was remembered until the lock was ours.
-    let mut target = resolve(session, wish.named, wish.layout)?;
-    let ansible = find_ansible(session, wish.ansible).await?;
-    let change = look_at_all(session, &target, &ssh, wish).await?;
+    let mut target = resolve(session, options.named, options.layout)?;
+    let ansible = find_ansible(session, options.ansible).await?;
+    let change = observe_all(session, &target, &ssh, options).await?;
     let reshape = change.reshape(target.memory.formed).await;
     reshape.show(session)?;
-    keep_program(session, &mut target, wish.program)?;
+    keep_program(session, &mut target, options.program)?;
     make_secrets(&target)?;
-    let run = Run { session, ssh: &ssh, ansible, change: &change, began, timeout: wish.timeout };
+    let run = Run { session, ssh: &ssh, ansible, change: &change, began, timeout: options.timeout };
     let formed = target.memory.formed;
     let changed = run.carry_out(&mut target).await? || !formed || !reshape.is_empty();
     drop(lock);
@@ -72,14 +72,19 @@ pub(super) async fn run(session: &Session, wish: &Wish<'_>) -> Result<Exit, Comm
 }
 
 /// Refuses what can be refused before anything is changed.
-async fn look_at_all(session: &Session, target: &Target, ssh: &Ssh, wish: &Wish<'_>) -> Result<Change, CommandError> {
+async fn observe_all(
+    session: &Session,
+    target: &Target,
+    ssh: &Ssh,
+    options: &Options<'_>,
+) -> Result<Change, CommandError> {
     let task = session.ui.progress().task("hosts");
     task.waiting("ssh to each");
-    let (change, staying) = Change::begin(target, look::look(ssh, &target.hosts).await)?;
-    let seen = look::refuse_strangers(target, staying).inspect_err(|_| task.failed(""))?;
+    let (change, staying) = Change::begin(target, observation::observe(ssh, &target.hosts).await)?;
+    let seen = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
     task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len()));
-    let program = chosen(session, target, wish.program)?;
-    look::refuse_misfits(&program, seen.iter().map(|(host, facts)| (*host, facts)))?;
+    let program = chosen(session, target, options.program)?;
+    observation::refuse_misfits(&program, seen.iter().map(|(host, facts)| (*host, facts)))?;
     Ok(change)
 }
 
@@ -128,7 +133,7 @@ fn keep_program(session: &Session, target: &mut Target, named: Option<&Path>) ->
 fn make_secrets(target: &Target) -> Result<(), CommandError> {
     // What it is to become first: whoever is interrupted here goes on to that.
     if target.memory.formed {
-        memory::save_next(&target.folder, &target.wanted)?;
+        memory::save_next(&target.folder, &target.desired)?;
     }
     // Before any secret, so that a folder with secrets in it always says whose they are.
     target.memory.save(&target.folder, &target.hosts)?;
@@ -160,10 +165,10 @@ impl Run<'_> {
         if self.change.retires() {
             self.change.retire(self.session, self.ssh, &workspace, &reshaping).await?;
             // The others let in whoever is named, and nobody else.
-            let workspace = self.workspace(target, &target.wanted, GO_ON)?;
-            changed |= self.set_up(&workspace, &target.wanted).await?.changed();
+            let workspace = self.workspace(target, &target.desired, GO_ON)?;
+            changed |= self.set_up(&workspace, &target.desired).await?.changed();
         }
-        target.hosts = target.wanted.clone();
+        target.hosts = target.desired.clone();
         target.memory.save(&target.folder, &target.hosts)?;
         memory::forget_next(&target.folder)?;
         Ok(changed)
@@ -186,14 +191,14 @@ impl Run<'_> {
         done.map_err(|error| failure::of_ansible(error, GO_ON))
     }
 
-    /// From running nodes to a cluster that serves with those that are wanted.
+    /// From running nodes to a cluster that serves with those that are desired.
     async fn serve(
         &self,
         target: &mut Target,
         progress: &Progress,
         reshaping: &Reshaping<'_>,
     ) -> Result<(), CommandError> {
-        let Target { folder, memory, hosts, wanted } = target;
+        let Target { folder, memory, hosts, desired } = target;
         let limit = self.timeout.unwrap_or(TIMEOUT);
         let asked = self.change.asked.topology();
         let clients = Clients::new(folder, asked)?;
@@ -213,8 +218,8 @@ impl Run<'_> {
             // Moving takes as long as it takes; what comes after it has time of its own, unless somebody said how long.
             began = self.timeout.map_or_else(clock::monotonic_now, |_| began);
         }
-        let clients = Clients::new(folder, wanted.topology())?;
-        let serve = Serve { progress, topology: wanted.topology(), clients: &clients, began, limit };
+        let clients = Clients::new(folder, desired.topology())?;
+        let serve = Serve { progress, topology: desired.topology(), clients: &clients, began, limit };
         let remember = || -> Result<(), CommandError> {
             memory.formed = true;
             Ok(memory.save(folder, hosts)?)
@@ -227,7 +232,7 @@ impl Run<'_> {
 
 /// Nodes that run another program than their next start takes. What could not be looked at is not told here.
 async fn stale(ssh: &Ssh, target: &Target) -> Vec<String> {
-    let seen = look::look(ssh, &target.hosts).await;
+    let seen = observation::observe(ssh, &target.hosts).await;
     let stale = seen.iter().filter(|one| one.facts.as_ref().is_ok_and(Facts::restart_is_due));
     stale.map(|one| one.host.node.name.to_string()).collect()
 }

@@ -8,7 +8,7 @@ mod report;
 mod target;
 mod up;
 
-use super::status::{Looked, Status, exit};
+use super::status::{Assessment, Status, exit};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::launch;
@@ -23,13 +23,13 @@ pub(super) use up::run as up;
 /// `cluster status`.
 pub(super) async fn status(session: &Session, status: &Status) -> Result<Exit, CommandError> {
     let (folder, saved, topology) = existing(session, status.name.as_deref())?;
-    let observation = observe::observe(&folder, &saved, &topology, launch::Machine::look()).await;
+    let observation = observe::observe(&folder, &saved, &topology, launch::Machine::observe()).await;
     let clients = Clients::new(&folder, &topology)?;
-    let looked = Looked::at(folder.cluster().as_str(), &topology, &observation.nodes, &clients).await;
+    let assessment = Assessment::at(folder.cluster().as_str(), &topology, &observation.nodes, &clients).await;
     if session.machine() {
-        looked.document(session, saved.formed, &[] as &[()])?;
+        assessment.document(session, saved.formed, &[] as &[()])?;
     } else {
-        looked.draw(session)?;
+        assessment.draw(session)?;
     }
-    Ok(exit(&looked))
+    Ok(exit(&assessment))
 }

@@ -48,7 +48,7 @@ pub(in crate::commands::cluster) async fn run(session: &Session, plan: &Plan) ->
 /// Looks at a cluster and decides.
 pub(super) async fn decide(target: &Target) -> Decided {
     let observation = match &target.saved {
-        Some(saved) => observe::observe(&target.folder, saved, &target.topology, launch::Machine::look()).await,
+        Some(saved) => observe::observe(&target.folder, saved, &target.topology, launch::Machine::observe()).await,
         None => never_started(target),
     };
     Decided::between(&target.topology, &observation)
@@ -107,20 +107,20 @@ fn step_document(step: &infra::processes::Step) -> StepDocument<'_> {
 
 /// Ports that nodes to be started cannot have; of those to be restarted, the ports that they do not hold already.
 pub(super) fn troubles(target: &Target, decided: &Decided) -> Vec<ports::Trouble> {
-    let mut wanted = Vec::new();
+    let mut desired = Vec::new();
     for step in &decided.steps {
         let Some(node) = target.topology.node(&step.node) else { continue };
         match step.action {
-            Action::Start => wanted.extend(ports::of_node(node)),
+            Action::Start => desired.extend(ports::of_node(node)),
             Action::Restart { .. } => {
                 let record = Record::load(&target.folder.process_file(&node.name)).ok().flatten();
                 let held = record.map(|record| record.arguments).unwrap_or_default();
-                wanted.extend(ports::of_node(node).into_iter().filter(|one| !held.contains(&one.address.to_string())));
+                desired.extend(ports::of_node(node).into_iter().filter(|one| !held.contains(&one.address.to_string())));
             }
             Action::Keep | Action::Await | Action::Adopt { .. } => {}
         }
     }
-    ports::troubles(wanted)
+    ports::troubles(desired)
 }
 
 /// The daemon's program for a cluster.

@@ -25,7 +25,7 @@ pub(super) struct Target {
     /// What it shall look like, and the nodes that are still to leave.
     pub(super) topology: Topology,
     /// What it shall look like once they have left.
-    pub(super) wanted: Topology,
+    pub(super) desired: Topology,
 }
 
 /// Finds out what a command means.
@@ -49,23 +49,23 @@ pub(super) fn resolve(session: &Session, named: Option<&str>, layout: &Layout) -
     let draft = layout.apply(base)?;
     let Some(formed) = saved.as_ref().filter(|saved| saved.formed).map(|saved| &saved.draft) else {
         let topology = parse(draft)?;
-        return Ok(Target { folder, saved, wanted: topology.clone(), topology });
+        return Ok(Target { folder, saved, desired: topology.clone(), topology });
     };
-    let wanted = parse(draft.after(formed))?;
-    refuse_fixed(&cluster, formed, wanted.draft())?;
-    let topology = parse(formed.with(wanted.draft()))?;
-    Ok(Target { folder, saved, topology, wanted })
+    let desired = parse(draft.after(formed))?;
+    refuse_fixed(&cluster, formed, desired.draft())?;
+    let topology = parse(formed.with(desired.draft()))?;
+    Ok(Target { folder, saved, topology, desired })
 }
 
 impl Target {
     /// Nodes that are there and are to go, the last of each zone first.
     pub(super) fn leaving(&self) -> Vec<Node> {
-        self.topology.nodes().iter().rev().filter(|node| self.wanted.node(&node.name).is_none()).cloned().collect()
+        self.topology.nodes().iter().rev().filter(|node| self.desired.node(&node.name).is_none()).cloned().collect()
     }
 
     /// What it is, and what it is to become.
     pub(super) fn shapes<'a>(&'a self, leaving: &'a [Node]) -> Shapes<'a> {
-        Shapes::direct(&self.folder, &self.topology, &self.wanted, leaving)
+        Shapes::direct(&self.folder, &self.topology, &self.desired, leaving)
     }
 
     /// What is to become of its ring; nothing, if there is none.
@@ -73,7 +73,7 @@ impl Target {
         if !self.saved.as_ref().is_some_and(|saved| saved.formed) {
             return Reshape::default();
         }
-        Reshape::look(self.shapes(&self.leaving())).await
+        Reshape::observe(self.shapes(&self.leaving())).await
     }
 }
 
@@ -111,15 +111,15 @@ fn read_file(path: &Path) -> Result<Draft, CommandError> {
     }
 }
 
-fn refuse_fixed(cluster: &ClusterName, formed: &Draft, wanted: &Draft) -> Result<(), CommandError> {
+fn refuse_fixed(cluster: &ClusterName, formed: &Draft, desired: &Draft) -> Result<(), CommandError> {
     let fixed = [
-        ("replicas", u32::from(formed.replicas), u32::from(wanted.replicas)),
-        ("partitions", formed.partitions, wanted.partitions),
+        ("replicas", u32::from(formed.replicas), u32::from(desired.replicas)),
+        ("partitions", formed.partitions, desired.partitions),
     ];
-    match fixed.into_iter().find(|(_, formed, wanted)| formed != wanted) {
+    match fixed.into_iter().find(|(_, formed, desired)| formed != desired) {
         None => Ok(()),
-        Some((what, formed, wanted)) => {
-            let message = format!("cluster {cluster} was formed with {formed} {what}; up cannot make it {wanted}");
+        Some((what, formed, desired)) => {
+            let message = format!("cluster {cluster} was formed with {formed} {what}; up cannot make it {desired}");
             Err(CommandError::new(Exit::Refused, message)
                 .hint("nothing was changed; a new cluster beside it: kvctl cluster up NAME"))
         }

@@ -66,7 +66,7 @@ pub(in crate::commands::cluster) async fn run(session: &Session, up: &Up) -> Res
     let (limit, moving_until) = (up.timeout.unwrap_or(usual), up.timeout.map(|limit| began + limit));
     let run = Run { session, target: &target, progress: session.ui.progress(), began, limit, moving_until };
     run.carry_out(&decided, &program, up.kvnode.as_ref(), &lock).await?;
-    target.topology = target.wanted.clone();
+    target.topology = target.desired.clone();
     remember::remember(session, &name, remember::of_local(&target.folder, &target.topology))?;
     report::report(session, &target, true, began)
 }
@@ -135,7 +135,7 @@ impl Run<'_> {
         let Target { folder, topology, saved, .. } = self.target;
         let remembered = saved.as_ref();
         let mut saved = remembered.cloned().unwrap_or_else(|| Saved::new(topology.draft().clone(), None));
-        saved.reshape(topology.draft(), self.target.wanted.draft());
+        saved.reshape(topology.draft(), self.target.desired.draft());
         if named_program.is_some() {
             saved.set_program(program.to_owned());
         }
@@ -164,9 +164,9 @@ impl Run<'_> {
         self.reshape(&mut saved, &clients, &mut started).await
     }
 
-    /// From answering nodes of a ring that stands to the ring and the nodes that are wanted.
+    /// From answering nodes of a ring that stands to the ring and the nodes that are desired.
     async fn reshape(&self, saved: &mut Saved, clients: &Clients, started: &mut [Started]) -> Result<(), CommandError> {
-        let Target { folder, wanted, .. } = self.target;
+        let Target { folder, desired, .. } = self.target;
         let task = self.progress.task("members");
         self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         drop(task);
@@ -177,14 +177,14 @@ impl Run<'_> {
         // Moving takes as long as it takes; what comes after it has time of its own, unless somebody said how long.
         let began = if self.moving_until.is_some() { self.began } else { clock::monotonic_now() };
         let rest = Run { began, progress: self.progress.clone(), ..*self };
-        rest.serve(saved, &Clients::new(folder, wanted)?, started).await?;
+        rest.serve(saved, &Clients::new(folder, desired)?, started).await?;
         // From here on nobody is sent to the nodes that go.
-        remember::remember(self.session, folder.cluster().as_str(), remember::of_local(folder, wanted))?;
+        remember::remember(self.session, folder.cluster().as_str(), remember::of_local(folder, desired))?;
         for node in &leaving {
             reshaping.release(&node.name).await?;
             self.end(node, saved).await?;
         }
-        saved.reshape(wanted.draft(), wanted.draft());
+        saved.reshape(desired.draft(), desired.draft());
         Ok(folder.save(saved)?)
     }
 
@@ -251,7 +251,7 @@ impl Run<'_> {
     fn start(&self, node: &Node, with: &With<'_>) -> Result<Started, CommandError> {
         let Target { folder, topology, .. } = self.target;
         let start = with.saved.start_of(&node.name);
-        let arguments = launch::arguments(topology, node, folder, launch::Machine::look(), start.config.as_deref());
+        let arguments = launch::arguments(topology, node, folder, launch::Machine::observe(), start.config.as_deref());
         Ok(Started::start(start.program.as_deref().unwrap_or(with.program), node, folder, arguments)?)
     }
 
@@ -274,7 +274,7 @@ impl Run<'_> {
 
     /// From answering nodes to a cluster that serves.
     async fn serve(&self, saved: &mut Saved, clients: &Clients, started: &mut [Started]) -> Result<(), CommandError> {
-        let Target { folder, wanted: topology, .. } = self.target;
+        let Target { folder, desired: topology, .. } = self.target;
         let (progress, began, limit) = (&self.progress, self.began, self.limit);
         let serve = Serve { progress, topology, clients, began, limit };
         let formed = saved.formed;

@@ -203,11 +203,11 @@ impl Found {
                 return Err(format!("its form is {}, and this kvctl knows {VERSION}: take a newer one", head.version));
             }
             Mark::Backup(_) => return Err("another backup begins here".to_owned()),
-            Mark::SoFar(told) | Mark::End(told) if !here.is_as(&told) => {
+            Mark::SoFar(reported) | Mark::End(reported) if !here.is_as(&reported) => {
                 return Err("what stands before it is damaged: the checksum does not fit".to_owned());
             }
             Mark::SoFar(_) => {}
-            Mark::End(told) => self.end = Some(told),
+            Mark::End(reported) => self.end = Some(reported),
         }
         here.step(line);
         self.point = here.clone();
@@ -221,9 +221,9 @@ impl Point {
         self.offset += line.len() as u64;
     }
 
-    fn is_as(&self, told: &Sum) -> bool {
+    fn is_as(&self, reported: &Sum) -> bool {
         let sum = self.sum();
-        (sum.keys, sum.sha256) == (told.keys, told.sha256.clone())
+        (sum.keys, sum.sha256) == (reported.keys, reported.sha256.clone())
     }
 }
 

@@ -53,7 +53,7 @@ pub enum Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// It was as wanted already.
+    /// It was as desired already.
     Ok,
     /// Something was changed.
     Changed,
@@ -70,7 +70,7 @@ pub enum State {
 /// Tasks of one host by their end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub struct Counts {
-    /// As wanted, those that changed something included.
+    /// As desired, those that changed something included.
     pub ok: u32,
     /// That changed something.
     pub changed: u32,

@@ -78,6 +78,6 @@ fn place(named: Option<&PathBuf>) -> String {
 }
 
 fn troubles(troubles: &[Trouble]) -> String {
-    let told = |one: &Trouble| format!("{}, at {:?}:\n  {}", one.host, one.task, one.words.replace('\n', "\n  "));
-    troubles.iter().map(told).collect::<Vec<_>>().join("\n")
+    let reported = |one: &Trouble| format!("{}, at {:?}:\n  {}", one.host, one.task, one.words.replace('\n', "\n  "));
+    troubles.iter().map(reported).collect::<Vec<_>>().join("\n")
 }

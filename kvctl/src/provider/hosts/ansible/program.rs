@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_not_ansible_is_told() {
+    async fn what_is_not_ansible_is_reported() {
         let folder = tempfile::tempdir().expect("a folder");
         let check = async |script: Option<&str>, expected: &str| {
             let path = folder.path().join(NAME);
@@ -123,8 +123,8 @@ mod tests {
                 std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
             }
             let found = Program::find(None, &[folder.path().to_owned()]).await;
-            let told = found.map_or_else(|error| error.to_string(), |program| program.version().to_owned());
-            assert_eq!(told.replace(&folder.path().display().to_string(), "DIR"), expected);
+            let reported = found.map_or_else(|error| error.to_string(), |program| program.version().to_owned());
+            assert_eq!(reported.replace(&folder.path().display().to_string(), "DIR"), expected);
         };
         check(None, "ansible-playbook was not found in the search path").await;
         check(Some("echo 'ansible-playbook [core 2.19.4]'; echo '  config file = None'"), "2.19.4").await;

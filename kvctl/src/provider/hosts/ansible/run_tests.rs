@@ -27,7 +27,7 @@ async fn run(script: &str, limit: Duration) -> (Result<Done, String>, usize) {
 const LONG: Duration = Duration::from_secs(60);
 
 #[tokio::test]
-async fn what_was_changed_is_told() {
+async fn what_was_changed_is_reported() {
     let (done, events) = run(
         r#"echo '{"event":"result","host":"a1","task":"Copy","state":"changed"}'
         echo '{"event":"result","host":"b1","task":"Copy","state":"ok"}'
@@ -60,7 +60,7 @@ END
 }
 
 #[tokio::test]
-async fn who_ends_early_or_never_is_told() {
+async fn who_ends_early_or_never_is_reported() {
     let (done, _) = run("echo \"ERROR! $* cannot be\" >&2; exit 4", LONG).await;
     insta::assert_snapshot!(done.expect_err("failed"), @r#"bootstrap.yml ended early (exit status: 4): ERROR! --inventory hosts.json bootstrap.yml --limit a1,b1 --check --extra-vars {"kvstore_delete_data":true} cannot be"#);
     let (done, _) = run("exec sleep 600", Duration::from_millis(50)).await;

@@ -12,7 +12,7 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a script; `ask` after its first line if wanted. Tells what was heard and how it ended.
+/// Runs a script; `ask` after its first line if desired. Tells what was heard and how it ended.
 async fn run(script: &str, ask: bool, deadline: Option<Duration>) -> (Vec<String>, Result<i32, Error>) {
     let folder = tempfile::tempdir().expect("a folder");
     let heard = Cell::new(0);
@@ -47,7 +47,7 @@ async fn one_request_to_end_reaches_it() {
 }
 
 #[tokio::test]
-async fn how_it_failed_is_told() {
+async fn how_it_failed_is_reported() {
     let wrong = r#"{"type":"diagnostic","diagnostic":{"severity":"error","summary":"wrong","detail":"very"}}"#;
     let warned = r#"{"type":"diagnostic","diagnostic":{"severity":"warning","summary":"odd"}}"#;
     let done = r#"{"type":"apply_complete","hook":{"resource":{"addr":"a"}}}"#;
@@ -73,7 +73,7 @@ async fn a_held_lock_is_known_by_event_and_by_words() {
 }
 
 #[tokio::test]
-async fn an_answer_is_bounded_and_its_failure_told() {
+async fn an_answer_is_bounded_and_its_failure_reported() {
     assert_eq!(capture(shell("echo hello"), "show", 100).await.expect("an answer"), "hello\n");
     let long = capture(shell("printf '%200d' 1"), "show", 100).await.expect_err("too long");
     assert_eq!(long.to_string(), "what terraform show wrote cannot be read: it is longer than 100 bytes");

@@ -103,8 +103,8 @@ fn a_damaged_backup_is_refused_and_values_that_are_there_stay() {
     assert!(local.succeeds("restore whole --dry-run").contains("would store 3 keys"));
     local.exits(1, "kv get a");
 
-    let told = local.json(0, "restore whole");
-    assert_eq!((&told["stored"], &told["kept"]), (&1.into(), &2.into()), "{told}");
+    let reported = local.json(0, "restore whole");
+    assert_eq!((&reported["stored"], &reported["kept"]), (&1.into(), &2.into()), "{reported}");
     assert_eq!((local.succeeds("kv get a"), local.succeeds("kv get b")), ("old".to_owned(), "newer".to_owned()));
     local.exits(13, "restore whole --overwrite");
     assert_eq!(local.succeeds("kv get b"), "newer");

@@ -11,8 +11,8 @@ fn keys_of_any_bytes_are_exported_and_imported_as_they_were() {
         r#"{"key":"a%20b","value":"","expires_at":"2030-01-31T12:00:00.000000Z"}"#,
     ];
     let imported = run_with_input(&local, "kv import - -o json", lines.join("\n").as_bytes());
-    let told: serde_json::Value = serde_json::from_slice(&imported.stdout).expect("a document");
-    assert_eq!(told, serde_json::json!({"stored": 3, "kept": 0, "ended": 0, "refused": 0}));
+    let reported: serde_json::Value = serde_json::from_slice(&imported.stdout).expect("a document");
+    assert_eq!(reported, serde_json::json!({"stored": 3, "kept": 0, "ended": 0, "refused": 0}));
     let exported = local.succeeds("kv export");
     let exported: Vec<&str> = exported.lines().collect();
     // In byte order; the end is counted from the moment of the write, by another clock, and so not quite the same.

@@ -17,11 +17,11 @@ fn left(document: &serde_json::Value) -> Option<u64> {
 }
 
 #[test]
-fn a_time_to_live_is_told_and_renewed_without_the_value() {
+fn a_time_to_live_is_reported_and_renewed_without_the_value() {
     let local = Local::started();
     let put = local.json(0, "kv put lock mine --ttl 1h30m --content-type t/x");
-    let told = [local.json(0, "kv get lock"), local.json(0, "kv list lock")[0].clone()].map(|it| left(&it));
-    assert!(told.iter().all(|left| left.is_some_and(|left| (5300..=5400).contains(&left))), "{told:?}");
+    let reported = [local.json(0, "kv get lock"), local.json(0, "kv list lock")[0].clone()].map(|it| left(&it));
+    assert!(reported.iter().all(|left| left.is_some_and(|left| (5300..=5400).contains(&left))), "{reported:?}");
     let renewed = local.json(0, "kv renew lock --ttl 2d");
     let found = local.json(0, "kv get lock");
     assert!(left(&found).is_some_and(|left| left > 172_000), "{found}");

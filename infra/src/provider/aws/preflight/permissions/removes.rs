@@ -15,7 +15,7 @@ pub(super) fn probes<'a>(clients: &'a Clients, found: &Found) -> Vec<Probe<'a>> 
         | Spec::NetworkAcl(_)
         | Spec::NetworkAclEntry(_)
         | Spec::NetworkAclAssociation(_) => filters(clients, found),
-        Spec::Volume(_) | Spec::VolumeAttachment(_) | Spec::Instance(_) => machines(clients, found),
+        Spec::Volume(_) | Spec::VolumeAttachment(_) | Spec::Instance(_) => instances(clients, found),
         _ => network(clients, found),
     }
 }
@@ -99,7 +99,7 @@ fn filters<'a>(clients: &'a Clients, found: &Found) -> Vec<Probe<'a>> {
     }
 }
 
-fn machines<'a>(clients: &'a Clients, found: &Found) -> Vec<Probe<'a>> {
+fn instances<'a>(clients: &'a Clients, found: &Found) -> Vec<Probe<'a>> {
     let (ec2, id) = (&clients.ec2, found.id.as_str());
     match &found.spec {
         Spec::Volume(_) => vec![probe!(clients, "ec2:DeleteVolume", ec2.delete_volume().volume_id(id))],

@@ -12,7 +12,7 @@ use infra::topology::NodeName;
 use crate::commands::cluster::aws::carry_out::carry_out;
 use crate::commands::cluster::aws::failure::{self, Stage};
 use crate::commands::cluster::aws::target::Target;
-use crate::commands::cluster::aws::{look, terraform};
+use crate::commands::cluster::aws::{observation, terraform};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -24,7 +24,7 @@ pub(super) const AFTER: Stage = Stage::Changed(COMMAND);
 /// Who carries stages out.
 pub(in crate::commands::cluster::aws) enum Engine<'a> {
     Sdk { program: Option<&'a Path>, timeout: Duration },
-    Terraform(&'a terraform::Wish<'a>),
+    Terraform(&'a terraform::Options<'a>),
 }
 
 /// The nodes that a stage may stop.
@@ -68,12 +68,13 @@ impl Engine<'_> {
             Self::Sdk { program, .. } => *program,
         };
         let connected = target.connect(session, program).await?;
-        let look = look::look(target, &connected, AFTER).await?;
-        look.refuse_blocked(None, AFTER)?;
-        let stage = Plan::stage(&connected.wanted, &look.observed, scope.replaced);
+        let observation = observation::observe(target, &connected, AFTER).await?;
+        observation.refuse_blocked(None, AFTER)?;
+        let stage = Plan::stage(&connected.desired, &observation.observed, scope.replaced);
         scope.permits(&stage.stopped_nodes())?;
         target.ensure_secrets(true)?;
-        for plan in [stage, Plan::remains(&look.observed, scope.retired)].iter().filter(|plan| !plan.is_empty()) {
+        for plan in [stage, Plan::remains(&observation.observed, scope.retired)].iter().filter(|plan| !plan.is_empty())
+        {
             let outcome = carry_out(session, &connected.cloud, plan, self.timeout(), target.lineage()?, AFTER).await?;
             failure::of_outcome(&outcome, COMMAND, &target.network).map_or(Ok(()), Err)?;
         }

@@ -21,7 +21,7 @@ use crate::session::Session;
 fn shapes<'a>(target: &'a Target, clients: &'a Clients, leaving: &[NodeName]) -> Shapes<'a> {
     Shapes {
         asked: Asked::Through(clients),
-        wanted: target.network.nodes().iter().map(|node| (node.name.clone(), node.zone.clone())).collect(),
+        desired: target.network.nodes().iter().map(|node| (node.name.clone(), node.zone.clone())).collect(),
         accept_risk: target.network.draft().accept_zone_outage,
         leaving: leaving.to_vec(),
     }
@@ -49,7 +49,7 @@ pub(super) async fn foresee(
         let message = "nodes run a release whose ring cannot be changed; first: kvctl rolling-restart --upgrade PATH";
         return Err(CommandError::failed(message));
     }
-    let Some(reshape) = Reshape::told(&shapes(target, &clients, &transition.leaving)).await else {
+    let Some(reshape) = Reshape::reported(&shapes(target, &clients, &transition.leaving)).await else {
         return Err(match silent.is_empty() {
             true => CommandError::failed("no node tells what the ring is; see: kvctl logs"),
             false => failure::of_silent(Exit::Error, &silent),

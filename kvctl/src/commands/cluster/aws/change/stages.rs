@@ -13,7 +13,7 @@ use super::engine::AFTER;
 use super::{Change, Engine, Scope, ring, save};
 use crate::commands::cluster::aws::roll::instances;
 use crate::commands::cluster::aws::target::Target;
-use crate::commands::cluster::aws::{look, share};
+use crate::commands::cluster::aws::{observation, share};
 use crate::commands::cluster::target::impossible;
 use crate::commands::rolling_restart::replace;
 use crate::error::CommandError;
@@ -57,9 +57,9 @@ impl Change<'_> {
     /// What is left to do by now.
     async fn observe(&self) -> Result<Transition, CommandError> {
         let connected = self.target.connect_without_program(self.session).await?;
-        let look = Box::pin(look::look_as_its_writer(self.target, &connected, AFTER)).await?;
-        look.refuse_blocked(None, AFTER)?;
-        Ok(Transition::between(&self.transition.origin, &self.target.network, &look.observed))
+        let observation = Box::pin(observation::observe_as_its_manager(self.target, &connected, AFTER)).await?;
+        observation.refuse_blocked(None, AFTER)?;
+        Ok(Transition::between(&self.transition.origin, &self.target.network, &observation.observed))
     }
 
     /// Up to a ring of the desired nodes; no node that serves is stopped.

@@ -5,7 +5,7 @@
 use infra::provider::aws::StateBucketStanding;
 
 use super::driver::Driver;
-use super::{Wish, document};
+use super::{Options, document};
 use crate::commands::cluster::aws::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -15,9 +15,9 @@ use crate::session::Session;
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    let driver = Driver::begin(session, target, wish, false).await?;
+    let driver = Driver::begin(session, target, options, false).await?;
     let standing = driver.standing().await?;
     let name = &driver.bucket.name;
     if standing == StateBucketStanding::Complete {
@@ -25,7 +25,7 @@ pub(in crate::commands) async fn run(
         return Ok(Exit::Ok);
     }
     let lacks = document::lacks(&standing).join(", ");
-    if wish.dry_run {
+    if options.dry_run {
         session.ui.line(format!("CHANGES  the state bucket {name} would be made (missing: {lacks})"))?;
         return Ok(Exit::Findings);
     }

@@ -37,7 +37,7 @@ pub(super) struct DoneDocument<'a> {
     pub(super) counts: Counts,
     pub(super) seconds: f64,
     pub(super) endpoint: Option<String>,
-    /// What is there beside what is wanted, or is not as wanted.
+    /// What is there beside what is desired, or is not as desired.
     pub(super) odd: Vec<String>,
 }
 

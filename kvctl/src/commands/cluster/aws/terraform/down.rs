@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::driver::{Driver, Seen, refuse_blocked};
-use super::{Wish, failure};
+use super::{Options, failure};
 use crate::commands::cluster::aws::carry_out::carry_out;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::Target;
@@ -81,15 +81,15 @@ impl Intent {
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    let driver = Driver::begin(session, target, wish, false).await?;
-    let seen = driver.look(Stage::Untouched).await?;
-    let removal = Plan::removal_as(TERRAFORM, &seen.observed, !wish.delete_data);
+    let driver = Driver::begin(session, target, options, false).await?;
+    let seen = driver.observe(Stage::Untouched).await?;
+    let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
     refuse_blocked(target.name.as_str(), &removal)?;
     let remote = driver.standing().await? != StateBucketStanding::Absent;
-    let intent = intend(&driver, &seen, &removal, wish.delete_data, remote).await?;
-    if wish.dry_run {
+    let intent = intend(&driver, &seen, &removal, options.delete_data, remote).await?;
+    if options.dry_run {
         return show(session, target, &intent);
     }
     if !intent.is_empty() {
@@ -106,8 +106,8 @@ pub(in crate::commands) async fn run(
             destroy(&driver, &intent).await?;
         }
     }
-    sweep(&driver, wish.delete_data, &intent).await?;
-    if wish.delete_data {
+    sweep(&driver, options.delete_data, &intent).await?;
+    if options.delete_data {
         forget(&driver, remote).await?;
     }
     let document = Document {
@@ -115,11 +115,11 @@ pub(in crate::commands) async fn run(
         engine: "terraform",
         deleted: intent.count(),
         kept: intent.kept.clone(),
-        data_deleted: wish.delete_data,
+        data_deleted: options.delete_data,
         seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
     };
     drop(driver);
-    if wish.delete_data {
+    if options.delete_data {
         target.forget(session).await?;
     }
     report(session, &document)
@@ -192,7 +192,7 @@ async fn destroy(driver: &Driver<'_>, intent: &Intent) -> Result<(), CommandErro
 async fn sweep(driver: &Driver<'_>, delete_data: bool, intent: &Intent) -> Result<(), CommandError> {
     let target = driver.target;
     for _ in 0..MAX_ROUNDS {
-        let seen = driver.look(AFTER).await?;
+        let seen = driver.observe(AFTER).await?;
         let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
         refuse_blocked(target.name.as_str(), &plan)?;
         if plan.is_empty() {

@@ -16,7 +16,7 @@ use kvnode::runtime::clock;
 
 use super::screen::Screen;
 use super::variables::{self, Missing};
-use super::{Wish, failure};
+use super::{Options, failure};
 use crate::commands::cluster::aws::change::Change;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::{Connected, Target};
@@ -34,8 +34,8 @@ pub(in crate::commands) struct Driver<'a> {
     pub(super) session: &'a Session,
     pub(super) target: &'a Target,
     pub(super) connected: Connected,
-    /// What is wanted, as Terraform tags it.
-    pub(super) wanted: Vec<Resource>,
+    /// What is desired, as Terraform tags it.
+    pub(super) desired: Vec<Resource>,
     pub(super) workspace: Workspace,
     pub(super) backend: Backend,
     pub(super) bucket: StateBucket,
@@ -61,37 +61,37 @@ impl<'a> Driver<'a> {
     pub(in crate::commands) async fn begin(
         session: &'a Session,
         target: &'a Target,
-        wish: &Wish<'_>,
+        options: &Options<'_>,
         whole: bool,
     ) -> Result<Self, CommandError> {
-        Self::open(session, target, wish, whole, true).await
+        Self::open(session, target, options, whole, true).await
     }
 
     /// As [`Driver::begin`], for one stage of a command that has begun: with a network and a deadline of its own.
     pub(super) async fn for_stage(
         session: &'a Session,
         target: &'a Target,
-        wish: &Wish<'_>,
+        options: &Options<'_>,
     ) -> Result<Self, CommandError> {
-        Self::open(session, target, wish, true, false).await
+        Self::open(session, target, options, true, false).await
     }
 
     async fn open(
         session: &'a Session,
         target: &'a Target,
-        wish: &Wish<'_>,
+        options: &Options<'_>,
         whole: bool,
         locks: bool,
     ) -> Result<Self, CommandError> {
         let began = clock::monotonic_now();
         refuse_leaving(session)?;
         let settings = &session.settings;
-        let named = wish.terraform.or(settings.terraform.as_deref());
+        let named = options.terraform.or(settings.terraform.as_deref());
         let profile = target.network.draft().profile.as_deref();
         let program = Program::find(named, &settings.search_path, profile).await;
         let program = program.map_err(|error| failure::of(&error, "version"))?;
         let connected = if whole {
-            target.connect(session, wish.kvnode).await?
+            target.connect(session, options.kvnode).await?
         } else {
             target.connect_without_program(session).await?
         };
@@ -109,9 +109,9 @@ impl<'a> Driver<'a> {
         let folder = target.folder.root().join(FOLDER);
         let workspace = Workspace::prepare(&folder, program, &backend, endpoint.is_some());
         let workspace = workspace.map_err(|error| failure::of(&error, "prepare"))?;
-        let wanted = written_by(TERRAFORM, &connected.wanted);
-        let deadline = began + wish.timeout;
-        Ok(Self { session, target, connected, wanted, workspace, backend, bucket, began, deadline, _lock: lock })
+        let desired = written_by(TERRAFORM, &connected.desired);
+        let deadline = began + options.timeout;
+        Ok(Self { session, target, connected, desired, workspace, backend, bucket, began, deadline, _lock: lock })
     }
 
     /// The account.
@@ -130,10 +130,10 @@ impl<'a> Driver<'a> {
     }
 
     /// What exists.
-    pub(super) async fn look(&self, stage: Stage) -> Result<Seen, CommandError> {
-        let observed = self.connected.cloud.observe(self.target.name.as_str(), &self.wanted).await;
+    pub(super) async fn observe(&self, stage: Stage) -> Result<Seen, CommandError> {
+        let observed = self.connected.cloud.observe(self.target.name.as_str(), &self.desired).await;
         let observed = observed.map_err(|failure| aws_failure::of_call(&failure, &self.target.network, stage))?;
-        let plan = Plan::between_as(TERRAFORM, &self.wanted, &observed);
+        let plan = Plan::between_as(TERRAFORM, &self.desired, &observed);
         Ok(Seen { observed, plan, outdated: Vec::new() })
     }
 
@@ -141,21 +141,21 @@ impl<'a> Driver<'a> {
     ///
     /// # Errors
     /// Somebody else writes it, or has one of its names (exit 13), or not everything could be seen (exit 11).
-    pub(super) async fn look_as_writer(&self) -> Result<Seen, CommandError> {
-        let seen = self.look(Stage::Untouched).await?;
+    pub(super) async fn observe_as_manager(&self) -> Result<Seen, CommandError> {
+        let seen = self.observe(Stage::Untouched).await?;
         refuse_blocked(self.target.name.as_str(), &seen.plan)?;
         Ok(seen)
     }
 
-    /// As [`Driver::look_as_writer`], with what becomes of the nodes.
-    pub(super) async fn look_with_nodes(&self) -> Result<(Seen, Change<'a>), CommandError> {
-        let mut seen = self.look_as_writer().await?;
+    /// As [`Driver::observe_as_manager`], with what becomes of the nodes.
+    pub(super) async fn observe_with_nodes(&self) -> Result<(Seen, Change<'a>), CommandError> {
+        let mut seen = self.observe_as_manager().await?;
         if let Some(risk) = self.target.network.gateway_risk() {
             self.session.ui.warn(risk);
         }
         let change = Change::foresee(self.session, self.target, &self.connected, &seen.observed).await?;
         seen.outdated = change.outdated().to_vec();
-        seen.plan.steps = Plan::replacing(&self.wanted, &seen.observed, &seen.outdated).steps;
+        seen.plan.steps = Plan::replacing(&self.desired, &seen.observed, &seen.outdated).steps;
         Ok((seen, change))
     }
 
@@ -171,7 +171,7 @@ impl<'a> Driver<'a> {
     /// # Errors
     /// It is somebody else's (exit 13), or cannot be looked at.
     pub(super) async fn standing(&self) -> Result<StateBucketStanding, CommandError> {
-        let standing = self.bucket.look(self.connected.cloud.clients()).await;
+        let standing = self.bucket.observe(self.connected.cloud.clients()).await;
         standing.map_err(|error| failure::of_bucket(&error, &self.target.network, Stage::Untouched))
     }
 
@@ -231,13 +231,13 @@ impl<'a> Driver<'a> {
         self.watched("plan", 0, async |watch| self.workspace.plan(mode, watch).await).await
     }
 
-    /// Plans what is wanted, with everything taken up that exists and the state does not know.
+    /// Plans what is desired, with everything taken up that exists and the state does not know.
     ///
     /// # Errors
     /// As [`Workspace::plan`].
-    pub(super) async fn plan_wanted(&self, seen: &Seen, remote: bool) -> Result<Planned, CommandError> {
+    pub(super) async fn plan_desired(&self, seen: &Seen, remote: bool) -> Result<Planned, CommandError> {
         let state = if remote { self.state_list().await? } else { Vec::new() };
-        let compared = Comparison::of(&self.wanted, &seen.observed);
+        let compared = Comparison::of(&self.desired, &seen.observed);
         let orphans = infra::terraform::orphans(&compared, &state);
         self.workspace.write_imports(&orphans).map_err(|error| failure::of(&error, "plan"))?;
         let anew = infra::terraform::replacements(&compared, &state, &seen.outdated);
@@ -304,7 +304,7 @@ pub(super) fn refuse_blocked(cluster: &str, plan: &Plan) -> Result<(), CommandEr
     if let Some(unseen) = unseen {
         return Err(CommandError::new(Exit::Undetermined, unseen.to_string()).hint("nothing was changed"));
     }
-    if let Some(other) = aws_failure::other_writer(&plan.blockers) {
+    if let Some(other) = aws_failure::other_manager(&plan.blockers) {
         return Err(CommandError::new(Exit::Refused, format!("cluster {cluster}: {other}"))
             .hint("nothing was changed; to go on with it as it is: --engine sdk")
             .hint("to hand it over to Terraform: kvctl cluster adopt --engine terraform"));

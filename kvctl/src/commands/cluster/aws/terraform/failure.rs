@@ -12,7 +12,7 @@ use crate::exit_code::Exit;
 use crate::provider::terraform::Error;
 
 /// Most diagnostics that are told one by one.
-const MOST_TOLD: usize = 5;
+const MOST_REPORTED: usize = 5;
 /// Most lines of one that are told.
 const MOST_LINES: usize = 20;
 /// Most lines of words that no diagnostic frames.
@@ -112,7 +112,7 @@ fn exit_of(diagnostics: &[Diagnostic], changed: bool) -> Exit {
 
 fn lines(error: &Error, diagnostics: &[Diagnostic], words: &[String]) -> String {
     let mut lines = vec![error.to_string()];
-    for one in diagnostics.iter().take(MOST_TOLD) {
+    for one in diagnostics.iter().take(MOST_REPORTED) {
         let places: Vec<&str> = [&one.address, &one.place].into_iter().flatten().map(String::as_str).collect();
         let place = if places.is_empty() { String::new() } else { format!(" ({})", places.join(", ")) };
         lines.push(format!("{}{place}", one.summary));
@@ -120,8 +120,8 @@ fn lines(error: &Error, diagnostics: &[Diagnostic], words: &[String]) -> String 
             one.detail.lines().filter(|line| !line.trim().is_empty()).take(MOST_LINES).map(|line| format!("  {line}")),
         );
     }
-    if diagnostics.len() > MOST_TOLD {
-        lines.push(format!("and {} more", diagnostics.len() - MOST_TOLD));
+    if diagnostics.len() > MOST_REPORTED {
+        lines.push(format!("and {} more", diagnostics.len() - MOST_REPORTED));
     }
     if diagnostics.is_empty() {
         lines.extend(words[words.len().saturating_sub(MOST_WORDS)..].iter().cloned());

@@ -1,7 +1,7 @@
 //! A cluster in AWS made and changed by Terraform, driven by kvctl.
 //!
 //! `driver` is one cluster's way to Terraform; each other file is one command, called as `cluster … --engine terraform`
-//! or as `terraform …`. What exists is looked at through the SDK first: a cluster has one writer.
+//! or as `terraform …`. What exists is looked at through the SDK first: a cluster has one manager.
 
 mod adopt;
 mod bootstrap;
@@ -36,7 +36,7 @@ pub(in crate::commands) const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// What every command that drives Terraform is told.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::commands) struct Wish<'a> {
+pub(in crate::commands) struct Options<'a> {
     /// The program of Terraform, if it was named.
     pub(in crate::commands) terraform: Option<&'a Path>,
     /// The daemon's program, if it was named.
@@ -53,7 +53,7 @@ pub(in crate::commands) struct Wish<'a> {
     pub(in crate::commands) timeout: Duration,
 }
 
-impl Default for Wish<'_> {
+impl Default for Options<'_> {
     fn default() -> Self {
         Self {
             terraform: None,
@@ -71,21 +71,25 @@ impl Default for Wish<'_> {
 pub(in crate::commands) async fn plan(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    end(session, plan::run(session, target, wish).await)
+    end(session, plan::run(session, target, options).await)
 }
 
 /// `cluster up` and `terraform apply`.
-pub(in crate::commands) async fn up(session: &Session, target: &Target, wish: &Wish<'_>) -> Result<Exit, CommandError> {
-    end(session, share::around(session, target, Box::pin(up::run(session, target, wish))).await)
+pub(in crate::commands) async fn up(
+    session: &Session,
+    target: &Target,
+    options: &Options<'_>,
+) -> Result<Exit, CommandError> {
+    end(session, share::around(session, target, Box::pin(up::run(session, target, options))).await)
 }
 
 /// `cluster down` and `terraform destroy`.
 pub(in crate::commands) async fn down(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    end(session, down::run(session, target, wish).await)
+    end(session, down::run(session, target, options).await)
 }

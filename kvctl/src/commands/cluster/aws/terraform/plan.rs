@@ -6,7 +6,7 @@ use infra::provider::aws::StateBucketStanding;
 use infra::resource::Kind;
 
 use super::driver::{Driver, keep_plan};
-use super::{Wish, document};
+use super::{Options, document};
 use crate::commands::cluster::aws::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -16,21 +16,21 @@ use crate::session::Session;
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    let driver = Driver::begin(session, target, wish, true).await?;
-    let (seen, change) = driver.look_with_nodes().await?;
+    let driver = Driver::begin(session, target, options, true).await?;
+    let (seen, change) = driver.observe_with_nodes().await?;
     let standing = driver.standing().await?;
     let remote = standing != StateBucketStanding::Absent;
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
     driver.init(remote).await?;
-    let planned = driver.plan_wanted(&seen, remote).await?;
+    let planned = driver.plan_desired(&seen, remote).await?;
     document::show(&driver, &planned.changes, &standing, change.outlook())?;
     if let Some(outage) = change.outage(&seen.plan) {
         session.ui.note(format!("outage   {outage}; only done with --accept-outage"));
     }
     driver.tell_openings(&seen);
-    if let Some(path) = wish.plan {
+    if let Some(path) = options.plan {
         if !remote {
             return Err(CommandError::usage("a plan cannot be saved before there is a state bucket")
                 .hint("make it: kvctl terraform bootstrap"));

@@ -1,9 +1,9 @@
 //! `kvctl terraform unlock ID`: opens a lock whose holder is gone, when a person says so.
 //!
-//! It never happens by itself: whether the holder is gone is not known to kvctl, and two writers at once spoil a state.
+//! It never happens by itself: whether the holder is gone is not known to kvctl, and two managers at once spoil a state.
 
 use super::driver::Driver;
-use super::{Wish, failure};
+use super::{Options, failure};
 use crate::commands::cluster::aws::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -13,10 +13,10 @@ use crate::session::Session;
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
     id: &str,
 ) -> Result<Exit, CommandError> {
-    let driver = Driver::begin(session, target, wish, false).await?;
+    let driver = Driver::begin(session, target, options, false).await?;
     let Some(lock) = driver.holder().await? else {
         session.ui.line(format!("Nobody holds the state of cluster {}; nothing was to be done.", target.name))?;
         return Ok(Exit::Ok);

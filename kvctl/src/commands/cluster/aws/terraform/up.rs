@@ -11,7 +11,7 @@ use kvnode::runtime::clock;
 
 use super::document::{self, DoneDocument};
 use super::driver::{Driver, Seen};
-use super::{Wish, failure};
+use super::{Options, failure};
 use crate::commands::cluster::aws::change::{self, Outlook, Scope};
 use crate::commands::cluster::aws::delivery;
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
@@ -27,9 +27,9 @@ use crate::ui::Output;
 /// Where a command stands that has begun to change things.
 const AFTER: Stage = Stage::Changed("kvctl cluster up --engine terraform");
 /// Looks before something odd is believed: what was just made may not be visible everywhere.
-const MAX_LOOKS: u32 = 4;
+const MAX_OBSERVATIONS: u32 = 4;
 /// First wait between such looks; doubles.
-const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
+const OBSERVE_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
 /// Most odd things that are told one by one.
 const MOST_ODD: usize = 20;
 
@@ -37,14 +37,14 @@ const MOST_ODD: usize = 20;
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
-    let driver = Driver::begin(session, target, wish, true).await?;
-    let (seen, mut change) = driver.look_with_nodes().await?;
-    change.admit(&seen.plan, wish.plan.is_some(), wish.accept_outage).await?;
+    let driver = Driver::begin(session, target, options, true).await?;
+    let (seen, mut change) = driver.observe_with_nodes().await?;
+    change.admit(&seen.plan, options.plan.is_some(), options.accept_outage).await?;
     driver.tell_openings(&seen);
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
-    let (planned, consented) = prepare(&driver, &seen, wish, change.outlook()).await?;
+    let (planned, consented) = prepare(&driver, &seen, options, change.outlook()).await?;
     if planned.changes.is_empty() && !change.is_pending() {
         change.end()?;
         return report(&driver, seen.plan, None).await;
@@ -56,7 +56,7 @@ pub(in crate::commands) async fn run(
     change.begin()?;
     target.remember(session, &driver.connected.caller, Engine::Terraform, None)?;
     match change.is_staged() {
-        true => Box::pin(change.carry_out(&change::Engine::Terraform(wish))).await?,
+        true => Box::pin(change.carry_out(&change::Engine::Terraform(options))).await?,
         false => apply(&driver, &planned).await?,
     }
     change.end()?;
@@ -67,19 +67,19 @@ pub(in crate::commands) async fn run(
 pub(in crate::commands::cluster::aws) async fn stage(
     session: &Session,
     target: &Target,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
     scope: Scope<'_>,
 ) -> Result<(), CommandError> {
-    let driver = Driver::for_stage(session, target, wish).await?;
-    let seen = Seen { outdated: scope.replaced.to_vec(), ..driver.look(AFTER).await? };
+    let driver = Driver::for_stage(session, target, options).await?;
+    let seen = Seen { outdated: scope.replaced.to_vec(), ..driver.observe(AFTER).await? };
     driver.write_variables(true)?;
-    let planned = driver.plan_wanted(&seen, true).await?;
+    let planned = driver.plan_desired(&seen, true).await?;
     scope.permits(&planned.changes.stopped_nodes())?;
     if planned.changes.is_empty() { Ok(()) } else { apply(&driver, &planned).await }
 }
 
 async fn apply(driver: &Driver<'_>, planned: &Planned) -> Result<(), CommandError> {
-    let continued = driver.connected.cloud.continue_tokens(&driver.wanted).await;
+    let continued = driver.connected.cloud.continue_tokens(&driver.desired).await;
     continued.map_err(|failure| aws_failure::of_call(&failure, &driver.target.network, AFTER))?;
     driver.apply(planned).await
 }
@@ -88,11 +88,11 @@ async fn apply(driver: &Driver<'_>, planned: &Planned) -> Result<(), CommandErro
 async fn prepare(
     driver: &Driver<'_>,
     seen: &Seen,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
     nodes: Option<&Outlook>,
 ) -> Result<(Planned, bool), CommandError> {
     let standing = driver.standing().await?;
-    if let Some(path) = wish.plan {
+    if let Some(path) = options.plan {
         driver.init(true).await?;
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let planned = driver.workspace().show(&path).await.map_err(|error| failure::of(&error, "show"))?;
@@ -101,17 +101,17 @@ async fn prepare(
     }
     if standing == StateBucketStanding::Complete {
         driver.init(true).await?;
-        return Ok((driver.plan_wanted(seen, true).await?, false));
+        return Ok((driver.plan_desired(seen, true).await?, false));
     }
     // Everything that will be done is shown before the first of it is.
     let remote = standing != StateBucketStanding::Absent;
     driver.init(remote).await?;
-    let preview = driver.plan_wanted(seen, remote).await?;
+    let preview = driver.plan_desired(seen, remote).await?;
     driver.session.ui.note(document::text(driver, &preview.changes, &standing, nodes));
     confirm(driver)?;
     driver.ensure_bucket().await?;
     driver.init(true).await?;
-    let planned = driver.plan_wanted(seen, true).await?;
+    let planned = driver.plan_desired(seen, true).await?;
     let same = planned.changes == preview.changes;
     Ok((planned, same))
 }
@@ -138,9 +138,9 @@ fn confirm(driver: &Driver<'_>) -> Result<(), CommandError> {
 
 /// What is odd after everything is done: looks until nothing is, or what is stays.
 async fn settled(driver: &Driver<'_>) -> Result<Plan, CommandError> {
-    let mut wait = LOOK_AGAIN;
-    for _ in 1..MAX_LOOKS {
-        let plan = driver.look(AFTER).await?.plan;
+    let mut wait = OBSERVE_AGAIN;
+    for _ in 1..MAX_OBSERVATIONS {
+        let plan = driver.observe(AFTER).await?.plan;
         if plan.is_empty() {
             return Ok(plan);
         }
@@ -148,7 +148,7 @@ async fn settled(driver: &Driver<'_>) -> Result<Plan, CommandError> {
         RunClock::start(driver.session.settings.aws.haste).sleep(wait).await;
         wait *= 2;
     }
-    Ok(driver.look(AFTER).await?.plan)
+    Ok(driver.observe(AFTER).await?.plan)
 }
 
 async fn report(driver: &Driver<'_>, odd: Plan, changes: Option<&Changes>) -> Result<Exit, CommandError> {

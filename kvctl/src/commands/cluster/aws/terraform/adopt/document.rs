@@ -1,4 +1,4 @@
-//! How a change of the writer is told, before and after; and how long a late view is waited for.
+//! How a change of the manager is told, before and after; and how long a late view is waited for.
 //!
 //! The verdict comes first. Nothing is decided here.
 
@@ -95,7 +95,7 @@ pub(super) fn show_takeover(
     show(driver, takeover_text(driver, takeover, standing), &intent)
 }
 
-/// What makes kvctl the writer, as text.
+/// What makes kvctl the manager, as text.
 pub(super) fn steps_text(driver: &Driver<'_>, steps: &[AdoptionStep]) -> String {
     let (tagged, forgotten) = counts(steps);
     let (word, tone) = if steps.is_empty() { ("NO CHANGES", Tone::Good) } else { ("TAKE BACK", Tone::Warning) };
@@ -153,8 +153,8 @@ fn text(cluster: &str, done: &Done, seconds: f64) -> String {
     let Done { engine, imported, changed, forgotten, .. } = done;
     let idle = imported + changed + done.made + forgotten == 0;
     match (engine, idle) {
-        (Engine::Terraform, true) => format!("No changes: Terraform is the writer of cluster {cluster} already."),
-        (Engine::Sdk, true) => format!("No changes: kvctl is the writer of cluster {cluster} already."),
+        (Engine::Terraform, true) => format!("No changes: Terraform is the manager of cluster {cluster} already."),
+        (Engine::Sdk, true) => format!("No changes: kvctl is the manager of cluster {cluster} already."),
         (Engine::Terraform, false) => format!(
             "Terraform writes cluster {cluster} now: {imported} resources taken up, {changed} changed in place, none made anew, {seconds:.0} s.\n  \
              go on     kvctl cluster up --engine terraform\n  back      kvctl cluster adopt --engine sdk"
@@ -171,22 +171,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_done_is_told_in_a_line_and_how_to_go_on() {
-        let told = |done: &Done| text("kvstore-dev", done, 9.6);
+    fn what_was_done_is_reported_in_a_line_and_how_to_go_on() {
+        let reported = |done: &Done| text("kvstore-dev", done, 9.6);
         let there = Done { imported: 113, changed: 64, made: 3, ..Done::to(Engine::Terraform) };
-        insta::assert_snapshot!(told(&there), @r"
+        insta::assert_snapshot!(reported(&there), @r"
         Terraform writes cluster kvstore-dev now: 113 resources taken up, 64 changed in place, none made anew, 10 s.
           go on     kvctl cluster up --engine terraform
           back      kvctl cluster adopt --engine sdk
         ");
         let back = Done { changed: 60, forgotten: 120, ..Done::to(Engine::Sdk) };
-        insta::assert_snapshot!(told(&back), @r"
+        insta::assert_snapshot!(reported(&back), @r"
         kvctl writes cluster kvstore-dev now: 60 tags changed, 120 addresses forgotten by Terraform, 10 s.
           go on     kvctl cluster up
           back      kvctl cluster adopt --engine terraform
         ");
         for engine in [Engine::Terraform, Engine::Sdk] {
-            assert!(told(&Done::to(engine)).starts_with("No changes: "));
+            assert!(reported(&Done::to(engine)).starts_with("No changes: "));
         }
     }
 }

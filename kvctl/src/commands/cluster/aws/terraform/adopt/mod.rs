@@ -17,7 +17,7 @@ use infra::resource::Kind;
 use infra::terraform::{ListAssociations, LockInfo, Refusal, Seen};
 
 use super::driver::Driver;
-use super::{Wish, failure};
+use super::{Options, failure};
 use crate::commands::cluster::aws::failure::{self as aws_failure, Stage};
 use crate::commands::cluster::aws::target::Target;
 use crate::context::Engine;
@@ -25,18 +25,18 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-/// Changes the writer.
+/// Changes the manager.
 pub(in crate::commands) async fn run(
     session: &Session,
     target: &Target,
     engine: Engine,
-    wish: &Wish<'_>,
+    options: &Options<'_>,
 ) -> Result<Exit, CommandError> {
     // The way back hands nothing over, so that the daemon's program need not be there.
-    let driver = Driver::begin(session, target, wish, engine == Engine::Terraform).await?;
+    let driver = Driver::begin(session, target, options, engine == Engine::Terraform).await?;
     match engine {
-        Engine::Terraform => to_terraform::run(&driver, wish.dry_run).await,
-        Engine::Sdk => to_kvctl::run(&driver, wish.dry_run).await,
+        Engine::Terraform => to_terraform::run(&driver, options.dry_run).await,
+        Engine::Sdk => to_kvctl::run(&driver, options.dry_run).await,
     }
 }
 
@@ -70,7 +70,7 @@ impl Facts {
 
     fn seen<'a>(&'a self, driver: &'a Driver<'_>) -> Seen<'a> {
         Seen {
-            wanted: &driver.connected.wanted,
+            desired: &driver.connected.desired,
             observed: &self.observed,
             lists: &self.lists,
             known: &self.known,
@@ -80,22 +80,22 @@ impl Facts {
 }
 
 async fn observe(driver: &Driver<'_>, stage: Stage) -> Result<Observed, CommandError> {
-    let observed = driver.connected.cloud.observe(driver.target.name.as_str(), &driver.connected.wanted).await;
+    let observed = driver.connected.cloud.observe(driver.target.name.as_str(), &driver.connected.desired).await;
     observed.map_err(|failure| aws_failure::of_call(&failure, &driver.target.network, stage))
 }
 
-/// Why the writer stays, and what to do about it.
+/// Why the manager stays, and what to do about it.
 fn refused(refusal: &Refusal, stage: Stage) -> CommandError {
     let exit = match refusal {
         Refusal::Locked(lock) => return failure::locked(lock),
         Refusal::Unseen(_) => Exit::Undetermined,
         _ => Exit::Refused,
     };
-    let error = CommandError::new(exit, format!("the writer stays: {refusal}"));
+    let error = CommandError::new(exit, format!("the manager stays: {refusal}"));
     let error = match refusal {
         Refusal::Absent => error.hint("make it: kvctl cluster up --engine sdk, or --engine terraform"),
-        Refusal::NotWhole(_) => error.hint("make it as wanted first: kvctl cluster up; and look: kvctl verify all"),
-        Refusal::ThirdWriter { .. } => error.hint("whoever manages it has to let it go first: its tag ManagedBy"),
+        Refusal::NotWhole(_) => error.hint("make it as desired first: kvctl cluster up; and look: kvctl verify all"),
+        Refusal::ThirdManager { .. } => error.hint("whoever manages it has to let it go first: its tag ManagedBy"),
         Refusal::Unseen(_) | Refusal::Locked(_) => error,
     };
     error.hint(stage.hint())
@@ -130,10 +130,10 @@ mod tests {
             (
                 Refusal::NotWhole(vec!["vpc/main is missing".to_owned()]),
                 Exit::Refused,
-                "make it as wanted first: kvctl cluster up",
+                "make it as desired first: kvctl cluster up",
             ),
             (
-                Refusal::ThirdWriter { id: "vpc-1".to_owned(), writer: "bob".to_owned() },
+                Refusal::ThirdManager { id: "vpc-1".to_owned(), manager: "bob".to_owned() },
                 Exit::Refused,
                 "its tag ManagedBy",
             ),

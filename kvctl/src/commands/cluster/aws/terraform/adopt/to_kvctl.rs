@@ -1,6 +1,6 @@
 //! Taking a cluster back from Terraform: kvctl writes its name into the tags, then Terraform's state forgets everything.
 //!
-//! Tags are changed through the SDK, the network's last. What the state still knows after that is of no writer any more
+//! Tags are changed through the SDK, the network's last. What the state still knows after that is of no manager any more
 //! and is taken out, so that nobody can destroy the cluster by it. Old versions of the state stay in the bucket.
 
 use infra::plan::Plan;
@@ -30,7 +30,7 @@ pub(super) async fn run(driver: &Driver<'_>, dry_run: bool) -> Result<Exit, Comm
     let mut done = Done::to(Engine::Sdk);
     if !steps.is_empty() {
         driver.session.ui.note(document::steps_text(driver, &steps));
-        let what = format!("Makes kvctl the writer of the cluster in account {}", driver.account());
+        let what = format!("Makes kvctl the manager of the cluster in account {}", driver.account());
         driver.session.ui.confirm(&what, driver.target.name.as_str())?;
     }
     let mut waits = document::waits().into_iter();
@@ -38,7 +38,7 @@ pub(super) async fn run(driver: &Driver<'_>, dry_run: bool) -> Result<Exit, Comm
     while let Some(AdoptionStep::Tag { plan }) = steps.first() {
         rounds += 1;
         if rounds > MAX_ROUNDS {
-            let message = format!("{} resources do not name their writer yet", plan.steps.len());
+            let message = format!("{} resources do not name their manager yet", plan.steps.len());
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER.hint()));
         }
         done.changed += tag(driver, plan, if rounds == 1 { Stage::Untouched } else { AFTER }).await?;

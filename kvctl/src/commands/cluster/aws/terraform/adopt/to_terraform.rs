@@ -21,7 +21,7 @@ const COMMAND: &str = "kvctl cluster adopt --engine terraform";
 /// Where the command stands once Terraform has begun.
 const AFTER: Stage = Stage::Changed(COMMAND);
 /// Most offending changes that are told one by one.
-const MOST_TOLD: usize = 20;
+const MOST_REPORTED: usize = 20;
 
 /// A plan that takes over and does nothing else.
 struct Judged {
@@ -50,7 +50,7 @@ async fn hand_over(driver: &Driver<'_>, dry_run: bool) -> Result<Exit, CommandEr
     let done = Done { imported, changed: changed.len(), made: made.len(), ..Done::to(Engine::Terraform) };
     if !first.takeover.is_empty() {
         driver.session.ui.note(document::takeover_text(driver, &first.takeover, &facts.standing));
-        let what = format!("Makes Terraform the writer of the cluster in account {}", driver.account());
+        let what = format!("Makes Terraform the manager of the cluster in account {}", driver.account());
         driver.session.ui.confirm(&what, driver.target.name.as_str())?;
         let judged = match facts.standing {
             StateBucketStanding::Complete => first,
@@ -61,7 +61,7 @@ async fn hand_over(driver: &Driver<'_>, dry_run: bool) -> Result<Exit, CommandEr
         let apply = driver
             .watched("take over", total, async |watch| driver.workspace().apply(&judged.planned.file, watch).await);
         apply.await?;
-        look_again(driver).await?;
+        observe_again(driver).await?;
     }
     remember(driver, Engine::Terraform, AFTER).await?;
     document::report(driver, &done)?;
@@ -98,23 +98,23 @@ async fn with_bucket(driver: &Driver<'_>, shown: &Judged) -> Result<Judged, Comm
 }
 
 fn offended(takeover: &Takeover) -> CommandError {
-    let mut lines = vec!["the writer stays: Terraform's plan would do more than take over".to_owned()];
-    lines.extend(takeover.offences.iter().take(MOST_TOLD).map(|one| format!("  {} {}", one.address, one.what)));
-    let more = takeover.offences.len().saturating_sub(MOST_TOLD);
+    let mut lines = vec!["the manager stays: Terraform's plan would do more than take over".to_owned()];
+    lines.extend(takeover.offences.iter().take(MOST_REPORTED).map(|one| format!("  {} {}", one.address, one.what)));
+    let more = takeover.offences.len().saturating_sub(MOST_REPORTED);
     lines.extend((more > 0).then(|| format!("  and {more} more")));
     CommandError::new(Exit::Refused, lines.join("\n"))
-        .hint("nothing was changed; make the cluster as wanted first: kvctl cluster up; and look: kvctl verify all")
+        .hint("nothing was changed; make the cluster as desired first: kvctl cluster up; and look: kvctl verify all")
 }
 
-/// Whether the cluster is as wanted and Terraform is its writer.
-async fn look_again(driver: &Driver<'_>) -> Result<(), CommandError> {
-    let mut plan = Plan::between_as(TERRAFORM, &driver.wanted, &observe(driver, AFTER).await?);
+/// Whether the cluster is as desired and Terraform is its manager.
+async fn observe_again(driver: &Driver<'_>) -> Result<(), CommandError> {
+    let mut plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER).await?);
     for wait in document::waits() {
         if plan.is_empty() && plan.blockers.is_empty() {
             return Ok(());
         }
         document::pause(driver, wait).await;
-        plan = Plan::between_as(TERRAFORM, &driver.wanted, &observe(driver, AFTER).await?);
+        plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER).await?);
     }
     if plan.is_empty() && plan.blockers.is_empty() {
         return Ok(());
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_offence_is_told_and_the_rest_is_counted() {
+    fn every_offence_is_reported_and_the_rest_is_counted() {
         let offence =
             |at: usize| Offence { address: format!("aws_vpc.v{at:02}"), what: "would be destroyed".to_owned() };
         let takeover = Takeover { offences: (0..22).map(offence).collect(), ..Takeover::default() };

@@ -1,4 +1,4 @@
-//! One look at AWS and what follows from it: the observation, the plan, and how they are told.
+//! One observation of AWS and what follows from it: the observation, the plan, and how they are told.
 //!
 //! The verdict comes first, then the steps, then needs and cost. Nothing is changed here.
 
@@ -24,7 +24,7 @@ use crate::session::Session;
 use crate::ui::Tone;
 
 /// What was seen at one moment, and what would have to be done.
-pub(super) struct Look {
+pub(super) struct Observation {
     pub(super) observed: Observed,
     pub(super) plan: Plan,
     /// Calls that it took.
@@ -60,7 +60,7 @@ pub(super) struct Document<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Word {
-    /// Everything is as wanted.
+    /// Everything is as desired.
     NoChanges,
     /// There is something to do.
     Changes,
@@ -68,45 +68,46 @@ pub(super) enum Word {
     Blocked,
 }
 
-/// Looks and plans what is wanted.
-pub(super) async fn look(target: &Target, connected: &Connected, stage: Stage) -> Result<Look, CommandError> {
+/// Looks and plans what is desired.
+pub(super) async fn observe(target: &Target, connected: &Connected, stage: Stage) -> Result<Observation, CommandError> {
     let before = connected.cloud.clients().log().count();
-    let observed = connected.cloud.observe(target.name.as_str(), &connected.wanted).await;
+    let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
     let observed = observed.map_err(|failure| failure::of_call(&failure, &target.network, stage))?;
-    let plan = Plan::between(&connected.wanted, &observed);
+    let plan = Plan::between(&connected.desired, &observed);
     let calls = connected.cloud.clients().log().count() - before;
     let outage = plan.outage(target.network.replicas());
-    Ok(Look { observed, plan, calls, at: now(), outage, nodes: None })
+    Ok(Observation { observed, plan, calls, at: now(), outage, nodes: None })
 }
 
-/// As [`look`] before anything is changed, with what becomes of the nodes.
+/// As [`observation`] before anything is changed, with what becomes of the nodes.
 pub(super) async fn with_nodes<'a>(
     session: &'a Session,
     target: &'a Target,
     connected: &Connected,
-) -> Result<(Look, Change<'a>), CommandError> {
-    let mut look = look(target, connected, Stage::Untouched).await?;
+) -> Result<(Observation, Change<'a>), CommandError> {
+    let mut observation = observe(target, connected, Stage::Untouched).await?;
     if let Some(risk) = target.network.gateway_risk() {
         session.ui.warn(risk);
     }
-    let change = Change::foresee(session, target, connected, &look.observed).await?;
-    look.plan = Plan::replacing(&connected.wanted, &look.observed, change.outdated());
-    look.include(&change);
-    Ok((look, change))
+    let change = Change::foresee(session, target, connected, &observation.observed).await?;
+    observation.plan = Plan::replacing(&connected.desired, &observation.observed, change.outdated());
+    observation.include(&change);
+    Ok((observation, change))
 }
 
-/// As [`look`], in the eyes of whoever writes the cluster, if it is one alone.
-pub(super) async fn look_as_its_writer(
+/// As [`observation`], in the eyes of whoever writes the cluster, if it is one alone.
+pub(super) async fn observe_as_its_manager(
     target: &Target,
     connected: &Connected,
     stage: Stage,
-) -> Result<Look, CommandError> {
-    let mut look = look(target, connected, stage).await?;
-    let writers: BTreeSet<&String> = look.observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).collect();
-    if let (1, Some(writer)) = (writers.len(), writers.first()) {
-        look.plan = Plan::between_as(writer, &written_by(writer, &connected.wanted), &look.observed);
+) -> Result<Observation, CommandError> {
+    let mut observation = observe(target, connected, stage).await?;
+    let managers: BTreeSet<&String> =
+        observation.observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).collect();
+    if let (1, Some(manager)) = (managers.len(), managers.first()) {
+        observation.plan = Plan::between_as(manager, &written_by(manager, &connected.desired), &observation.observed);
     }
-    Ok(look)
+    Ok(observation)
 }
 
 /// Checks what AWS would refuse, if something is to be made.
@@ -126,7 +127,7 @@ pub(super) fn now() -> String {
     format!("{:02}:{:02}:{:02}Z", now.hour(), now.minute(), now.second())
 }
 
-impl Look {
+impl Observation {
     /// From now on tells of a change of the nodes too.
     pub(super) fn include(&mut self, change: &Change<'_>) {
         self.outage = change.outage(&self.plan);
@@ -185,8 +186,8 @@ impl Look {
         for fact in preflight.iter().flat_map(|checked| &checked.facts) {
             text.push_str(&format!("checked  {fact}\n"));
         }
-        if failure::other_writer(&self.plan.blockers).is_some() {
-            failure::CHANGE_OVER.iter().for_each(|line| text.push_str(&format!("writer   {line}\n")));
+        if failure::other_manager(&self.plan.blockers).is_some() {
+            failure::CHANGE_OVER.iter().for_each(|line| text.push_str(&format!("manager  {line}\n")));
         }
         text.extend(self.nodes.as_ref().map(Outlook::to_string));
         if word != Word::NoChanges {
@@ -239,7 +240,7 @@ impl Look {
         }
         let mut lines = failure::blocker_lines(&self.plan.blockers);
         let mut hints: Vec<String> = Vec::new();
-        if failure::other_writer(&self.plan.blockers).is_some() {
+        if failure::other_manager(&self.plan.blockers).is_some() {
             hints.extend(failure::CHANGE_OVER.map(str::to_owned));
         }
         for problem in preflight.iter().flat_map(|checked| &checked.problems) {
@@ -263,7 +264,7 @@ fn blocked_by(preflight: Option<&Preflight>) -> Exit {
 
 /// What the whole cluster costs.
 pub(super) fn estimate(target: &Target, connected: &Connected) -> Estimate {
-    pricing::estimate(target.network.region(), connected.wanted.iter())
+    pricing::estimate(target.network.region(), connected.desired.iter())
 }
 
 fn cost_line(cost: &Estimate) -> String {

@@ -1,4 +1,4 @@
-//! The machines: a data volume, an instance, the one in the other, and the instance in the target group.
+//! The instances: a data volume, an instance, the one in the other, and the instance in the target group.
 //!
 //! An instance runs its script as soon as it exists, so that everything the script reaches for is there first.
 
@@ -10,7 +10,7 @@ use crate::network::{Group, Node, Zone};
 use crate::resource::{Instance, Key, Kind, Spec, StartedWith, TargetRegistration, Volume, VolumeAttachment};
 use crate::user_data;
 
-/// The device name that a data volume is attached as; the machine may call it otherwise.
+/// The device name that a data volume is attached as; the instance may call it otherwise.
 pub const DATA_DEVICE: &str = "/dev/sdf";
 /// Bytes of the script's digest that are kept in a tag.
 const DIGEST_BYTES: usize = 8;
@@ -19,7 +19,7 @@ pub(super) fn add(list: &mut List<'_>) {
     let shared = shared_needs(list);
     for zone in list.network.zones() {
         for node in list.network.nodes().iter().filter(|node| node.zone == zone.name) {
-            machine(list, zone, node, &shared);
+            add_node(list, zone, node, &shared);
         }
     }
 }
@@ -33,12 +33,12 @@ fn shared_needs(list: &List<'_>) -> Vec<Key> {
     needs
 }
 
-/// Monitoring's group too: without it nothing could ask a machine for its figures.
+/// Monitoring's group too: without it nothing could ask an instance for its figures.
 fn groups() -> [Key; 2] {
     [Group::Nodes, Group::Monitoring].map(|group| Key::new(Kind::SecurityGroup, group.role()))
 }
 
-fn machine(list: &mut List<'_>, zone: &Zone, node: &Node, shared: &[Key]) {
+fn add_node(list: &mut List<'_>, zone: &Zone, node: &Node, shared: &[Key]) {
     let network = list.network;
     let name = node.name.as_str();
     let volume = Spec::Volume(Volume {
@@ -50,7 +50,7 @@ fn machine(list: &mut List<'_>, zone: &Zone, node: &Node, shared: &[Key]) {
     });
     let volume = list.add(name, network.name(&format!("vol-{name}")), volume, Vec::new());
     let mut needs = shared.to_vec();
-    needs.extend(routing::ways_out(zone, network.gateway_zone(zone)));
+    needs.extend(routing::routes_out(zone, network.gateway_zone(zone)));
     let lists = [zone.private_role(), network.gateway_zone(zone).public_role()];
     needs.extend(lists.map(|subnet| Key::new(Kind::NetworkAclAssociation, subnet)));
     needs.extend(services::read_by(name));

@@ -20,8 +20,8 @@ const COMMAND: &str = "kvctl verify --fix";
 /// Longest time for one step: the slowest, a NAT gateway or a load balancer, takes a few minutes.
 const STEP: Duration = Duration::from_secs(15 * 60);
 
-/// A cluster that is being mended; nobody else of this machine changes it meanwhile.
-pub(in crate::commands) struct Mending<'a> {
+/// A cluster that is being repaired; nobody else of this machine changes it meanwhile.
+pub(in crate::commands) struct Repairer<'a> {
     session: &'a Session,
     target: &'a Target,
     connected: Connected,
@@ -29,7 +29,7 @@ pub(in crate::commands) struct Mending<'a> {
     changed: bool,
 }
 
-impl<'a> Mending<'a> {
+impl<'a> Repairer<'a> {
     /// Connects and takes the cluster's lock.
     ///
     /// # Errors
@@ -54,9 +54,9 @@ impl<'a> Mending<'a> {
     ///
     /// # Errors
     /// AWS does not answer.
-    pub(in crate::commands) async fn look(&self, taken: String) -> Result<Snapshot, CommandError> {
+    pub(in crate::commands) async fn observe(&self, taken: String) -> Result<Snapshot, CommandError> {
         let cluster = self.target.name.as_str();
-        aws::snapshot(&self.connected.cloud, cluster, &self.connected.wanted, taken)
+        aws::snapshot(&self.connected.cloud, cluster, &self.connected.desired, taken)
             .await
             .map_err(|failure| failure::of_call(&failure, &self.target.network, self.stage()))
     }
@@ -66,7 +66,7 @@ impl<'a> Mending<'a> {
     /// # Errors
     /// A step failed or was interrupted; calling again goes on.
     pub(in crate::commands) async fn carry_out(&mut self, plan: &Plan) -> Result<(), CommandError> {
-        // The folder holds the cluster's authority only on the machine that made it; rules need none.
+        // The folder holds the cluster's authority only on the instance that made it; rules need none.
         let lineage = self.target.lineage().unwrap_or_default();
         let stage = self.stage();
         self.changed = true;

@@ -1,4 +1,4 @@
-//! What a machine of a node is asked to do, as a script, and what it printed, taken apart again. Pure.
+//! What an instance of a node is asked to do, as a script, and what it printed, taken apart again. Pure.
 //!
 //! `node.sh` is the constant part; before it stand settings, each one quoted word. Answers of the node's API come as
 //! text without white space, piece by piece, because the cloud cuts what is longer than it likes.
@@ -18,7 +18,7 @@ pub(super) const PIECE: usize = infra::provider::aws::MAX_OUTPUT - 100;
 /// Most characters of one answer: a hundred nodes with the figures of one, several times over.
 pub(super) const MAX_ANSWERS: usize = 2 * 1024 * 1024;
 
-/// A request to the API of the machine's own node.
+/// A request to the API of the instance's own node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Request {
     method: &'static str,
@@ -141,14 +141,14 @@ fn script(region: &str, task: &str, settings: &[(&str, &str)]) -> String {
     format!("#!/bin/bash\n{assignments}\n{BODY}")
 }
 
-/// Why what a machine printed cannot be used.
+/// Why what an instance printed cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unreadable {
     /// Not what the script prints.
-    #[error("the machine printed something else than answers")]
+    #[error("the instance printed something else than answers")]
     Garbled,
     /// More than anybody can have asked for.
-    #[error("the machine has {size} characters to tell, more than {MAX_ANSWERS}")]
+    #[error("the instance has {size} characters to tell, more than {MAX_ANSWERS}")]
     TooLong {
         /// So many.
         size: usize,
@@ -170,7 +170,7 @@ pub(super) fn first_piece(printed: &str) -> Result<(usize, &str), Unreadable> {
 pub(super) struct Answer {
     /// The HTTP status; 0 if there was no answer, and the body says why.
     pub(super) status: u16,
-    /// Around it, by the machine's clock.
+    /// Around it, by the instance's clock.
     pub(super) asked: Asked,
     /// Its body.
     pub(super) body: Vec<u8>,
@@ -188,7 +188,7 @@ impl Answer {
     }
 }
 
-/// All answers, in the order of the requests, and what watches the machine's clock says of it.
+/// All answers, in the order of the requests, and what watches the instance's clock says of it.
 pub(super) fn answers(text: &str) -> Result<(Vec<Answer>, Option<Correction>), Unreadable> {
     let parts: Vec<&str> = text.split_terminator(';').collect();
     let (last, answers) = parts.split_last().ok_or(Unreadable::Garbled)?;
@@ -209,7 +209,7 @@ fn answer(part: &str) -> Option<Answer> {
     Some(Answer { status: status.parse().ok()?, asked, body: decoded(body)? })
 }
 
-/// How far a machine's clock is behind the true time, as chrony knows it.
+/// How far an instance's clock is behind the true time, as chrony knows it.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Correction {
     behind_micros: f64,
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_tokens_is_read_as_a_new_machine_reads_it() {
+    fn a_list_of_tokens_is_read_as_a_new_instance_reads_it() {
         let function = |text: &str| {
             let (_, rest) = text.split_once("\nread_secret() {").expect("it is there");
             rest.split_once("\n# secret NAME").or(rest.split_once("\ninstall_tokens")).expect("its end").0.to_owned()
@@ -313,8 +313,8 @@ mod tests {
         let (size, piece) = first_piece(&printed).expect("a piece");
         assert_eq!((size, piece), (text.len(), text));
         let (answers, correction) = answers(piece).expect("two answers");
-        let told: Vec<_> = answers.iter().map(|answer| (answer.status, answer.asked.sent, answer.text())).collect();
-        assert_eq!(told, [(200, 1000, "ok".to_owned()), (0, 2000, "gone".to_owned())]);
+        let reported: Vec<_> = answers.iter().map(|answer| (answer.status, answer.asked.sent, answer.text())).collect();
+        assert_eq!(reported, [(200, 1000, "ok".to_owned()), (0, 2000, "gone".to_owned())]);
         assert_eq!(correction, None);
     }
 

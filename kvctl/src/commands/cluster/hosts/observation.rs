@@ -1,4 +1,4 @@
-//! A look at every host at once, and whether they may be touched.
+//! An observation of every host at once, and whether they may be touched.
 //!
 //! A host that trusts another authority is a node of another cluster, or of this one with secrets that this machine does
 //! not have: it is never overwritten. A program that some host cannot run is sent to none.
@@ -32,9 +32,10 @@ pub(super) fn ssh(session: &Session, target: &Target) -> Result<Ssh, CommandErro
 }
 
 /// Looks at all hosts.
-pub(super) async fn look<'a>(ssh: &Ssh, hosts: &'a Hosts) -> Vec<Seen<'a>> {
-    let looks = hosts.hosts().iter().map(|host| async move { Seen { host, facts: facts::look(ssh, host).await } });
-    join_all(looks).await
+pub(super) async fn observe<'a>(ssh: &Ssh, hosts: &'a Hosts) -> Vec<Seen<'a>> {
+    let observations =
+        hosts.hosts().iter().map(|host| async move { Seen { host, facts: facts::observe(ssh, host).await } });
+    join_all(observations).await
 }
 
 /// SHA-256 of the certificate of the cluster's authority; none if it has none yet.
@@ -47,7 +48,7 @@ pub(super) fn authority(folder: &Folder) -> Result<Option<String>, CommandError>
 ///
 /// # Errors
 /// One could not be looked at, or belongs to another cluster. Nothing was changed.
-pub(super) fn refuse_strangers<'a>(
+pub(super) fn refuse_unmanaged<'a>(
     target: &Target,
     seen: Vec<Seen<'a>>,
 ) -> Result<Vec<(&'a Host, Facts)>, CommandError> {
@@ -94,6 +95,6 @@ pub(in crate::commands) async fn refuse_upgrade(
     target: &Target,
     program: &Path,
 ) -> Result<(), CommandError> {
-    let seen = look(&ssh(session, target)?, &target.hosts).await;
+    let seen = observe(&ssh(session, target)?, &target.hosts).await;
     refuse_misfits(program, seen.iter().filter_map(|one| Some((one.host, one.facts.as_ref().ok()?))))
 }

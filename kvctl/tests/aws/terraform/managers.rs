@@ -1,4 +1,4 @@
-//! A cluster has one writer: each engine refuses the other's cluster, and says how to change over.
+//! A cluster has one manager: each engine refuses the other's cluster, and says how to change over.
 
 use super::kit::{DOWN, Lab, UP};
 use crate::harness;
@@ -35,14 +35,14 @@ fn kvctls_own_engine_refuses_a_cluster_of_terraform() {
         harness::DOWN,
     ] {
         if line == harness::DOWN {
-            // Another machine does not know who made it.
+            // Another instance does not know who made it.
             lab.bed.forget_state();
         }
         let run = lab.kvctl(line);
         run.exits(13);
-        let told = format!("{}{}", run.stdout, run.stderr);
-        assert!(told.contains("managed by terraform"), "{line}: {run}");
-        assert!(told.contains("kvctl cluster adopt --engine sdk"), "{line}: {run}");
+        let reported = format!("{}{}", run.stdout, run.stderr);
+        assert!(reported.contains("managed by terraform"), "{line}: {run}");
+        assert!(reported.contains("kvctl cluster adopt --engine sdk"), "{line}: {run}");
         assert!(lab.bed.proxy.changes().is_empty(), "{line}: {run}");
     }
     assert_eq!(lab.bed.census(), there);

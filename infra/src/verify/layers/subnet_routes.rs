@@ -11,7 +11,7 @@ use super::acls::only;
 use super::flows::{Side, without};
 use super::lookup::Lookup;
 use super::routes::{Lane, Routing, Target, of_subnet, of_table, table_of, towards};
-use super::walls::{SOMEBODY, address_in};
+use super::subnet_acls::{SOMEBODY, address_in};
 use crate::network::{Network, Zone};
 use crate::observed::{Condition, Found};
 use crate::resource::{Key, Kind, Reference, Spec};
@@ -36,7 +36,7 @@ pub(crate) enum Leads {
 }
 
 /// One of the cluster's route tables that a subnet it is meant for uses.
-pub(crate) struct Way<'a> {
+pub(crate) struct SubnetRoutes<'a> {
     pub(crate) side: Side,
     /// A zone that it is for.
     pub(crate) zone: &'a Zone,
@@ -55,18 +55,18 @@ pub(crate) fn subnets<'a>(
 }
 
 /// The tables in use.
-pub(crate) fn ways<'a>(context: &Context<'a>, lookup: &Lookup<'a>) -> Vec<Way<'a>> {
-    let mut ways: Vec<Way<'a>> = Vec::new();
+pub(crate) fn subnet_routes<'a>(context: &Context<'a>, lookup: &Lookup<'a>) -> Vec<SubnetRoutes<'a>> {
+    let mut subnet_routes: Vec<SubnetRoutes<'a>> = Vec::new();
     for (side, zone, subnet) in subnets(context.network, lookup) {
         let key = Key::new(Kind::RouteTable, side.table(zone));
         let Some(found) = lookup.found(&key) else { continue };
         let used = table_of(context.snapshot, &subnet.id).is_some_and(|(_, table)| table == found.id);
-        if used && !ways.iter().any(|way| way.key == key) {
+        if used && !subnet_routes.iter().any(|routes| routes.key == key) {
             let routing = of_table(context.snapshot, local(context, lookup), &found.id);
-            ways.push(Way { side, zone, key, found, routing });
+            subnet_routes.push(SubnetRoutes { side, zone, key, found, routing });
         }
     }
-    ways
+    subnet_routes
 }
 
 /// The block that is local to every subnet.

@@ -13,13 +13,13 @@ use crate::state::{Error, Folder, Lock, another};
 
 /// Nobody's until it is taken.
 #[derive(Default)]
-pub struct Tenure {
+pub struct LeaseGuard {
     /// Id of the lease.
     operation: Mutex<String>,
     lock: Mutex<Option<Lock>>,
 }
 
-impl Tenure {
+impl LeaseGuard {
     /// Which operation this is.
     #[must_use]
     pub fn operation(&self) -> String {

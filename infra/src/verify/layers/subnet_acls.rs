@@ -1,4 +1,4 @@
-//! The cluster's two network ACLs as they are and as they are wanted, and what has to cross them.
+//! The cluster's two network ACLs as they are and as they are desired, and what has to cross them.
 //!
 //! A set is cut down to what can reach the list at all: packets that stay inside a subnet do not. On this side one
 //! address of each subnet stands for all, because entries know only the other side.
@@ -20,64 +20,64 @@ use packets::{Block, Packet, PacketSet};
 pub(crate) const SOMEBODY: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 
 /// Every direction.
-pub(crate) const WAYS: [Direction; 2] = [Direction::In, Direction::Out];
+pub(crate) const DIRECTIONS: [Direction; 2] = [Direction::In, Direction::Out];
 
 /// One of the two lists.
-pub(crate) struct Wall<'a> {
+pub(crate) struct SubnetAcl<'a> {
     pub(crate) side: Side,
     pub(crate) found: &'a Found,
     /// As it is.
     pub(crate) list: AccessList,
-    /// As it is wanted.
-    pub(crate) wanted: AccessList,
+    /// As it is desired.
+    pub(crate) desired: AccessList,
 }
 
 /// The lists that exist.
-pub(crate) fn walls<'a>(context: &Context<'a>, lookup: &Lookup<'a>) -> Vec<Wall<'a>> {
-    let wall = |side: Side| {
+pub(crate) fn subnet_acls<'a>(context: &Context<'a>, lookup: &Lookup<'a>) -> Vec<SubnetAcl<'a>> {
+    let acl = |side: Side| {
         let key = Key::new(Kind::NetworkAcl, side.role());
         let found = lookup.found(&key)?;
         let list = AccessList::seen(context.snapshot, &found.id)?;
-        let wanted = AccessList::wanted(context.wanted, &key);
-        Some(Wall { side, found, list, wanted })
+        let desired = AccessList::desired(context.desired, &key);
+        Some(SubnetAcl { side, found, list, desired })
     };
-    Side::BOTH.into_iter().filter_map(wall).collect()
+    Side::BOTH.into_iter().filter_map(acl).collect()
 }
 
-impl Wall<'_> {
-    /// Whether the entries that matter are the wanted ones, in the wanted order: then nothing has to be computed.
-    pub(crate) fn is_as_wanted(&self, direction: Direction) -> bool {
+impl SubnetAcl<'_> {
+    /// Whether the entries that matter are the desired ones, in the desired order: then nothing has to be computed.
+    pub(crate) fn is_as_desired(&self, direction: Direction) -> bool {
         let says = |list: &AccessList| -> Vec<(bool, PacketSet)> {
             list.lines(direction).iter().map(|line| (line.allow, line.packets.clone())).collect()
         };
-        says(&self.list) == says(&self.wanted)
+        says(&self.list) == says(&self.desired)
     }
 
-    /// What the wanted list lets pass and this one does not, of some packets.
+    /// What the desired list lets pass and this one does not, of some packets.
     pub(crate) fn missing(&self, direction: Direction, of: &PacketSet) -> PacketSet {
-        let needed = of.intersection(&self.wanted.admitted(direction));
+        let needed = of.intersection(&self.desired.admitted(direction));
         if needed.is_empty() { needed } else { needed.difference(&self.list.admitted(direction)) }
     }
 
-    /// What this list lets pass and the wanted one does not.
+    /// What this list lets pass and the desired one does not.
     pub(crate) fn extra(&self, network: &Network, direction: Direction) -> PacketSet {
         let admitted = self.list.admitted(direction).intersection(&crossing(network, self.side, direction));
-        admitted.difference(&self.wanted.admitted(direction))
+        admitted.difference(&self.desired.admitted(direction))
     }
 
-    /// Wanted entries that would have to be made or changed for some packets to pass.
-    pub(crate) fn mending(&self, lookup: &Lookup<'_>, direction: Direction, packets: &PacketSet) -> Vec<Key> {
-        let lines = self.wanted.lines(direction);
+    /// Desired entries that would have to be made or changed for some packets to pass.
+    pub(crate) fn repairing(&self, lookup: &Lookup<'_>, direction: Direction, packets: &PacketSet) -> Vec<Key> {
+        let lines = self.desired.lines(direction);
         let helps =
             |role: &str| lines.iter().any(|line| line.id == role && !line.packets.intersection(packets).is_empty());
-        let steps = lookup.mending(Kind::NetworkAclEntry).filter(|step| helps(&step.key.role));
+        let steps = lookup.repairing(Kind::NetworkAclEntry).filter(|step| helps(&step.key.role));
         steps.map(|step| step.key.clone()).collect()
     }
 
-    /// Wanted entries that are found under one of these ids and differ.
+    /// Desired entries that are found under one of these ids and differ.
     pub(crate) fn changed(&self, lookup: &Lookup<'_>, ids: &[String]) -> Vec<Key> {
         let keys = ids.iter().filter_map(|id| lookup.key(Kind::NetworkAclEntry, id));
-        keys.filter(|key| lookup.mends(key).is_some()).cloned().collect()
+        keys.filter(|key| lookup.repairs(key).is_some()).cloned().collect()
     }
 
     /// The entries that decide about a packet, or the list itself where none does.
@@ -140,8 +140,8 @@ pub(crate) struct Demand {
 pub(crate) fn demand(network: &Network, side: Side, direction: Direction) -> Demand {
     let (mut first, mut replies) = (Vec::new(), Vec::new());
     for flow in flows::all(network).iter().filter(|flow| flow.from.place != flow.to.place) {
-        for (way, packets, reply) in hops(network, flow, side) {
-            if way == direction {
+        for (crossing, packets, reply) in hops(network, flow, side) {
+            if crossing == direction {
                 if reply { &mut replies } else { &mut first }.push(packets);
             }
         }

@@ -1,4 +1,4 @@
-//! What is wanted, as far as the intent says: with what only the source knows, the account and the daemon's program.
+//! What is desired, as far as the intent says: with what only the source knows, the account and the daemon's program.
 //!
 //! cluster.yaml does not say which build of the daemon runs, and whoever verifies may have another one or none. If the
 //! source shows the program, machines are held against it; if not, the script they are started with is left open. So
@@ -20,18 +20,18 @@ pub(super) fn of(network: &Network, pinned: Option<&str>, snapshot: &Snapshot) -
     let account = snapshot.account().or_else(known);
     let account = account.unwrap_or_else(|| NO_ACCOUNT.to_owned());
     let program = snapshot.artifact_sha256();
-    let (is_told, has_program) = (account != NO_ACCOUNT, program.is_some());
+    let (is_reported, has_program) = (account != NO_ACCOUNT, program.is_some());
     let inputs = Inputs { account, artifact_sha256: program.unwrap_or_default() };
-    let mut wanted = desired::resources(network, &inputs);
-    wanted.retain(|resource| has_program || resource.key.kind != Kind::Object);
-    if !is_told || !has_program {
-        leave_script_open(&mut wanted, &snapshot.observed);
+    let mut desired = desired::resources(network, &inputs);
+    desired.retain(|resource| has_program || resource.key.kind != Kind::Object);
+    if !is_reported || !has_program {
+        leave_script_open(&mut desired, &snapshot.observed);
     }
-    wanted
+    desired
 }
 
-fn leave_script_open(wanted: &mut [Resource], observed: &Observed) {
-    for resource in wanted {
+fn leave_script_open(desired: &mut [Resource], observed: &Observed) {
+    for resource in desired {
         let role = &resource.key.role;
         let Spec::Instance(instance) = &mut resource.spec else { continue };
         let found = observed.of(Kind::Instance).find(|found| found.tags.get(ROLE_TAG) == Some(role));
@@ -80,7 +80,7 @@ mod tests {
             if let (true, Source::Live { account, .. }) = (hidden, &mut snapshot.source) {
                 NO_ACCOUNT.clone_into(account);
             }
-            let wanted = of(&network, None, &snapshot);
+            let desired = of(&network, None, &snapshot);
             let digests = |resources: Vec<&Spec>| -> Vec<String> {
                 let digest = |spec: &Spec| match spec {
                     Spec::Instance(instance) => Some(instance.user_data_digest.clone()),
@@ -90,12 +90,12 @@ mod tests {
             };
             let found = digests(snapshot.observed.found.iter().map(|one| &one.spec).collect());
             assert_eq!(
-                digests(wanted.iter().map(|one| &one.spec).collect()),
+                digests(desired.iter().map(|one| &one.spec).collect()),
                 found,
                 "artifact {artifact}, hidden {hidden}"
             );
             assert_eq!(found.len(), network.nodes().len());
-            assert_eq!(wanted.iter().any(|one| one.key.kind == Kind::Object), artifact);
+            assert_eq!(desired.iter().any(|one| one.key.kind == Kind::Object), artifact);
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Machines and their disks, as Terraform says them.
+//! Instances and their disks, as Terraform says them.
 //!
-//! A plan does not say whether a machine will run: it does. The subnet of a machine whose reference cannot be followed
+//! A plan does not say whether an instance will run: it does. The subnet of an instance whose reference cannot be followed
 //! is the one that holds its fixed address, since the cloud takes no other.
 
 use std::net::Ipv4Addr;
@@ -12,7 +12,7 @@ use super::document::Item;
 use super::reader::{GROUP, Reader, SUBNET};
 use crate::resource::{Instance, Kind, Reference, Spec, Volume, VolumeAttachment};
 
-/// Names the digest of what the machine does at its first start.
+/// Names the digest of what the instance does at its first start.
 const USER_DATA_TAG: &str = "kvstore:user-data";
 
 pub(super) fn volume<'a>(reader: &mut Reader<'a>, item: &'a Item) {

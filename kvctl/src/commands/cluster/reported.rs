@@ -43,15 +43,15 @@ fn clocks<'a>(answered: impl Iterator<Item = (&'a NodeName, &'a ClusterDocument)
             apart = apart.max(clock.ahead_micros.unsigned_abs().saturating_sub(clock.uncertainty_micros));
         }
     }
-    let told = wrong.iter().map(|(node, (teller, ahead))| {
+    let reported = wrong.iter().map(|(node, (teller, ahead))| {
         let side = if *ahead < 0 { "behind" } else { "ahead of" };
         format!("that of {node} is {} ms {side} that of {teller}", ahead.unsigned_abs() / 1000)
     });
-    let told: Vec<String> = told.collect();
+    let reported: Vec<String> = reported.collect();
     let fix =
         "set it, and have chrony or systemd-timesyncd keep it right; until then such a node refuses writes with a ttl";
-    match (told.is_empty(), apart > kvnode::protocol::stamp::CLOCK_BOUND) {
-        (false, _) => Check::new("clocks", Grade::Fail, told.join("; ")).fix(fix),
+    match (reported.is_empty(), apart > kvnode::protocol::stamp::CLOCK_BOUND) {
+        (false, _) => Check::new("clocks", Grade::Fail, reported.join("; ")).fix(fix),
         (true, true) => {
             let found = format!("up to {} ms apart, and too few to tell whose is wrong", apart / 1000);
             Check::new("clocks", Grade::Warning, found).fix("have chrony or systemd-timesyncd keep them right")
@@ -86,7 +86,7 @@ mod tests {
         view
     }
 
-    fn told(views: Vec<Option<ClusterDocument>>) -> String {
+    fn reported(views: Vec<Option<ClusterDocument>>) -> String {
         let names = ["a1", "b1", "c1"].map(|name| name.parse().expect("a name"));
         let views: Vec<_> = names.into_iter().zip(views).collect();
         let lines = checks(&views).into_iter().map(|one| format!("{:?} {}: {}", one.grade, one.check, one.found));
@@ -97,21 +97,21 @@ mod tests {
     fn stores_and_clocks_are_judged_by_what_the_nodes_say() {
         let hour = 3_600_000_000;
         let same = [("a1", 0, false), ("b1", 90, false)];
-        insta::assert_snapshot!(told(vec![Some(view(&same, None)), Some(view(&[], None)), None]), @r"
+        insta::assert_snapshot!(reported(vec![Some(view(&same, None)), Some(view(&[], None)), None]), @r"
         Ok stores: no node had to put its store aside
         Ok clocks: the nodes show the same time
         ");
         let off = [("a1", 0, false), ("b1", hour, true), ("c1", 0, false)];
         let own = [("a1", -hour, false), ("b1", 0, true), ("c1", -hour, false)];
-        insta::assert_snapshot!(told(vec![Some(view(&off, None)), Some(view(&own, Some("it was put aside")))]), @r"
+        insta::assert_snapshot!(reported(vec![Some(view(&off, None)), Some(view(&own, Some("it was put aside")))]), @r"
         Fail stores: b1: it was put aside
         Fail clocks: that of b1 is 3600000 ms ahead of that of a1
         ");
-        insta::assert_snapshot!(told(vec![Some(view(&[("b1", -hour, false)], None))]), @r"
+        insta::assert_snapshot!(reported(vec![Some(view(&[("b1", -hour, false)], None))]), @r"
         Ok stores: no node had to put its store aside
         Warning clocks: up to 3599999 ms apart, and too few to tell whose is wrong
         ");
-        insta::assert_snapshot!(told(vec![None]), @r"
+        insta::assert_snapshot!(reported(vec![None]), @r"
         Unknown stores: no node answers
         Unknown clocks: no node answers
         ");

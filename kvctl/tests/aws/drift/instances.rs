@@ -1,10 +1,10 @@
-//! Edits of the machines and their disks. Whatever happens, a disk that may hold data is never replaced.
+//! Edits of the instances and their disks. Whatever happens, a disk that may hold data is never replaced.
 
 use super::Call::{Ec2, Wait};
 use super::{Edit, check_all};
 
 #[test]
-fn edits_of_machines_are_planned_back() {
+fn edits_of_instances_are_planned_back() {
     check_all(&EDITS);
 }
 

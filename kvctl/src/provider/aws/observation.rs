@@ -11,45 +11,45 @@ use infra::resource::{Reference, Spec};
 use infra::topology::{NodeName, ZoneName};
 use kvnode::api::types::{ClusterDocument, LeaseDocument, PartitionsDocument, Problem};
 
-use super::agents::{Mute, Told};
-use super::errand::Answer;
+use super::agents::{Mute, Reported};
+use super::remote_command::Answer;
 use crate::provider::nodes::lease::Vote;
 use crate::provider::nodes::report::{self, Answers};
 use crate::rolling::observation::{Balanced, Report, Ring, Seen};
 
-/// Where machines stand with the load balancer, by the ids of their instances; none without one.
+/// Where instances stand with the load balancer, by the ids of their instances; none without one.
 pub(super) type Balance = Option<BTreeMap<String, Balanced>>;
 
 /// What is seen of each node.
 pub(super) fn seen(
-    told: BTreeMap<NodeName, Result<Told, Mute>>,
+    reported: BTreeMap<NodeName, Result<Reported, Mute>>,
     balance: &Result<Balance, Failure>,
-    machines: &BTreeMap<NodeName, Option<String>>,
+    instances: &BTreeMap<NodeName, Option<String>>,
 ) -> BTreeMap<NodeName, Seen> {
     // Clocks are compared with the true time if all can be, else with ours: two measures would tell of a difference
     // where there is none.
-    let watched = told.values().flatten().all(|told| told.correction.is_some());
-    let one = |(name, told): (NodeName, Result<Told, Mute>)| {
-        let report = told.map_err(|mute| mute.to_string()).and_then(|told| report(&told, watched));
-        let machine = machines.get(&name).and_then(Option::as_ref);
+    let watched = reported.values().flatten().all(|reported| reported.correction.is_some());
+    let one = |(name, reported): (NodeName, Result<Reported, Mute>)| {
+        let report = reported.map_err(|mute| mute.to_string()).and_then(|reported| report(&reported, watched));
+        let instance = instances.get(&name).and_then(Option::as_ref);
         let seen = match (report, balance) {
             (Err(why), _) => Seen::Silent { why },
             (Ok(_), Err(failure)) => Seen::Silent { why: format!("nobody tells of the load balancer: {failure}") },
             (Ok(report), Ok(balance)) => {
                 let place =
-                    |balance: &BTreeMap<String, Balanced>| machine.and_then(|machine| balance.get(machine)).cloned();
+                    |balance: &BTreeMap<String, Balanced>| instance.and_then(|instance| balance.get(instance)).cloned();
                 let balancer = balance.as_ref().map(|balance| place(balance).unwrap_or(Balanced::Out));
                 Seen::Answers(Box::new(Report { balancer, ..report }))
             }
         };
         (name, seen)
     };
-    told.into_iter().map(one).collect()
+    reported.into_iter().map(one).collect()
 }
 
 /// Answers to `/v1/cluster`, `/readyz?verbose` and `/metrics`.
-fn report(told: &Told, watched: bool) -> Result<Report, String> {
-    let [cluster, readyz, metrics] = told.answers.as_slice() else {
+fn report(reported: &Reported, watched: bool) -> Result<Report, String> {
+    let [cluster, readyz, metrics] = reported.answers.as_slice() else {
         return Err("it answered something else than it was asked".to_owned());
     };
     if let Some(refused) = [cluster, metrics].into_iter().find(|answer| answer.status != 200) {
@@ -57,18 +57,18 @@ fn report(told: &Told, watched: bool) -> Result<Report, String> {
     }
     let document: ClusterDocument =
         serde_json::from_slice(&cluster.body).map_err(|error| format!("its answer cannot be read: {error}"))?;
-    let asked = match told.correction {
+    let asked = match reported.correction {
         Some(correction) if watched => correction.apply(cluster.asked),
-        _ => told.asked,
+        _ => reported.asked,
     };
     let (readyz, metrics) = (readyz.text(), metrics.text());
     Ok(report::report(&Answers { cluster: &document, readyz: &readyz, metrics: &metrics, asked }))
 }
 
-/// The machine of a target, and where it stands.
+/// The instance of a target, and where it stands.
 pub(super) fn target(found: &Found) -> Option<(String, Balanced)> {
     let Spec::TargetRegistration(registration) = &found.spec else { return None };
-    let Reference::Id(machine) = &registration.instance else { return None };
+    let Reference::Id(instance) = &registration.instance else { return None };
     let balanced = match &found.condition {
         Condition::Ready => Balanced::InService,
         Condition::Deleting { .. } => Balanced::Draining,
@@ -77,7 +77,7 @@ pub(super) fn target(found: &Found) -> Option<(String, Balanced)> {
             Balanced::Unhealthy { why: why.clone() }
         }
     };
-    Some((machine.clone(), balanced))
+    Some((instance.clone(), balanced))
 }
 
 /// The epoch that a node has, with its hash; none if it has none or is silent.
@@ -89,8 +89,8 @@ pub(super) fn epoch<'a>((name, (_, seen)): (&'a NodeName, &(ZoneName, Seen))) ->
 }
 
 /// The answer to `/v1/partitions`.
-pub(super) fn ring(told: &Told) -> Option<Ring> {
-    let answer = told.answers.first().filter(|answer| answer.status == 200)?;
+pub(super) fn ring(reported: &Reported) -> Option<Ring> {
+    let answer = reported.answers.first().filter(|answer| answer.status == 200)?;
     report::ring(&serde_json::from_slice::<PartitionsDocument>(&answer.body).ok()?)
 }
 
@@ -104,9 +104,9 @@ pub(super) fn refusal(answer: &Answer) -> String {
 }
 
 /// The answer to the wish for a lease.
-pub(super) fn vote(told: Result<Told, Mute>) -> Vote {
-    let answer = match told {
-        Ok(told) => told.answers.into_iter().next(),
+pub(super) fn vote(reported: Result<Reported, Mute>) -> Vote {
+    let answer = match reported {
+        Ok(reported) => reported.answers.into_iter().next(),
         Err(mute) => return Vote::Silent { why: mute.to_string() },
     };
     let Some(answer) = answer else { return Vote::Silent { why: "it answered nothing".to_owned() } };
@@ -134,9 +134,9 @@ mod tests {
         Answer { status, asked: Asked { sent: 50, answered: 70 }, body: body.as_bytes().to_vec() }
     }
 
-    fn told(answers: &[(u16, &str)]) -> Result<Told, Mute> {
+    fn reported(answers: &[(u16, &str)]) -> Result<Reported, Mute> {
         let answers = answers.iter().map(|(status, body)| answer(*status, body)).collect();
-        Ok(Told { answers, correction: None, asked: Asked { sent: 0, answered: 100 } })
+        Ok(Reported { answers, correction: None, asked: Asked { sent: 0, answered: 100 } })
     }
 
     const CLUSTER: &str = r#"{"epoch":3,"epoch_hash":"beef","replicas":3,"partitions":8,
@@ -146,15 +146,15 @@ mod tests {
 
     #[test]
     fn a_node_is_what_it_answers_and_what_the_load_balancer_says() {
-        let machines: BTreeMap<NodeName, Option<String>> =
+        let instances: BTreeMap<NodeName, Option<String>> =
             [("a1", "i-1"), ("b1", "i-2"), ("c1", "i-3")].map(|(node, id)| (name(node), Some(id.to_owned()))).into();
         let good = [(200, CLUSTER), (200, "ok"), (200, "")];
         let all = || {
             let silent = [(0, "refused; kvnode.service is failed"), (0, ""), (0, "")];
-            [(name("a1"), told(&good)), (name("b1"), told(&good)), (name("c1"), told(&silent))].into()
+            [(name("a1"), reported(&good)), (name("b1"), reported(&good)), (name("c1"), reported(&silent))].into()
         };
         let balance = Ok(Some([("i-1".to_owned(), Balanced::InService)].into()));
-        let looked = seen(all(), &balance, &machines);
+        let looked = seen(all(), &balance, &instances);
         let balancer = |node: &str| match &looked[&name(node)] {
             Seen::Answers(report) => Ok((report.balancer.clone(), report.clock.map(|clock| clock.micros))),
             Seen::Silent { why } => Err(why.clone()),
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(balancer("c1"), Err("refused; kvnode.service is failed".to_owned()));
         let (action, code, message) = ("elb:Describe".to_owned(), "Throttling".to_owned(), "no".to_owned());
         let unseen = Err(Failure { action, code, message, class: Class::Throttled });
-        let looked = seen(all(), &unseen, &machines);
+        let looked = seen(all(), &unseen, &instances);
         assert!(looked.values().all(|seen| matches!(seen, Seen::Silent { .. })), "nobody knows where requests go");
     }
 
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_the_wish_for_a_lease_are_votes() {
+    fn answers_to_the_options_for_a_lease_are_votes() {
         let document = |granted: bool| format!(r#"{{"granted":{granted},"id":"1","holder":"ann","until":"noon"}}"#);
         let held = Vote::Held { holder: "ann".to_owned(), until: "noon".to_owned() };
         for (status, body, expected) in [
@@ -194,7 +194,7 @@ mod tests {
             (404, String::new(), Vote::Unaware),
             (503, String::new(), Vote::Silent { why: "HTTP status 503".to_owned() }),
         ] {
-            assert_eq!(vote(told(&[(status, body.as_str())])), expected);
+            assert_eq!(vote(reported(&[(status, body.as_str())])), expected);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The machines of a cluster in AWS for whoever does not roll them: changed credentials are taken up there, logs are read,
+//! The instances of a cluster in AWS for whoever does not roll them: changed credentials are taken up there, logs are read,
 //! sessions begun.
 //!
-//! Which they are is asked from AWS; what is done there, and how it is told, is known to `agents` and `errand`. The agent of
-//! a machine that has just started is awaited for a while.
+//! Which they are is asked from AWS; what is done there, and how it is told, is known to `agents` and `remote_command`. The agent of
+//! an instance that has just started is awaited for a while.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,25 +10,25 @@ use std::time::Duration;
 use infra::apply::Clock;
 use infra::network::Network;
 use infra::observed::{Condition, Found, Observed};
-use infra::provider::aws::{Aws, ScriptError, Session, SessionWish, is_not_connected};
+use infra::provider::aws::{Aws, ScriptError, Session, SessionOptions, is_not_connected};
 use infra::provider::{Class, Failure};
 use infra::resource::{Kind, Resource};
 use infra::topology::NodeName;
 
 use super::agents::{Agents, Mute};
 use super::clock::RunClock;
-use super::errand::Changed;
+use super::remote_command::Changed;
 
 /// Ids of instances; none for a node without one.
 pub(super) type Ids = BTreeMap<NodeName, Option<String>>;
 
-/// How long an agent is awaited: it registers within half a minute after the start of its machine.
+/// How long an agent is awaited: it registers within half a minute after the start of its instance.
 const PATIENCE: Duration = Duration::from_secs(40);
 /// Time between two tries.
 const AGAIN: Duration = Duration::from_secs(4);
 
-/// The machines that are there.
-pub struct Machines<'a> {
+/// The instances that are there.
+pub struct InstanceList<'a> {
     cloud: &'a Aws,
     ids: Ids,
     haste: f64,
@@ -36,17 +36,17 @@ pub struct Machines<'a> {
     parameters: String,
 }
 
-/// What a machine did.
+/// What an instance did.
 pub enum Done {
     /// Its node runs with what was changed.
     Runs,
-    /// Its node does not run, and will start with it; or there is no machine, and a new one reads it.
+    /// Its node does not run, and will start with it; or there is no instance, and a new one reads it.
     Later,
     /// It has what it had.
     Missed(Silent),
 }
 
-/// Why a machine did not do what it was asked.
+/// Why an instance did not do what it was asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Silent {
     /// In words.
@@ -64,25 +64,25 @@ impl From<&Mute> for Silent {
 impl From<&Failure> for Silent {
     fn from(failure: &Failure) -> Self {
         match is_not_connected(failure) {
-            true => Self { why: "no agent answers on its machine".to_owned(), agentless: true },
+            true => Self { why: "no agent answers on its instance".to_owned(), agentless: true },
             false => Self { why: failure.to_string(), agentless: false },
         }
     }
 }
 
-impl<'a> Machines<'a> {
+impl<'a> InstanceList<'a> {
     /// Finds them. `haste` is how many times faster waits pass; 1 but in tests.
     ///
     /// # Errors
     /// AWS cannot be asked; nothing was changed.
-    pub async fn find(cloud: &'a Aws, network: &Network, wanted: &[Resource], haste: f64) -> Result<Self, Failure> {
-        let seen = look(cloud, &[Kind::Instance], network, wanted).await?;
+    pub async fn find(cloud: &'a Aws, network: &Network, desired: &[Resource], haste: f64) -> Result<Self, Failure> {
+        let seen = observe(cloud, &[Kind::Instance], network, desired).await?;
         let parameters = network.parameter("").trim_end_matches('/').to_owned();
         Ok(Self { cloud, ids: ids(&seen, network), haste, parameters })
     }
 
     fn agents(&self) -> Agents<'_> {
-        Agents { clients: self.cloud.clients(), machines: &self.ids }
+        Agents { clients: self.cloud.clients(), instances: &self.ids }
     }
 
     /// Has all nodes take up the list of tokens.
@@ -105,15 +105,15 @@ impl<'a> Machines<'a> {
         journals.into_iter().map(|(node, text)| (node, text.map_err(|mute| Silent::from(&mute)))).collect()
     }
 
-    /// Begins a session with the machine of a node.
+    /// Begins a session with the instance of a node.
     ///
     /// # Errors
     /// There is none, or no agent answers there.
-    pub async fn begin_session(&self, node: &NodeName, wish: SessionWish) -> Result<Session, Silent> {
-        let Some(machine) = self.ids.get(node).cloned().flatten() else { return Err((&Mute::NoMachine).into()) };
+    pub async fn begin_session(&self, node: &NodeName, options: SessionOptions) -> Result<Session, Silent> {
+        let Some(instance) = self.ids.get(node).cloned().flatten() else { return Err((&Mute::NoInstance).into()) };
         let clock = RunClock::start(self.haste);
         loop {
-            match self.cloud.clients().begin_session(&machine, wish).await {
+            match self.cloud.clients().begin_session(&instance, options).await {
                 Err(failure) if is_not_connected(&failure) && clock.now() < PATIENCE => clock.sleep(AGAIN).await,
                 session => return session.map_err(|failure| Silent::from(&failure)),
             }
@@ -126,14 +126,14 @@ impl<'a> Machines<'a> {
         nodes: &[NodeName],
         ask: impl AsyncFn(&[NodeName]) -> BTreeMap<NodeName, Result<T, Mute>>,
     ) -> BTreeMap<NodeName, Result<T, Mute>> {
-        let (clock, mut left, mut told) = (RunClock::start(self.haste), nodes.to_vec(), BTreeMap::new());
+        let (clock, mut left, mut reported) = (RunClock::start(self.haste), nodes.to_vec(), BTreeMap::new());
         loop {
-            told.append(&mut ask(&left).await);
+            reported.append(&mut ask(&left).await);
             left.retain(|node| {
-                told.get(node).is_some_and(|one| one.as_ref().is_err_and(|mute| Silent::from(mute).agentless))
+                reported.get(node).is_some_and(|one| one.as_ref().is_err_and(|mute| Silent::from(mute).agentless))
             });
             if left.is_empty() || clock.now() >= PATIENCE {
-                return told;
+                return reported;
             }
             clock.sleep(AGAIN).await;
         }
@@ -143,20 +143,20 @@ impl<'a> Machines<'a> {
 fn done(taken: BTreeMap<NodeName, Result<bool, Mute>>) -> BTreeMap<NodeName, Done> {
     let one = |taken| match taken {
         Ok(true) => Done::Runs,
-        Ok(false) | Err(Mute::NoMachine) => Done::Later,
+        Ok(false) | Err(Mute::NoInstance) => Done::Later,
         Err(mute) => Done::Missed(Silent::from(&mute)),
     };
     taken.into_iter().map(|(node, taken)| (node, one(taken))).collect()
 }
 
 /// Looks at some kinds alone.
-pub(super) async fn look(
+pub(super) async fn observe(
     cloud: &Aws,
     kinds: &[Kind],
     network: &Network,
-    wanted: &[Resource],
+    desired: &[Resource],
 ) -> Result<Observed, Failure> {
-    let seen = cloud.observe_only(kinds, network.cluster(), wanted).await?;
+    let seen = cloud.observe_only(kinds, network.cluster(), desired).await?;
     match seen.unseen.first() {
         Some(unseen) => {
             let (action, message) = (unseen.action.clone(), unseen.reason.clone());
@@ -166,12 +166,12 @@ pub(super) async fn look(
     }
 }
 
-/// Which machine each node has.
+/// Which instance each node has.
 pub(super) fn ids(seen: &Observed, network: &Network) -> Ids {
     let lives = |found: &&Found| !matches!(found.condition, Condition::Deleting { .. } | Condition::Gone);
-    let machine = |node: &NodeName| {
+    let instance = |node: &NodeName| {
         let mut instances = seen.of(Kind::Instance).filter(lives);
         instances.find(|found| found.role() == Some(node.as_str())).map(|found| found.id.clone())
     };
-    network.nodes().iter().map(|node| (node.name.clone(), machine(&node.name))).collect()
+    network.nodes().iter().map(|node| (node.name.clone(), instance(&node.name))).collect()
 }

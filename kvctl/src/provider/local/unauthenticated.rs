@@ -36,22 +36,29 @@ const TLS_ALERT: u8 = 0x15;
 /// Dials every port of every node in every way.
 pub async fn dial(folder: &Folder, topology: &Topology) -> Vec<Dial> {
     let clients = Clients::new(folder, topology).ok();
-    let stranger = stranger(folder);
+    let unauthenticated = unauthenticated(folder);
     let dials = topology.nodes().iter().flat_map(|node| Probe::ALL.map(|probe| (node, probe)));
     let dials = dials.map(|(node, probe)| {
         let client = clients.as_ref().and_then(|clients| clients.of(&node.name));
-        let stranger = stranger.clone();
-        async move { Dial { node: node.name.to_string(), probe, answer: answer(node, probe, client, stranger).await } }
+        let unauthenticated = unauthenticated.clone();
+        async move {
+            Dial { node: node.name.to_string(), probe, answer: answer(node, probe, client, unauthenticated).await }
+        }
     });
     join_all(dials).await
 }
 
-async fn answer(node: &Node, probe: Probe, client: Option<&Client>, stranger: Result<TlsConnector, String>) -> Answer {
+async fn answer(
+    node: &Node,
+    probe: Probe,
+    client: Option<&Client>,
+    unauthenticated: Result<TlsConnector, String>,
+) -> Answer {
     match probe {
         Probe::ApiOverTls => over_tls(client).await,
         Probe::ApiInPlainText => in_plain_text(node.api).await,
         Probe::PeerInPlainText => in_plain_text(node.peer).await,
-        Probe::PeerWithoutCertificate => match stranger {
+        Probe::PeerWithoutCertificate => match unauthenticated {
             Ok(connector) => without_certificate(node.peer, &connector).await,
             Err(why) => Answer::Failed(why),
         },
@@ -60,7 +67,7 @@ async fn answer(node: &Node, probe: Probe, client: Option<&Client>, stranger: Re
 }
 
 /// TLS that trusts the cluster's authority and has no certificate of its own.
-fn stranger(folder: &Folder) -> Result<TlsConnector, String> {
+fn unauthenticated(folder: &Folder) -> Result<TlsConnector, String> {
     let path = secrets::ca_file(folder);
     let pem = read_bounded(&path, MAX_SECRET).map_err(|error| error.to_string())?.unwrap_or_default();
     let mut roots = rustls::RootCertStore::empty();
@@ -187,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_in_plain_text_is_told_from_a_refusal() {
+    async fn an_answer_in_plain_text_is_reported_from_a_refusal() {
         assert_eq!(in_plain_text(server(b"HTTP/1.1 200 OK\r\n\r\n")).await, Answer::Served);
         assert_eq!(in_plain_text(server(&[TLS_ALERT, 3, 3])).await, Answer::Refused("it wants TLS".to_owned()));
         let ended = in_plain_text(server(b"")).await;

@@ -1,4 +1,4 @@
-//! Machines that run, for the tests that need nodes: `emulator/strict/stand_ins.py` says what of them is real.
+//! Instances that run, for the tests that need nodes: `emulator/strict/stand_ins.py` says what of them is real.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::emulator::{self, left_out};
 use crate::harness::Bed;
 
-/// Longest wait for the first start of all nodes: a second or two on an idle machine.
+/// Longest wait for the first start of all nodes: a second or two on an idle instance.
 const LONG: Duration = Duration::from_secs(240);
 
 /// A program that is sent in no time and becomes the daemon.
@@ -58,7 +58,7 @@ pub(crate) fn in_service(client: Client) -> usize {
     health.body.matches("<State>healthy</State>").count()
 }
 
-/// One machine, as its disk has it.
+/// One instance, as its disk has it.
 pub(crate) struct Machine(PathBuf);
 
 impl Machine {
@@ -78,22 +78,22 @@ impl Machine {
     }
 }
 
-/// Starts all machines and waits until the load balancer finds their nodes healthy.
+/// Starts all instances and waits until the load balancer finds their nodes healthy.
 pub(crate) fn boot(bed: &Bed) {
     bed.client().boot(&bed.file("machines").display().to_string());
     let deadline = clock::monotonic_now() + LONG;
     while in_service(bed.client()) < 3 {
-        assert!(clock::monotonic_now() < deadline, "{}", told(bed));
+        assert!(clock::monotonic_now() < deadline, "{}", reported(bed));
         clock::pause_thread(Duration::from_millis(200));
     }
 }
 
-/// What the machines said, for a failure.
-pub(crate) fn told(bed: &Bed) -> String {
+/// What the instances said, for a failure.
+pub(crate) fn reported(bed: &Bed) -> String {
     let tail = |text: String| text.lines().rev().take(8).map(str::to_owned).collect::<Vec<_>>().join("\n");
     let read =
-        |machine: &Machine, file: &str| std::fs::read_to_string(machine.0.join(file)).map(tail).unwrap_or_default();
+        |instance: &Machine, file: &str| std::fs::read_to_string(instance.0.join(file)).map(tail).unwrap_or_default();
     let logs =
-        Machine::all(bed).into_iter().map(|machine| read(&machine, "first-start") + "\n" + &read(&machine, "log"));
+        Machine::all(bed).into_iter().map(|instance| read(&instance, "first-start") + "\n" + &read(&instance, "log"));
     logs.collect::<Vec<_>>().join("\n\n")
 }
