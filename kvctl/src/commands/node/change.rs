@@ -11,7 +11,7 @@ use kvnode::client::Client;
 use kvnode::runtime::clock;
 use serde::Serialize;
 
-use crate::commands::ring::change::{Watch, in_words, refused};
+use crate::commands::ring::change::{Watch, in_words, refused_with_ring};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -132,7 +132,10 @@ async fn change(
     done: &str,
 ) -> Result<Exit, CommandError> {
     let asked = RingChangeRequest { accept_risk: how.accept_risk, ..request };
-    let would = client.change_ring(&RingChangeRequest { dry_run: true, ..asked.clone() }).await.map_err(refused)?;
+    let would = match client.change_ring(&RingChangeRequest { dry_run: true, ..asked.clone() }).await {
+        Ok(would) => would,
+        Err(error) => return Err(refused_with_ring(client, error).await),
+    };
     let ring = client.ring().await?;
     let is_moving = ring.change.as_ref().is_some_and(|change| !change.held);
     if how.dry_run {

@@ -43,7 +43,7 @@ impl Watch<'_> {
                 Err(error) if may_pass(&error) && clock::monotonic_now() < patience => {
                     task.waiting(&error.problem().map_or_else(|| error.to_string(), |problem| problem.detail.clone()));
                 }
-                Err(error) => return Err(refused(error)),
+                Err(error) => return Err(refused_with_ring(self.client, error).await),
             }
             clock::sleep(POLL).await;
         }
@@ -153,7 +153,17 @@ fn may_pass(error: &client::Error) -> bool {
     }
 }
 
-/// The refusal of a change as a command's error: whoever lost against another operator sees the ring that won.
+/// As [`refused`], with the ring as it is now: whoever lost against another operator sees the one that won.
+pub(crate) async fn refused_with_ring(client: &Client, error: client::Error) -> CommandError {
+    let is_conflict = error.problem().is_some_and(|problem| matches!(kind(problem), "ring-moved-on" | "ring-conflict"));
+    let ring = if is_conflict { client.ring().await.ok() } else { None };
+    let Some(ring) = ring else { return refused(error) };
+    let held: Vec<String> = ring.nodes.iter().map(|node| format!("{} {}", node.name, node.partitions)).collect();
+    let refusal = refused(error).hint(format!("partitions in epoch {}: {}", ring.epoch, held.join(", ")));
+    ring.change.iter().flat_map(super::change_in_words).fold(refusal, CommandError::hint)
+}
+
+/// The refusal of a change as a command's error.
 pub(crate) fn refused(error: client::Error) -> CommandError {
     let Some(problem) = error.problem() else { return error.into() };
     let refusal = |message: String| CommandError::new(Exit::Refused, message).hint("nothing was changed");

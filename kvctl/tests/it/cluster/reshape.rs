@@ -119,3 +119,25 @@ fn a_node_leaves_and_another_takes_a_place() {
     assert!(local.exits(13, "node decommission c2").contains("--accept-risk"));
     assert_eq!(shares(&local), named(&nodes), "nothing was changed");
 }
+
+#[test]
+fn of_two_operators_at_once_one_wins_and_the_other_sees_the_ring() {
+    let local = Local::of_six();
+    // A busy machine may let one of them end before the other begins.
+    for (verb, then) in [("drain", 0), ("undrain", 128)].repeat(3) {
+        let start = |node| {
+            let mut command = local.command(&format!("node {verb} {node}"));
+            (node, command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it runs"))
+        };
+        let ended = ["a2", "b2"].map(start).map(|(node, child)| (node, child.wait_with_output().expect("it ends")));
+        let (won, lost): (Vec<_>, Vec<_>) = ended.iter().partition(|(_, output)| output.status.success());
+        let Some((loser, output)) = lost.first() else { continue };
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!((won.len(), output.status.code()), (1, Some(13)), "{said}");
+        assert!(said.contains("partitions in epoch"), "{said}");
+        let (expected, shares) = (named(&[(won[0].0, then), (loser, 128 - then)]), shares(&local));
+        assert!(expected.iter().all(|share| shares.contains(share)), "{shares:?}");
+        return;
+    }
+    panic!("they never met");
+}
