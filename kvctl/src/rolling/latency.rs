@@ -1,7 +1,7 @@
 //! What clients notice: how long their requests take and how many fail, between two observations.
 //!
-//! Nodes count since their start, so two observations give what happened between them, and a restarted node counts from zero.
-//! Too few requests tell nothing, and that is said instead of a number.
+//! Nodes count since their start, so two observations give what happened between them, and a restarted node counts from
+//! zero. Too few requests tell nothing, and that is said instead of a number.
 
 use std::collections::BTreeMap;
 

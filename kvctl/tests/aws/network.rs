@@ -24,8 +24,8 @@ fn up_gives_the_reference_network_and_nothing_else() {
     assert_tags(&census);
 }
 
-/// Every resource that can carry tags carries these, and nothing else but an instance's digest of its user data and the address
-/// that may read a key.
+/// Every resource that can carry tags carries these, and nothing else but an instance's digest of its user data and the
+/// address that may read a key.
 fn assert_tags(census: &Census) {
     let common = [
         ("Environment", "dev"),

@@ -1,7 +1,7 @@
 //! `kvctl top`: how the cluster does and what it is asked, looked at again and again.
 //!
-//! The verdict is that of `cluster status`; rates come from what the nodes had counted at two observations. On a terminal each
-//! picture takes the place of the one before. While no node answers it goes on asking and says so.
+//! The verdict is that of `cluster status`; rates come from what the nodes had counted at two observations. On a
+//! terminal each picture takes the place of the one before. While no node answers it goes on asking and says so.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

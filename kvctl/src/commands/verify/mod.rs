@@ -1,7 +1,8 @@
 //! `kvctl verify`: whether what exists is as intended, with evidence. The verdict comes first.
 //!
 //! `source` finds out what is looked at, `machine` looks at a cluster of this machine, `acceptance` applies thresholds
-//! and consent, `desired` says what the intent comes to, `answer` writes it down, `watch` looks again. The judging is `infra::verify`'s; nothing is changed.
+//! and consent, `desired` says what the intent comes to, `answer` writes it down, `watch` looks again. The judging is
+//! `infra::verify`'s; nothing is changed.
 
 mod acceptance;
 mod answer;

@@ -1,6 +1,7 @@
 //! What is done to the service of one host in a roll: look what it runs, bring a program, change over and restart.
 //!
-//! Each is one remote command that may be repeated. Files take their places as a whole; the node is down only for its restart.
+//! Each is one remote command that may be repeated. Files take their places as a whole; the node is down only for its
+//! restart.
 
 use std::path::Path;
 use std::time::Duration;

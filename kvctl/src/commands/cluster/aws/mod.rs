@@ -1,5 +1,5 @@
-//! Commands on clusters in AWS. `target` finds out which one is meant, `observation` observes and plans, `carry_out` applies;
-//! each other file is one command.
+//! Commands on clusters in AWS. `target` finds out which one is meant, `observation` observes and plans, `carry_out`
+//! applies; each other file is one command.
 //!
 //! Decisions are `infra`'s. A cluster in AWS is told from a local one by `--provider`, by its file or by its context.
 

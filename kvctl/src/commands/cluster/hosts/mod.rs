@@ -1,5 +1,5 @@
-//! Commands on clusters on machines that exist. `target` finds out which one is meant, `observation` asks every host at once;
-//! each other file is one command.
+//! Commands on clusters on machines that exist. `target` finds out which one is meant, `observation` asks every host at
+//! once; each other file is one command.
 //!
 //! A machine is set up by Ansible (`playbooks/`). Who may be touched, in which order the cluster comes to serve and what
 //! is shown is here.
