@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_reported_from_the_words_around_them() {
+    fn commands_are_distinguished_from_the_words_around_them() {
         let check = |text: &str, expected: &[&str]| {
             let found: Vec<String> = find(text).into_iter().map(|found| text[found.place].to_owned()).collect();
             assert_eq!(found, expected, "{text}");

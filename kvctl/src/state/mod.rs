@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn the_second_kvctl_is_reported_of_the_first() {
+    fn the_second_kvctl_learns_of_the_first() {
         let temporary = tempfile::tempdir().expect("a folder");
         let folder = folder(&temporary);
         let lock = folder.prepare().expect("free");

@@ -308,7 +308,7 @@ fn open_gossip(world: &mut World) {
 }
 
 #[test]
-fn data_that_nobody_wants_is_reported_of_and_left() {
+fn data_that_nobody_wants_is_reported_and_left() {
     let desired = desired(small());
     let mut world = World::of(&desired);
     let volume =
@@ -331,7 +331,7 @@ fn data_that_nobody_wants_is_reported_of_and_left() {
 }
 
 #[test]
-fn differences_that_cannot_be_repaired_are_reported_of_and_left() {
+fn differences_that_cannot_be_repaired_are_reported_and_left() {
     let mut desired = desired(small());
     let mut world = World::of(&desired);
     if let Spec::Volume(volume) = &mut found(&mut world, Kind::Volume, "a1").spec {

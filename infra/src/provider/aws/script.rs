@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_without_an_agent_is_reported_from_a_cloud_that_refuses() {
+    fn an_instance_without_an_agent_is_distinguished_from_a_cloud_that_refuses() {
         let failure = |code: &str, class| Failure {
             action: SEND.to_owned(),
             code: code.to_owned(),

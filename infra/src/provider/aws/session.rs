@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_is_reported_what_was_asked_for() {
+    fn the_program_is_given_what_was_asked_for() {
         assert_eq!(request("i-1", SessionOptions::Shell).to_string(), r#"{"Target":"i-1"}"#);
         let port = SessionOptions::Port { host: [10, 0, 0, 11].into(), port: 8080 };
         assert_eq!(

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn handlers_are_reported_from_their_absence() {
+    fn handlers_are_distinguished_from_their_absence() {
         let mut child = Command::new("sleep").arg("60").spawn().expect("sleep runs");
         assert!(!catches(child.id(), Signal::SIGHUP));
         child.kill().expect("killed");

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_in_plain_text_is_reported_from_a_refusal() {
+    async fn an_answer_in_plain_text_is_distinguished_from_a_refusal() {
         assert_eq!(in_plain_text(server(b"HTTP/1.1 200 OK\r\n\r\n")).await, Answer::Served);
         assert_eq!(in_plain_text(server(&[TLS_ALERT, 3, 3])).await, Answer::Refused("it wants TLS".to_owned()));
         let ended = in_plain_text(server(b"")).await;

@@ -262,7 +262,7 @@ fn check_all(edits: &[Edit]) {
 }
 
 #[test]
-fn ids_are_reported_from_names() {
+fn ids_are_distinguished_from_names() {
     for (text, id) in [("sgr-0a1b2c3d4e5f60718", true), ("kvstore-dev", false), ("us-east-1a", false), ("a1", false)] {
         assert_eq!(looks_like_id(text), id, "{text}");
     }

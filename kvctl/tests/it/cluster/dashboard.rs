@@ -121,7 +121,7 @@ fn the_page_and_the_cluster_come_through_kvctl_and_nothing_else_does() {
 }
 
 #[test]
-fn a_terminal_is_reported_what_the_cluster_is_asked() {
+fn a_terminal_shows_what_the_cluster_is_asked() {
     let local = Local::started();
     let mut top =
         local.command("top -n 20 --interval 200ms -o jsonl").stdout(Stdio::piped()).spawn().expect("kvctl runs");
