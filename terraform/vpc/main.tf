@@ -43,6 +43,11 @@ resource "aws_subnet" "public" {
     Name           = "${var.name}-subnet-public-${each.key}"
     "kvstore:role" = "public-${each.key}"
   })
+
+  lifecycle {
+    # The load balancer must leave a subnet before that can be deleted. Without this Terraform tries it the other way round.
+    create_before_destroy = true
+  }
 }
 
 resource "aws_route_table" "public" {
