@@ -6,8 +6,8 @@
 #   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
-#   ring        every change of nodes under load and kills, damaged stores 40 kvnode/src/node, kvnode/src/server
-#   faults      twice ten minutes under faults, once with a million keys  28  kvnode, whatever orders, stores or moves
+#   ring        every change of nodes under load and kills, damaged stores 48 kvnode/src/node, kvnode/src/server
+#   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   upgrade     a roll from release 0.1.0 to this one and back             6  kvnode, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            25 infra/src/provider/aws
 #   terraform   terraform/ by hand, every way between the two engines       12  terraform, infra/src/terraform
