@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::observed::Found;
-use crate::plan::translate::translate;
 use crate::resource::{Field, Identity, Key, Kind, ROLE_TAG, Reference, Resource, Spec, Tags, Value};
 use crate::verify::terraform::{Details, Place, Reading};
 
@@ -166,7 +165,7 @@ impl<'a> Naming<'a> {
 
     /// What it says, with keys for ids.
     fn translated(&self, at: usize) -> Spec {
-        translate(&self.found[at].spec, &mut |kind, reference| match reference {
+        self.found[at].spec.translated(&mut |kind, reference| match reference {
             Reference::Id(id) => match self.by_id.get(&(kind, id.as_str())) {
                 Some(key) => Reference::Key(key.clone()),
                 None => reference.clone(),

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::compare::{differences, fits};
 use super::survey::{FoundAt, Survey};
-use super::translate::translate;
 use crate::observed::Condition;
 use crate::resource::{Identity, Key, Kind, Reference, Resource, Spec};
 
@@ -126,7 +125,7 @@ impl Matching {
 
     /// What it says, with the ids of kept resources as keys.
     pub(super) fn translated(&self, survey: &Survey<'_>, desired: &[Resource], at: FoundAt) -> Spec {
-        translate(&survey.found[at].spec, &mut |kind, reference| match survey
+        survey.found[at].spec.translated(&mut |kind, reference| match survey
             .find(kind, reference)
             .map(|named| self.standing[named])
         {

@@ -22,7 +22,6 @@ mod survey;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transition;
-pub(crate) mod translate;
 
 use std::collections::BTreeSet;
 

@@ -269,14 +269,14 @@ impl<'d, 'a> Graph<'d, 'a> {
     fn add_rules_first(&mut self) {
         let mut made: BTreeMap<DesiredAt, Vec<NodeAt>> = BTreeMap::new();
         for (at, resource) in self.decisions.desired.iter().enumerate().filter(|(at, _)| self.is_made_anew(*at)) {
-            if let (Some(parent), Some(step)) = (filter_of(&resource.spec), self.makes[at])
+            if let (Some(parent), Some(step)) = (resource.spec.filter(), self.makes[at])
                 && let Some(parent) = parent.key().and_then(|key| self.desired_at.get(key))
             {
                 made.entry(*parent).or_default().push(step);
             }
         }
         for (at, found) in self.decisions.survey.found.iter().enumerate() {
-            let Some(parent) = self.decisions.survey.carrier[at].filter(|_| filter_of(&found.spec).is_some()) else {
+            let Some(parent) = self.decisions.survey.carrier[at].filter(|_| found.spec.filter().is_some()) else {
                 continue;
             };
             let own = self.successor(at);
@@ -310,14 +310,4 @@ const fn lives_beside(kind: Kind) -> bool {
 /// Whether two with one name cannot exist at a time. The tag `Name` of the others is no name.
 const fn has_unique_name(kind: Kind) -> bool {
     matches!(kind.identity(), Identity::Name) || matches!(kind, Kind::SecurityGroup)
-}
-
-/// What a rule, route or entry belongs to.
-const fn filter_of(spec: &Spec) -> Option<&Reference> {
-    match spec {
-        Spec::SecurityGroupRule(rule) => Some(&rule.group),
-        Spec::NetworkAclEntry(entry) => Some(&entry.acl),
-        Spec::Route(route) => Some(&route.table),
-        _ => None,
-    }
 }

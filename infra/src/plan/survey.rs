@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::translate::{carrier, parent_kind, references};
 use crate::observed::{Condition, Found, Observed};
 use crate::resource::{Identity, Kind, Reference, Spec, group_names};
 
@@ -56,9 +55,9 @@ impl<'a> Survey<'a> {
 
     fn is_ours(&self, one: &Found, cluster: &str) -> bool {
         let inside = |kind: Kind, parent: &Reference| self.find(kind, parent).is_some();
-        match (&one.spec, parent_kind(one.kind()), one.spec.parent()) {
-            (_, Some(kind), Some(parent)) => inside(kind, parent),
-            (Spec::SecurityGroup(group), ..) if group.default || lost_its_tag(one, cluster) => {
+        match (&one.spec, one.spec.parent_with_kind()) {
+            (_, Some((kind, parent))) => inside(kind, parent),
+            (Spec::SecurityGroup(group), _) if group.default || lost_its_tag(one, cluster) => {
                 inside(Kind::Vpc, &group.vpc)
             }
             _ => one.cluster() == Some(cluster),
@@ -69,14 +68,14 @@ impl<'a> Survey<'a> {
         self.users = vec![Vec::new(); self.found.len()];
         for (at, one) in self.found.iter().enumerate() {
             let uses: BTreeSet<FoundAt> =
-                references(&one.spec).iter().filter_map(|(kind, reference)| self.find(*kind, reference)).collect();
+                one.spec.links().iter().filter_map(|(kind, reference)| self.find(*kind, reference)).collect();
             for used in &uses {
                 if *used != at {
                     self.users[*used].push(at);
                 }
             }
             self.uses.push(uses.into_iter().filter(|used| *used != at).collect());
-            self.carrier.push(carrier(&one.spec).and_then(|(kind, reference)| self.find(kind, reference)));
+            self.carrier.push(one.spec.carrier().and_then(|(kind, reference)| self.find(kind, reference)));
         }
     }
 

@@ -67,21 +67,19 @@ pub struct Field {
     pub on_change: OnChange,
 }
 
-impl Field {
-    /// A field that can be changed in place.
-    pub(super) fn configure(name: &'static str, value: impl Into<Value>) -> Self {
-        Self { name, value: value.into(), on_change: OnChange::Configure }
-    }
+/// A field that can be changed in place.
+pub(super) fn configure(name: &'static str, value: impl Into<Value>) -> Field {
+    Field { name, value: value.into(), on_change: OnChange::Configure }
+}
 
-    /// A field whose change makes the resource anew.
-    pub(super) fn replace(name: &'static str, value: impl Into<Value>) -> Self {
-        Self { name, value: value.into(), on_change: OnChange::Replace }
-    }
+/// A field whose change makes the resource anew.
+pub(super) fn replace(name: &'static str, value: impl Into<Value>) -> Field {
+    Field { name, value: value.into(), on_change: OnChange::Replace }
+}
 
-    /// A field whose change is only reported.
-    pub(super) fn leave(name: &'static str, value: impl Into<Value>) -> Self {
-        Self { name, value: value.into(), on_change: OnChange::Leave }
-    }
+/// A field whose change is only reported.
+pub(super) fn leave(name: &'static str, value: impl Into<Value>) -> Field {
+    Field { name, value: value.into(), on_change: OnChange::Leave }
 }
 
 impl From<&str> for Value {

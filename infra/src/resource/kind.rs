@@ -1,10 +1,12 @@
-//! The kinds of resources, and how one of each kind is recognised.
+//! The kinds of resources: one table, from which [`Kind`] and [`Spec`] are made.
 //!
-//! One table; adding a kind makes the compiler name every place that must know it.
+//! A row names a specification, which stands with its [`Model`] in the file of its topic.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use super::model::Model;
 
 /// How a resource of a kind is recognised as the one that a key means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,184 +19,102 @@ pub enum Identity {
     Content,
 }
 
-/// What a resource is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the names are the cloud's own; `Kind::noun` spells them out")]
-pub enum Kind {
-    Vpc,
-    InternetGateway,
-    Subnet,
-    ElasticIp,
-    NatGateway,
-    RouteTable,
-    Route,
-    RouteTableAssociation,
-    SecurityGroup,
-    SecurityGroupRule,
-    NetworkAcl,
-    NetworkAclEntry,
-    NetworkAclAssociation,
-    GatewayEndpoint,
-    LogGroup,
-    Role,
-    InstanceProfile,
-    FlowLog,
-    Certificate,
-    TargetGroup,
-    LoadBalancer,
-    Listener,
-    ListenerRule,
-    Bucket,
-    Object,
-    Parameter,
-    Volume,
-    Instance,
-    VolumeAttachment,
-    TargetRegistration,
+macro_rules! kinds {
+    ($($kind:ident $noun:literal $identity:ident $at_once:literal $tags:literal)*) => {
+        /// What a resource is.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub enum Kind {
+            $(#[doc = $noun] $kind,)*
+        }
+
+        /// What a resource is, in all detail.
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub enum Spec {
+            $(#[doc = $noun] $kind(super::$kind),)*
+        }
+
+        impl Kind {
+            /// Every kind, in the order in which people expect to read them.
+            pub const ALL: [Self; [$($noun),*].len()] = [$(Self::$kind),*];
+
+            /// The kind in words, for example `nat gateway`.
+            #[must_use]
+            pub const fn noun(self) -> &'static str {
+                match self { $(Self::$kind => $noun,)* }
+            }
+
+            /// How one of this kind is recognised.
+            #[must_use]
+            pub const fn identity(self) -> Identity {
+                match self { $(Self::$kind => Identity::$identity,)* }
+            }
+
+            /// Whether the call that makes one says everything and leaves nothing to wait for, and the call that deletes
+            /// one too. What is made so and is not yet visible everywhere is waited for by those who name it.
+            #[must_use]
+            pub const fn is_made_at_once(self) -> bool {
+                match self { $(Self::$kind => $at_once,)* }
+            }
+
+            /// Whether the cloud lets this kind carry tags.
+            #[must_use]
+            pub const fn takes_tags(self) -> bool {
+                match self { $(Self::$kind => $tags,)* }
+            }
+        }
+
+        impl Spec {
+            /// Which kind it describes.
+            #[must_use]
+            pub const fn kind(&self) -> Kind {
+                match self { $(Self::$kind(_) => Kind::$kind,)* }
+            }
+
+            pub(super) fn model(&self) -> &dyn Model {
+                match self { $(Self::$kind(spec) => spec,)* }
+            }
+
+            pub(super) fn model_mut(&mut self) -> &mut dyn Model {
+                match self { $(Self::$kind(spec) => spec,)* }
+            }
+        }
+    };
 }
 
-impl Kind {
-    /// Every kind, in the order in which people expect to read them.
-    pub const ALL: [Self; 30] = [
-        Self::Vpc,
-        Self::InternetGateway,
-        Self::Subnet,
-        Self::ElasticIp,
-        Self::NatGateway,
-        Self::RouteTable,
-        Self::Route,
-        Self::RouteTableAssociation,
-        Self::SecurityGroup,
-        Self::SecurityGroupRule,
-        Self::NetworkAcl,
-        Self::NetworkAclEntry,
-        Self::NetworkAclAssociation,
-        Self::GatewayEndpoint,
-        Self::LogGroup,
-        Self::Role,
-        Self::InstanceProfile,
-        Self::FlowLog,
-        Self::Certificate,
-        Self::TargetGroup,
-        Self::LoadBalancer,
-        Self::Listener,
-        Self::ListenerRule,
-        Self::Bucket,
-        Self::Object,
-        Self::Parameter,
-        Self::Volume,
-        Self::Instance,
-        Self::VolumeAttachment,
-        Self::TargetRegistration,
-    ];
-
-    /// The kind in words, for example `nat gateway`.
-    #[must_use]
-    pub const fn noun(self) -> &'static str {
-        match self {
-            Self::Vpc => "vpc",
-            Self::InternetGateway => "internet gateway",
-            Self::Subnet => "subnet",
-            Self::ElasticIp => "elastic ip",
-            Self::NatGateway => "nat gateway",
-            Self::RouteTable => "route table",
-            Self::Route => "route",
-            Self::RouteTableAssociation => "route table association",
-            Self::SecurityGroup => "security group",
-            Self::SecurityGroupRule => "security group rule",
-            Self::NetworkAcl => "network acl",
-            Self::NetworkAclEntry => "network acl entry",
-            Self::NetworkAclAssociation => "network acl association",
-            Self::GatewayEndpoint => "gateway endpoint",
-            Self::LogGroup => "log group",
-            Self::Role => "role",
-            Self::InstanceProfile => "instance profile",
-            Self::FlowLog => "flow log",
-            Self::Certificate => "certificate",
-            Self::TargetGroup => "target group",
-            Self::LoadBalancer => "load balancer",
-            Self::Listener => "listener",
-            Self::ListenerRule => "listener rule",
-            Self::Bucket => "bucket",
-            Self::Object => "object",
-            Self::Parameter => "parameter",
-            Self::Volume => "volume",
-            Self::Instance => "instance",
-            Self::VolumeAttachment => "volume attachment",
-            Self::TargetRegistration => "target registration",
-        }
-    }
-
-    /// How one of this kind is recognised.
-    #[must_use]
-    pub const fn identity(self) -> Identity {
-        match self {
-            Self::Route
-            | Self::RouteTableAssociation
-            | Self::SecurityGroupRule
-            | Self::NetworkAclEntry
-            | Self::NetworkAclAssociation
-            | Self::Listener
-            | Self::ListenerRule
-            | Self::Object
-            | Self::VolumeAttachment
-            | Self::TargetRegistration => Identity::Content,
-            Self::LogGroup
-            | Self::Role
-            | Self::InstanceProfile
-            | Self::TargetGroup
-            | Self::LoadBalancer
-            | Self::Bucket
-            | Self::Parameter => Identity::Name,
-            Self::Vpc
-            | Self::InternetGateway
-            | Self::Subnet
-            | Self::ElasticIp
-            | Self::NatGateway
-            | Self::RouteTable
-            | Self::SecurityGroup
-            | Self::NetworkAcl
-            | Self::GatewayEndpoint
-            | Self::FlowLog
-            | Self::Certificate
-            | Self::Volume
-            | Self::Instance => Identity::Tag,
-        }
-    }
-
-    /// Whether the call that makes one says everything and leaves nothing to wait for, and the call that deletes one
-    /// too. What is made so and is not yet visible everywhere is waited for by those who name it.
-    #[must_use]
-    pub const fn is_made_at_once(self) -> bool {
-        matches!(
-            self,
-            Self::Route
-                | Self::RouteTableAssociation
-                | Self::SecurityGroupRule
-                | Self::NetworkAclEntry
-                | Self::NetworkAclAssociation
-                | Self::Listener
-                | Self::ListenerRule
-                | Self::Object
-                | Self::Parameter
-        )
-    }
-
-    /// Whether the cloud lets this kind carry tags.
-    #[must_use]
-    pub const fn takes_tags(self) -> bool {
-        !matches!(
-            self,
-            Self::Route
-                | Self::RouteTableAssociation
-                | Self::NetworkAclEntry
-                | Self::NetworkAclAssociation
-                | Self::Object
-                | Self::VolumeAttachment
-                | Self::TargetRegistration
-        )
-    }
+kinds! {
+    // specification       noun                       identity at once  tags
+    Vpc                    "vpc"                      Tag      false    true
+    InternetGateway        "internet gateway"         Tag      false    true
+    Subnet                 "subnet"                   Tag      false    true
+    ElasticIp              "elastic ip"               Tag      false    true
+    NatGateway             "nat gateway"              Tag      false    true
+    RouteTable             "route table"              Tag      false    true
+    Route                  "route"                    Content  true     false
+    RouteTableAssociation  "route table association"  Content  true     false
+    SecurityGroup          "security group"           Tag      false    true
+    SecurityGroupRule      "security group rule"      Content  true     true
+    NetworkAcl             "network acl"              Tag      false    true
+    NetworkAclEntry        "network acl entry"        Content  true     false
+    NetworkAclAssociation  "network acl association"  Content  true     false
+    GatewayEndpoint        "gateway endpoint"         Tag      false    true
+    LogGroup               "log group"                Name     false    true
+    Role                   "role"                     Name     false    true
+    InstanceProfile        "instance profile"         Name     false    true
+    FlowLog                "flow log"                 Tag      false    true
+    Certificate            "certificate"              Tag      false    true
+    TargetGroup            "target group"             Name     false    true
+    LoadBalancer           "load balancer"            Name     false    true
+    Listener               "listener"                 Content  true     true
+    ListenerRule           "listener rule"            Content  true     true
+    Bucket                 "bucket"                   Name     false    true
+    Object                 "object"                   Content  true     false
+    Parameter              "parameter"                Name     true     true
+    Volume                 "volume"                   Tag      false    true
+    Instance               "instance"                 Tag      false    true
+    VolumeAttachment       "volume attachment"        Content  false    false
+    TargetRegistration     "target registration"      Content  false    false
 }
 
 impl fmt::Display for Kind {

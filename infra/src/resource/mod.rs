@@ -3,11 +3,20 @@
 //! The same types describe what is desired (`desired`) and what was seen (`observed`), so that a plan is a comparison
 //! of like with like. References between resources are keys where something is desired and cloud ids where something
 //! was seen; the planner translates. Nothing here knows a cloud's API, and nothing compares or orders.
+//!
+//! `kind` is the table of kinds and `model` what each says of itself; `network`, `filters`, `services`, `balancer` and
+//! `instances` hold the specifications.
 
+mod balancer;
 mod field;
+mod filters;
+mod instances;
 mod kind;
+mod model;
+mod network;
 mod optional;
-mod spec;
+mod services;
+mod started_with;
 mod tags;
 #[cfg(test)]
 mod tests;
@@ -16,15 +25,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use balancer::*;
 pub use field::{Field, OnChange, Value};
-pub use kind::{Identity, Kind};
+pub use filters::*;
+pub use instances::*;
+pub use kind::{Identity, Kind, Spec};
+pub use network::*;
 pub use optional::{group_names, optional};
-pub use spec::{
-    Bucket, Certificate, Direction, ElasticIp, FlowLog, GatewayEndpoint, Instance, InstanceProfile, InternetGateway,
-    Listener, ListenerRule, LoadBalancer, LogGroup, NatGateway, NetworkAcl, NetworkAclAssociation, NetworkAclEntry,
-    Object, Parameter, Peer, PortRange, Role, Route, RouteTable, RouteTableAssociation, RouteTarget, SecurityGroup,
-    SecurityGroupRule, Spec, StartedWith, Subnet, TargetGroup, TargetRegistration, Volume, VolumeAttachment, Vpc,
-};
+pub use services::*;
+pub use started_with::StartedWith;
 pub use tags::{ADDRESS_TAG, ALIAS_TAG, Alias, CLUSTER_TAG, MANAGED_BY, ROLE_TAG, Tags};
 
 /// Which resource of a cluster: its kind and the role it plays, for example `subnet/private-us-east-1a`.
@@ -71,6 +80,19 @@ impl Reference {
         match self {
             Self::Key(key) => Some(key),
             Self::Id(_) => None,
+        }
+    }
+
+    /// The role of one of the cluster's own.
+    fn role(&self) -> Option<&str> {
+        self.key().map(|key| key.role.as_str())
+    }
+
+    /// Its role, or the id of what is not the cluster's.
+    pub(crate) fn role_or_id(&self) -> &str {
+        match self {
+            Self::Key(key) => &key.role,
+            Self::Id(id) => id,
         }
     }
 }

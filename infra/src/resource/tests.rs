@@ -1,4 +1,4 @@
-//! What a resource says gives its role, and every kind is in the table once.
+//! What a resource says gives its role, and it links what it names.
 
 use super::{Key, Kind, Peer, PortRange, Reference, SecurityGroupRule, Spec};
 
@@ -26,9 +26,10 @@ fn a_rule_is_recognised_by_what_it_says() {
 }
 
 #[test]
-fn every_kind_has_one_line_in_the_table() {
-    let mut kinds = Kind::ALL.to_vec();
-    kinds.sort_unstable();
-    kinds.dedup();
-    assert_eq!(kinds.len(), Kind::ALL.len());
+fn every_reference_among_the_fields_is_linked_with_its_kind() {
+    for resource in crate::verify::tests::fixture::Bed::healthy().desired {
+        let links = resource.spec.links();
+        assert!(links.iter().all(|(kind, one)| one.key().is_none_or(|key| key.kind == *kind)), "{}", resource.key);
+        assert_eq!(resource.spec.references(), links.into_iter().map(|(_, one)| one).collect(), "{}", resource.key);
+    }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::observed::Found;
 use crate::plan::Comparison;
-use crate::resource::{Direction, Key, Peer, Reference, Resource, SecurityGroupRule, Spec};
+use crate::resource::{Direction, Key, Resource, Spec};
 
 /// Settings of a bucket that are resources of their own.
 const BUCKET_SETTINGS: [&str; 3] = [
@@ -135,7 +135,10 @@ fn place(role: &str, spec: &Spec) -> (String, Import) {
         Spec::NatGateway(_) => keyed("module.nat.aws_nat_gateway.main", role),
         Spec::SecurityGroup(group) if group.default => groups("aws_default_security_group.main"),
         Spec::SecurityGroup(_) => groups(&keyed("aws_security_group.main", role)),
-        Spec::SecurityGroupRule(rule) => groups(&group_rule(rule)),
+        Spec::SecurityGroupRule(rule) => match rule.direction {
+            Direction::In => groups(&keyed("aws_vpc_security_group_ingress_rule.main", role)),
+            Direction::Out => groups(&keyed("aws_vpc_security_group_egress_rule.main", role)),
+        },
         Spec::NetworkAcl(_) => keyed("module.nacls.aws_network_acl.main", role),
         Spec::LogGroup(_) => "module.vpc_flow.aws_cloudwatch_log_group.flow_logs".to_owned(),
         Spec::FlowLog(_) => "module.vpc_flow.aws_flow_log.main".to_owned(),
@@ -217,26 +220,6 @@ fn route(role: &str) -> String {
         (Some(_), "0.0.0.0/0") => by_side("module.nat.aws_route", table),
         (Some((_, zone)), joined) => keyed("module.vpc.aws_route.joined_private", &format!("{zone}/{joined}")),
     }
-}
-
-/// By what the rule says, in terraform/'s words: `nodes/in/tcp/7946/nodes`, `lb/out/all/0.0.0.0/0`.
-fn group_rule(rule: &SecurityGroupRule) -> String {
-    let (way, resource) = match rule.direction {
-        Direction::In => ("in", "aws_vpc_security_group_ingress_rule"),
-        Direction::Out => ("out", "aws_vpc_security_group_egress_rule"),
-    };
-    let role = |one: &Reference| one.key().map_or_else(|| one.to_string(), |key| key.role.clone());
-    let mut words = vec![role(&rule.group), way.to_owned()];
-    words.push(if rule.protocol == "-1" { "all".to_owned() } else { rule.protocol.clone() });
-    words.extend(rule.ports.map(|ports| match ports.from == ports.to {
-        true => ports.from.to_string(),
-        false => format!("{}-{}", ports.from, ports.to),
-    }));
-    words.push(match &rule.peer {
-        Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
-        Peer::Group(group) => role(group),
-    });
-    keyed(&format!("{resource}.main"), &words.join("/"))
 }
 
 /// An instance of a resource with `for_each`.

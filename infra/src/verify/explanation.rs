@@ -83,26 +83,11 @@ fn find(id: &str, all: &[Explanation]) -> Result<Explanation, Vec<&'static str>>
         return Ok(*known);
     }
     let asked = id.to_ascii_uppercase();
-    let mut near: Vec<(usize, &'static str)> = all.iter().map(|one| (slips(&asked, one.id), one.id)).collect();
+    let mut near: Vec<(usize, &'static str)> =
+        all.iter().map(|one| (strsim::levenshtein(&asked, one.id), one.id)).collect();
     near.retain(|(slips, known)| *slips <= MOST_SLIPS || (asked.len() > 1 && known.contains(&asked)));
     near.sort_unstable();
     Err(near.into_iter().map(|(_, id)| id).take(MOST_SUGGESTIONS).collect())
-}
-
-/// In how many letters two texts differ: letters changed, left out or put in.
-fn slips(one: &str, other: &str) -> usize {
-    let other: Vec<char> = other.chars().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (line, letter) in one.chars().enumerate() {
-        let mut before = row[0];
-        row[0] = line + 1;
-        for (column, known) in other.iter().enumerate() {
-            let changed = before + usize::from(letter != *known);
-            before = row[column + 1];
-            row[column + 1] = changed.min(before + 1).min(row[column] + 1);
-        }
-    }
-    row[other.len()]
 }
 
 #[cfg(test)]
@@ -135,12 +120,5 @@ mod tests {
         check("004", Err(&["KV-LOCAL-004"]));
         check("something else", Err(&[]));
         check("", Err(&[]));
-    }
-
-    #[test]
-    fn slips_are_counted() {
-        for (one, other, expected) in [("", "", 0), ("abc", "", 3), ("abc", "abd", 1), ("abc", "xabc", 1)] {
-            assert_eq!((slips(one, other), slips(other, one)), (expected, expected), "{one} {other}");
-        }
     }
 }

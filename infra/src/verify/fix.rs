@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::finding::{Finding, Severity, Status};
 use crate::plan::{Action, Blocker, Plan, Risk, Step, StepId};
-use crate::resource::{Key, Kind, Reference, Spec};
+use crate::resource::{Key, Reference};
 
 /// Something that is not repaired, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -106,7 +106,7 @@ fn stand_ins(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId> {
     let parents: BTreeSet<Key> = chosen
         .iter()
         .filter_map(|at| match &drift.steps[*at].action {
-            Action::Delete { found } => filter(&found.spec),
+            Action::Delete { found } => found.spec.filter(),
             _ => None,
         })
         .filter_map(|parent| match parent {
@@ -116,25 +116,17 @@ fn stand_ins(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTreeSet<StepId> {
         .collect();
     let makes = |step: &Step| match &step.action {
         Action::Create { resource } | Action::Update { resource, .. } => {
-            filter(&resource.spec).and_then(Reference::key).is_some_and(|parent| parents.contains(parent))
+            resource.spec.filter().and_then(Reference::key).is_some_and(|parent| parents.contains(parent))
         }
         Action::Await { .. } | Action::Delete { .. } => false,
     };
     (0..drift.steps.len()).filter(|at| makes(&drift.steps[*at])).collect()
 }
 
-/// What a rule, entry or route is part of.
-const fn filter(spec: &Spec) -> Option<&Reference> {
-    match spec.kind() {
-        Kind::SecurityGroupRule | Kind::NetworkAclEntry | Kind::Route => spec.parent(),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resource::{Direction, Peer, PortRange};
+    use crate::resource::{Direction, Peer, PortRange, Spec};
     use crate::verify::finding::{Subject, Witness};
     use crate::verify::tests::fixture::Bed;
     use packets::PacketSet;

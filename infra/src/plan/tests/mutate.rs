@@ -9,7 +9,6 @@ use proptest::prelude::*;
 
 use super::world::{CLUSTER, World};
 use crate::observed::{Condition, Found};
-use crate::plan::translate::{references, translate};
 use crate::resource::{
     CLUSTER_TAG, Direction, ElasticIp, Identity, Kind, NatGateway, NetworkAclEntry, Peer, PortRange, ROLE_TAG,
     Reference, Route, RouteTarget, SecurityGroupRule, Spec, Subnet,
@@ -60,8 +59,8 @@ fn delete_with_users(world: &mut World, kind: Kind, id: &str) {
         return;
     }
     let named = (kind, Reference::Id(id.to_owned()));
-    let users = world
-        .ids(|one| references(&one.spec).contains(&named) && !(one.kind() == Kind::Route && kind == Kind::NatGateway));
+    let users =
+        world.ids(|one| one.spec.links().contains(&named) && !(one.kind() == Kind::Route && kind == Kind::NatGateway));
     world.remove(kind, id);
     for (kind, id) in users {
         if world.ids(|one| one.kind() == kind && one.id == id).is_empty() {
@@ -103,7 +102,7 @@ fn duplicate(world: &mut World, kind: Kind, id: &str, how: u8) {
     if kind == Kind::RouteTable && how & 2 != 0 {
         let old = Reference::Id(id.to_owned());
         for one in world.observed.found.iter_mut().filter(|one| one.kind() == Kind::RouteTableAssociation) {
-            one.spec = translate(&one.spec, &mut |_, named| if *named == old { new.clone() } else { named.clone() });
+            one.spec = one.spec.translated(&mut |_, named| if *named == old { new.clone() } else { named.clone() });
         }
     }
     let (id, spec) = (second.id.clone(), second.spec.clone());

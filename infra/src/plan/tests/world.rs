@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::observed::{Condition, Found, Observed};
-use crate::plan::translate::{carrier, references, translate};
 use crate::plan::{Action, Plan};
 use crate::resource::{
     Direction, Key, Kind, NetworkAclAssociation, Peer, Reference, Resource, SecurityGroup, SecurityGroupRule, Spec,
@@ -106,7 +105,7 @@ impl World {
     }
 
     fn resolve(&self, resource: &Resource, ids: &BTreeMap<Key, String>) -> Spec {
-        translate(&resource.spec, &mut |kind, reference| match reference {
+        resource.spec.translated(&mut |kind, reference| match reference {
             Reference::Id(id) => Reference::Id(id.clone()),
             Reference::Key(key) => {
                 let id = ids.get(key).unwrap_or_else(|| panic!("{} names {key}, which has no id", resource.key));
@@ -275,8 +274,8 @@ impl World {
 
     fn refuse_held(&self, found: &Found, reference: &Reference) {
         let named = (found.kind(), reference.clone());
-        for other in self.observed.found.iter().filter(|other| references(&other.spec).contains(&named)) {
-            let carried = carrier(&other.spec) == Some((found.kind(), reference));
+        for other in self.observed.found.iter().filter(|other| other.spec.links().contains(&named)) {
+            let carried = other.spec.carrier() == Some((found.kind(), reference));
             // The routes to it lead nowhere from then on, but do not keep it.
             let route = other.kind() == Kind::Route && matches!(found.kind(), Kind::NatGateway | Kind::InternetGateway);
             let own_rule = other.id == found.id;
@@ -302,7 +301,7 @@ impl World {
     pub(crate) fn remove(&mut self, kind: Kind, id: &str) {
         self.observed.found.retain(|one| !(one.kind() == kind && one.id == id));
         let reference = Reference::Id(id.to_owned());
-        for (kind, id) in self.ids(|one| carrier(&one.spec) == Some((kind, &reference))) {
+        for (kind, id) in self.ids(|one| one.spec.carrier() == Some((kind, &reference))) {
             self.remove(kind, &id);
         }
     }

@@ -1,7 +1,6 @@
 //! The cloud as the engine drives it: each operation goes to the file that knows the kind.
 //!
-//! Nothing is decided here but what belongs together: kinds that one query tells, and that a query which was refused
-//! leaves those kinds unseen. Calls are boxed: thirty kinds' states in one future would be as large as the largest.
+//! Nothing is decided here, except that a query which was refused leaves its kinds unseen.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,32 +15,19 @@ use super::material::Material;
 use super::pace::pause;
 use super::scope::Scope;
 use super::verbs::Context;
-use super::{
-    balancer, bucket, certificate, consistency, elastic_ip, flow_log, gateway_endpoint, holders, instance,
-    instance_profile, internet_gateway, listener, listener_rule, load_balancer, log_group, nat_gateway, network_acl,
-    network_acl_association, network_acl_entry, object, parameter, role, route, route_table, route_table_association,
-    security_group, security_group_rule, subnet, target_group, target_registration, volume, volume_attachment, vpc,
-};
+use super::{by_kind, consistency, holders, load_balancer, network_acl_association, parameter, target_registration};
 use crate::observed::{Condition, Found, Observed, Unseen};
 use crate::plan::Difference;
 use crate::provider::{Class, Cloud, Failure, Holder, Ids};
-use crate::resource::{Kind, Resource, Spec};
+use crate::resource::{Kind, Resource};
 
-type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
+/// Calls are boxed: the states of thirty kinds in one future would be as large as the largest.
+pub(super) type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
 /// Observations made until one can be true; an answer lags behind another for seconds.
 const MAX_OBSERVATIONS: u32 = 4;
 /// Wait between two of them, times how many there were.
 const OBSERVE_AGAIN: Duration = Duration::from_secs(1);
-/// What `route_table::observe` tells.
-const ROUTING: [Kind; 3] = [Kind::RouteTable, Kind::Route, Kind::RouteTableAssociation];
-/// What `security_group::observe` tells.
-const GROUPS: [Kind; 2] = [Kind::SecurityGroup, Kind::SecurityGroupRule];
-/// What `network_acl::observe` tells.
-const ACLS: [Kind; 3] = [Kind::NetworkAcl, Kind::NetworkAclEntry, Kind::NetworkAclAssociation];
-/// What `balancer::observe` tells.
-const BALANCER: [Kind; 5] =
-    [Kind::TargetGroup, Kind::LoadBalancer, Kind::Listener, Kind::ListenerRule, Kind::TargetRegistration];
 
 /// AWS. It remembers nothing between two calls but how fast they may leave.
 pub struct Aws {
@@ -123,7 +109,9 @@ impl Aws {
     ) -> Result<Observed, Failure> {
         let scope = Scope::new(cluster, desired);
         let mut observed = Observed { cluster: cluster.to_owned(), ..Observed::default() };
-        for query in try_join_all(self.queries(&scope).into_iter().filter(chosen).map(Query::take)).await? {
+        for query in
+            try_join_all(by_kind::queries(&self.clients, &scope).into_iter().filter(chosen).map(Query::take)).await?
+        {
             match query {
                 Ok(found) => observed.found.extend(found),
                 Err(unseen) => observed.unseen.push(unseen),
@@ -131,43 +119,19 @@ impl Aws {
         }
         Ok(observed)
     }
-
-    /// Every query that an observation takes, each with the kinds that it tells.
-    fn queries<'a>(&'a self, scope: &'a Scope<'a>) -> Vec<Query<'a>> {
-        let clients = &self.clients;
-        vec![
-            Query::new(&[Kind::Vpc], vpc::observe(clients, scope)),
-            Query::new(&[Kind::InternetGateway], internet_gateway::observe(clients, scope)),
-            Query::new(&[Kind::Subnet], subnet::observe(clients, scope)),
-            Query::new(&[Kind::ElasticIp], elastic_ip::observe(clients, scope)),
-            Query::new(&[Kind::NatGateway], nat_gateway::observe(clients, scope)),
-            Query::new(&ROUTING, route_table::observe(clients, scope)),
-            Query::new(&[Kind::GatewayEndpoint], gateway_endpoint::observe(clients, scope)),
-            Query::new(&GROUPS, security_group::observe(clients, scope)),
-            Query::new(&ACLS, network_acl::observe(clients, scope)),
-            Query::new(&[Kind::LogGroup], log_group::observe(clients, scope)),
-            Query::new(&[Kind::Role], role::observe(clients, scope)),
-            Query::new(&[Kind::InstanceProfile], instance_profile::observe(clients, scope)),
-            Query::new(&[Kind::FlowLog], flow_log::observe(clients, scope)),
-            Query::new(&[Kind::Certificate], certificate::observe(clients, scope)),
-            Query::new(&BALANCER, balancer::observe(clients, scope)),
-            Query::new(&[Kind::Bucket], bucket::observe(clients, scope)),
-            Query::new(&[Kind::Object], object::observe(clients, scope)),
-            Query::new(&[Kind::Parameter], parameter::observe(clients, scope)),
-            Query::new(&[Kind::Volume, Kind::VolumeAttachment], volume::observe(clients, scope)),
-            Query::new(&[Kind::Instance], instance::observe(clients, scope)),
-        ]
-    }
 }
 
 /// A query of some kinds at once.
-struct Query<'a> {
+pub(super) struct Query<'a> {
     kinds: &'static [Kind],
     call: Call<'a, Vec<Found>>,
 }
 
 impl<'a> Query<'a> {
-    fn new(kinds: &'static [Kind], call: impl Future<Output = Result<Vec<Found>, Failure>> + Send + 'a) -> Self {
+    pub(super) fn new(
+        kinds: &'static [Kind],
+        call: impl Future<Output = Result<Vec<Found>, Failure>> + Send + 'a,
+    ) -> Self {
         Self { kinds, call: Box::pin(call) }
     }
 
@@ -182,110 +146,53 @@ impl<'a> Query<'a> {
     }
 }
 
-/// Sends an operation to the file that knows the kind. Rows: the kind, its file, and in brackets what `create` and
-/// `configure` of that file take besides what all take.
-macro_rules! dispatch {
-    ($material:ident: $($kind:ident => $file:ident($($create:ident)?)($($configure:ident)?),)*) => {
-        impl Cloud for Aws {
-            async fn observe(&self, cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
-                let mut queries = 1;
-                loop {
-                    let mut observed = self.observe_once(cluster, desired, |_| true).await?;
-                    let hidden = consistency::hidden(&self.clients, cluster, &observed.found).await?;
-                    if hidden.is_empty() {
-                        return Ok(observed);
-                    }
-                    if queries == MAX_OBSERVATIONS {
-                        observed.unseen.push(consistency::unseen(cluster, &hidden));
-                        return Ok(observed);
-                    }
-                    pause(OBSERVE_AGAIN * queries).await;
-                    queries += 1;
-                }
+impl Cloud for Aws {
+    async fn observe(&self, cluster: &str, desired: &[Resource]) -> Result<Observed, Failure> {
+        let mut queries = 1;
+        loop {
+            let mut observed = self.observe_once(cluster, desired, |_| true).await?;
+            let hidden = consistency::hidden(&self.clients, cluster, &observed.found).await?;
+            if hidden.is_empty() {
+                return Ok(observed);
             }
-
-            async fn create(&self, resource: &Resource, ids: &Ids, token: &str) -> Result<String, Failure> {
-                let (cx, $material) = (Context { clients: &self.clients, resource, ids }, self.material.as_ref());
-                let call: Call<'_, String> = match &resource.spec {
-                    $(Spec::$kind(spec) => Box::pin($file::create(cx, spec, token $(, $create)?)),)*
-                };
-                call.await
+            if queries == MAX_OBSERVATIONS {
+                observed.unseen.push(consistency::unseen(cluster, &hidden));
+                return Ok(observed);
             }
-
-            async fn find(&self, resource: &Resource, ids: &Ids) -> Result<Vec<String>, Failure> {
-                let cx = Context { clients: &self.clients, resource, ids };
-                let call: Call<'_, Vec<String>> = match &resource.spec {
-                    $(Spec::$kind(spec) => Box::pin($file::find(cx, spec)),)*
-                };
-                call.await
-            }
-
-            async fn configure(
-                &self,
-                id: &str,
-                resource: &Resource,
-                changes: Option<&[Difference]>,
-                ids: &Ids,
-            ) -> Result<(), Failure> {
-                let (cx, $material) = (Context { clients: &self.clients, resource, ids }, self.material.as_ref());
-                let call: Call<'_, ()> = match &resource.spec {
-                    $(Spec::$kind(spec) => Box::pin($file::configure(cx, id, spec, changes $(, $configure)?)),)*
-                };
-                call.await
-            }
-
-            async fn condition(&self, kind: Kind, id: &str) -> Result<Condition, Failure> {
-                let call: Call<'_, Condition> = match kind {
-                    $(Kind::$kind => Box::pin($file::condition(&self.clients, id)),)*
-                };
-                call.await
-            }
-
-            async fn delete(&self, kind: Kind, id: &str) -> Result<(), Failure> {
-                let call: Call<'_, ()> = match kind {
-                    $(Kind::$kind => Box::pin($file::delete(&self.clients, id)),)*
-                };
-                call.await
-            }
-
-            async fn holders(&self, kind: Kind, id: &str) -> Result<Vec<Holder>, Failure> {
-                holders::of(&self.clients, kind, id).await
-            }
+            pause(OBSERVE_AGAIN * queries).await;
+            queries += 1;
         }
-    };
-}
+    }
 
-dispatch! { material:
-    Vpc => vpc()(),
-    InternetGateway => internet_gateway()(),
-    Subnet => subnet()(),
-    ElasticIp => elastic_ip()(),
-    NatGateway => nat_gateway()(),
-    RouteTable => route_table()(),
-    Route => route()(),
-    RouteTableAssociation => route_table_association()(),
-    SecurityGroup => security_group()(),
-    SecurityGroupRule => security_group_rule()(),
-    NetworkAcl => network_acl()(),
-    NetworkAclEntry => network_acl_entry()(),
-    NetworkAclAssociation => network_acl_association()(),
-    GatewayEndpoint => gateway_endpoint()(),
-    LogGroup => log_group()(),
-    Role => role()(),
-    InstanceProfile => instance_profile()(),
-    FlowLog => flow_log()(),
-    Certificate => certificate(material)(material),
-    TargetGroup => target_group()(),
-    LoadBalancer => load_balancer()(),
-    Listener => listener()(),
-    ListenerRule => listener_rule()(),
-    TargetRegistration => target_registration()(),
-    Bucket => bucket()(),
-    Object => object(material)(material),
-    Parameter => parameter(material)(),
-    Volume => volume()(),
-    Instance => instance()(),
-    VolumeAttachment => volume_attachment()(),
+    async fn create(&self, resource: &Resource, ids: &Ids, token: &str) -> Result<String, Failure> {
+        by_kind::create(Context { clients: &self.clients, resource, ids }, token, self.material.as_ref()).await
+    }
+
+    async fn find(&self, resource: &Resource, ids: &Ids) -> Result<Vec<String>, Failure> {
+        by_kind::find(Context { clients: &self.clients, resource, ids }).await
+    }
+
+    async fn configure(
+        &self,
+        id: &str,
+        resource: &Resource,
+        changes: Option<&[Difference]>,
+        ids: &Ids,
+    ) -> Result<(), Failure> {
+        by_kind::configure(Context { clients: &self.clients, resource, ids }, id, changes, self.material.as_ref()).await
+    }
+
+    async fn condition(&self, kind: Kind, id: &str) -> Result<Condition, Failure> {
+        by_kind::condition(&self.clients, kind, id).await
+    }
+
+    async fn delete(&self, kind: Kind, id: &str) -> Result<(), Failure> {
+        by_kind::delete(&self.clients, kind, id).await
+    }
+
+    async fn holders(&self, kind: Kind, id: &str) -> Result<Vec<Holder>, Failure> {
+        holders::of(&self.clients, kind, id).await
+    }
 }
 
 #[cfg(test)]
@@ -295,6 +202,8 @@ mod tests {
     use super::*;
     use crate::provider::aws::clients::Options;
     use crate::provider::aws::material::{CertificateMaterial, MaterialError, Secret};
+
+    const ROUTING: [Kind; 2] = [Kind::RouteTable, Kind::Route];
 
     struct Nothing;
 
@@ -327,7 +236,8 @@ mod tests {
         let options = Options { loopback_only: true, ..Options::new("us-east-1") };
         let aws = Aws::new(run(Clients::connect(&options)).unwrap(), Arc::new(Nothing));
         let scope = Scope::new("kvstore-dev", &[]);
-        let mut kinds: Vec<Kind> = aws.queries(&scope).iter().flat_map(|query| query.kinds).copied().collect();
+        let mut kinds: Vec<Kind> =
+            by_kind::queries(aws.clients(), &scope).iter().flat_map(|query| query.kinds).copied().collect();
         kinds.sort_unstable();
         let mut all = Kind::ALL;
         all.sort_unstable();

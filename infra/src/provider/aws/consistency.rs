@@ -11,7 +11,6 @@ use super::identity::filter;
 use super::verbs::MAX_FILTER_VALUES;
 use super::vpc;
 use crate::observed::{Condition, Found, Unseen};
-use crate::plan::translate::translate;
 use crate::provider::{Class, Failure};
 use crate::resource::{CLUSTER_TAG, Kind, Spec};
 
@@ -54,7 +53,7 @@ fn dangling(found: &[Found]) -> BTreeSet<Hidden> {
     let mut dangling = BTreeSet::new();
     for one in found.iter().filter(|one| holds(one)) {
         // The copy is not needed; the references are.
-        let _same = translate(&one.spec, &mut |kind, reference| {
+        let _same = one.spec.translated(&mut |kind, reference| {
             let id = reference.to_string();
             if is_held(kind) && !id.is_empty() && !there.contains(&(kind, id.as_str())) {
                 dangling.insert((kind, id));

@@ -7,6 +7,7 @@ use aws_sdk_ec2::operation::allocate_address::builders::AllocateAddressFluentBui
 use aws_sdk_ec2::types::{self, DomainType, Filter, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
@@ -39,7 +40,7 @@ fn seen(address: &types::Address) -> Option<Found> {
     Some(found(address.allocation_id()?, address.tags(), Spec::ElasticIp(ElasticIp {}), Condition::Ready))
 }
 
-pub(super) fn request(cx: Context<'_>) -> AllocateAddressFluentBuilder {
+fn request(cx: Context<'_>) -> AllocateAddressFluentBuilder {
     let tags = tag_specification(ResourceType::ElasticIp, cx.resource);
     cx.clients.ec2.allocate_address().domain(DomainType::Vpc).tag_specifications(tags)
 }
@@ -72,4 +73,12 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.release_address().allocation_id(id).send();
     clients.call("ec2:ReleaseAddress", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, _spec: &ElasticIp) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, "ec2:AllocateAddress", request(cx))])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &ElasticIp) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:ReleaseAddress", clients.ec2.release_address().allocation_id(id))]
 }

@@ -9,6 +9,7 @@ use aws_sdk_ec2::types::{
 };
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::{Effect, classify};
 use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
@@ -63,7 +64,7 @@ fn standing(log: &Answer) -> Condition {
     }
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &FlowLog, role: String) -> Result<CreateFlowLogsFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &FlowLog, role: String) -> Result<CreateFlowLogsFluentBuilder, Failure> {
     let group = cx.resolve(CREATE, &spec.log_group)?;
     let destination = destination(&role, cx.clients.region(), group)
         .ok_or_else(|| incomplete(CREATE, "account in the role's ARN", Class::Invalid))?;
@@ -146,6 +147,14 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_flow_logs().flow_log_ids(id);
     let answer = clients.call(DELETE, Effect::Idempotent, call.send()).await?;
     refused(DELETE, Effect::Idempotent, answer.unsuccessful())
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &FlowLog) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec, "arn:aws:iam::000000000000:role/not-made-yet".into())?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &FlowLog) -> Vec<Probe<'a>> {
+    vec![probe!(clients, DELETE, clients.ec2.delete_flow_logs().flow_log_ids(id))]
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use aws_sdk_ec2::operation::create_vpc_endpoint::builders::CreateVpcEndpointFlue
 use aws_sdk_ec2::types::{self, Filter, ResourceType, VpcEndpointType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::{Effect, classify};
 use super::identity::{incomplete, of_cluster, resolve, tag_specification};
 use super::pages::{none_if_gone, translate};
@@ -75,7 +76,7 @@ fn tables(action: &str, spec: &GatewayEndpoint, ids: &Ids) -> Result<BTreeSet<St
     spec.tables.iter().map(|table| resolve(action, table, ids).map(str::to_owned)).collect()
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &GatewayEndpoint) -> Result<CreateVpcEndpointFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &GatewayEndpoint) -> Result<CreateVpcEndpointFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -154,6 +155,14 @@ fn refused(item: &types::UnsuccessfulItem) -> Failure {
     let message = error.and_then(|error| error.message()).unwrap_or("no message").to_owned();
     let class = classify(&code, &message, OK, Effect::Idempotent);
     Failure { action: DELETE.to_owned(), code, message, class }
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &GatewayEndpoint) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &GatewayEndpoint) -> Vec<Probe<'a>> {
+    vec![probe!(clients, DELETE, clients.ec2.delete_vpc_endpoints().vpc_endpoint_ids(id))]
 }
 
 #[cfg(test)]

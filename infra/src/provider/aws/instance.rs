@@ -10,9 +10,10 @@ use aws_sdk_ec2::types::{
 
 use super::changes::any_differs;
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{filter, incomplete, of_cluster, resolve};
-use super::instance_launch::{USER_DATA_TAG, http_tokens, launch};
+use super::instance_launch::{USER_DATA_TAG, http_tokens, launch, request};
 use super::pages::none_if_gone;
 use super::scope::Scope;
 use super::tagged::{found, of_resource, repair_tags};
@@ -256,6 +257,16 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.terminate_instances().instance_ids(id).send();
     clients.call("ec2:TerminateInstances", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &Instance) -> Result<Vec<Probe<'a>>, Failure> {
+    // A public parameter is an image to this call, too.
+    let image = format!("{}{}", if spec.image.starts_with('/') { "resolve:ssm:" } else { "" }, spec.image);
+    Ok(vec![probe!(cx.clients, "ec2:RunInstances", request(cx, spec, image)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &Instance) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:TerminateInstances", clients.ec2.terminate_instances().instance_ids(id))]
 }
 
 #[cfg(test)]

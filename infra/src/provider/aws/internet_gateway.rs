@@ -7,6 +7,7 @@ use aws_sdk_ec2::operation::create_internet_gateway::builders::CreateInternetGat
 use aws_sdk_ec2::types::{self, AttachmentStatus, Filter, InternetGatewayAttachment, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe, stand_in};
 use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
@@ -62,7 +63,7 @@ fn standing(gateway: &types::InternetGateway) -> Condition {
     moving.map_or(Condition::Ready, |state| Condition::Pending { state })
 }
 
-pub(super) fn request(cx: Context<'_>) -> CreateInternetGatewayFluentBuilder {
+fn request(cx: Context<'_>) -> CreateInternetGatewayFluentBuilder {
     let tags = tag_specification(ResourceType::InternetGateway, cx.resource);
     cx.clients.ec2.create_internet_gateway().tag_specifications(tags)
 }
@@ -132,6 +133,20 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     }
     let call = clients.ec2.delete_internet_gateway().internet_gateway_id(id).send();
     clients.call("ec2:DeleteInternetGateway", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &InternetGateway) -> Result<Vec<Probe<'a>>, Failure> {
+    let vpc =
+        spec.vpc.as_ref().map_or_else(|| Ok(stand_in("vpc")), |vpc| cx.resolve(ATTACH, vpc).map(str::to_owned))?;
+    let attach = cx.clients.ec2.attach_internet_gateway().internet_gateway_id(stand_in("igw")).vpc_id(vpc);
+    Ok(vec![probe!(cx.clients, "ec2:CreateInternetGateway", request(cx)), probe!(cx.clients, ATTACH, attach)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, spec: &InternetGateway) -> Vec<Probe<'a>> {
+    let vpc = spec.vpc.as_ref().map_or_else(|| stand_in("vpc"), ToString::to_string);
+    let detach = clients.ec2.detach_internet_gateway().internet_gateway_id(id).vpc_id(vpc);
+    let delete = clients.ec2.delete_internet_gateway().internet_gateway_id(id);
+    vec![probe!(clients, DETACH, detach), probe!(clients, "ec2:DeleteInternetGateway", delete)]
 }
 
 #[cfg(test)]

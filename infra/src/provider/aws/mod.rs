@@ -2,7 +2,7 @@
 //!
 //! Only this module imports the SDK. `clients` holds the service clients, `connector` is the one place where requests
 //! leave (counted, paced, and kept on loopback in tests), `failure` turns every error into a class, `call` runs one
-//! call. Each family of resources has a folder or file of its own with the same six verbs. Nothing here decides what
+//! call. Each kind of resource has a file with the same verbs, and a row in the table below. Nothing here decides what
 //! should be, repeats a call that changes anything, or remembers anything between two calls.
 
 mod alias;
@@ -16,6 +16,8 @@ mod clients;
 mod cloud;
 mod connector;
 mod consistency;
+mod dispatch;
+mod dry_run;
 mod elastic_ip;
 mod failure;
 mod flow_log;
@@ -75,3 +77,60 @@ pub use session::{Session, SessionOptions, is_not_connected};
 pub use shared::Shared;
 pub use state_bucket::{StateBucket, StateBucketError, StateBucketStanding};
 pub use surroundings::{snapshot, surroundings};
+
+dispatch::table! {
+    kinds(material) {
+        Vpc => vpc()() dry_runs,
+        InternetGateway => internet_gateway()() dry_runs,
+        Subnet => subnet()() dry_runs,
+        ElasticIp => elastic_ip()() dry_runs,
+        NatGateway => nat_gateway()() dry_runs,
+        RouteTable => route_table()() dry_runs,
+        Route => route()() dry_runs,
+        RouteTableAssociation => route_table_association()() dry_runs,
+        SecurityGroup => security_group()() dry_runs,
+        SecurityGroupRule => security_group_rule()() dry_runs,
+        NetworkAcl => network_acl()() dry_runs,
+        NetworkAclEntry => network_acl_entry()() dry_runs,
+        NetworkAclAssociation => network_acl_association()() dry_runs,
+        GatewayEndpoint => gateway_endpoint()() dry_runs,
+        LogGroup => log_group()(),
+        Role => role()(),
+        InstanceProfile => instance_profile()(),
+        FlowLog => flow_log()() dry_runs,
+        Certificate => certificate(material)(material),
+        TargetGroup => target_group()(),
+        LoadBalancer => load_balancer()(),
+        Listener => listener()(),
+        ListenerRule => listener_rule()(),
+        TargetRegistration => target_registration()(),
+        Bucket => bucket()(),
+        Object => object(material)(material),
+        Parameter => parameter(material)(),
+        Volume => volume()() dry_runs,
+        Instance => instance()() dry_runs,
+        VolumeAttachment => volume_attachment()() dry_runs,
+    }
+    queries {
+        vpc => [Vpc],
+        internet_gateway => [InternetGateway],
+        subnet => [Subnet],
+        elastic_ip => [ElasticIp],
+        nat_gateway => [NatGateway],
+        route_table => [RouteTable, Route, RouteTableAssociation],
+        gateway_endpoint => [GatewayEndpoint],
+        security_group => [SecurityGroup, SecurityGroupRule],
+        network_acl => [NetworkAcl, NetworkAclEntry, NetworkAclAssociation],
+        log_group => [LogGroup],
+        role => [Role],
+        instance_profile => [InstanceProfile],
+        flow_log => [FlowLog],
+        certificate => [Certificate],
+        balancer => [TargetGroup, LoadBalancer, Listener, ListenerRule, TargetRegistration],
+        bucket => [Bucket],
+        object => [Object],
+        parameter => [Parameter],
+        volume => [Volume, VolumeAttachment],
+        instance => [Instance],
+    }
+}

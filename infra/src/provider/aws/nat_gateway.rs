@@ -6,6 +6,7 @@ use aws_sdk_ec2::operation::create_nat_gateway::builders::CreateNatGatewayFluent
 use aws_sdk_ec2::types::{self, ConnectivityType, Filter, NatGatewayState, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
@@ -61,7 +62,7 @@ fn why(gateway: &types::NatGateway) -> String {
     }
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &NatGateway) -> Result<CreateNatGatewayFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &NatGateway) -> Result<CreateNatGatewayFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -129,6 +130,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_nat_gateway().nat_gateway_id(id).send();
     clients.call("ec2:DeleteNatGateway", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &NatGateway) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &NatGateway) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:DeleteNatGateway", clients.ec2.delete_nat_gateway().nat_gateway_id(id))]
 }
 
 #[cfg(test)]

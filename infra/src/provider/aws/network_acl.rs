@@ -7,6 +7,7 @@ use aws_sdk_ec2::operation::create_network_acl::builders::CreateNetworkAclFluent
 use aws_sdk_ec2::types::{Filter, NetworkAcl as Answer, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{filter, incomplete, of_cluster, tag_specification};
 use super::pages::translate;
@@ -51,7 +52,7 @@ fn seen(acl: &Answer) -> Option<Found> {
     Some(found(acl.network_acl_id()?, acl.tags(), Spec::NetworkAcl(spec), Condition::Ready))
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &NetworkAcl) -> Result<CreateNetworkAclFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &NetworkAcl) -> Result<CreateNetworkAclFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -94,6 +95,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_network_acl().network_acl_id(id);
     clients.call(DELETE, Effect::Idempotent, call.send()).await.map(|_| ())
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &NetworkAcl) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &NetworkAcl) -> Vec<Probe<'a>> {
+    vec![probe!(clients, DELETE, clients.ec2.delete_network_acl().network_acl_id(id))]
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use aws_sdk_ec2::types::{Filter, NetworkAcl as List};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe, stand_in};
 use super::failure::Effect;
 use super::identity::{filter, incomplete, resolve};
 use super::network_acl::{self, DESCRIBE};
@@ -141,6 +142,16 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let default = network_acl::describe(clients, &filters).await?.into_iter().find_map(|acl| acl.network_acl_id);
     let default = default.ok_or_else(|| incomplete(DESCRIBE, "default list", Class::Transient))?;
     replace(clients, &current.association, &default).await
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &NetworkAclAssociation) -> Result<Vec<Probe<'a>>, Failure> {
+    let call = cx.clients.ec2.replace_network_acl_association().association_id(stand_in("aclassoc"));
+    Ok(vec![probe!(cx.clients, REPLACE, call.network_acl_id(cx.resolve(REPLACE, &spec.acl)?))])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, _id: &str, spec: &NetworkAclAssociation) -> Vec<Probe<'a>> {
+    let call = clients.ec2.replace_network_acl_association().association_id(stand_in("aclassoc"));
+    vec![probe!(clients, REPLACE, call.network_acl_id(spec.acl.to_string()))]
 }
 
 #[cfg(test)]

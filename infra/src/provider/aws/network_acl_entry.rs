@@ -7,6 +7,7 @@ use aws_sdk_ec2::operation::create_network_acl_entry::builders::CreateNetworkAcl
 use aws_sdk_ec2::types::{IcmpTypeCode, NetworkAcl as List, NetworkAclEntry as Answer, PortRange as Ports, RuleAction};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::network_acl::{self, DESCRIBE};
 use super::tagged::untagged;
@@ -124,7 +125,7 @@ fn icmp_type_code(ports: Option<PortRange>) -> IcmpTypeCode {
     IcmpTypeCode::builder().r#type(ports.from).code(ports.to).build()
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &NetworkAclEntry) -> Result<CreateNetworkAclEntryFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &NetworkAclEntry) -> Result<CreateNetworkAclEntryFluentBuilder, Failure> {
     let acl = cx.resolve(CREATE, &spec.acl)?;
     Ok(say!(cx.clients.ec2.create_network_acl_entry(), acl, spec))
 }
@@ -175,6 +176,15 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let (acl, egress, number) = parts(id).ok_or_else(|| gone(DELETE, id))?;
     let call = clients.ec2.delete_network_acl_entry().network_acl_id(acl).egress(egress).rule_number(number);
     clients.call(DELETE, Effect::Idempotent, call.send()).await.map(|_| ())
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &NetworkAclEntry) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, _id: &str, spec: &NetworkAclEntry) -> Vec<Probe<'a>> {
+    let call = clients.ec2.delete_network_acl_entry().network_acl_id(spec.acl.to_string());
+    vec![probe!(clients, DELETE, call.egress(spec.direction == Direction::Out).rule_number(spec.number.into()))]
 }
 
 #[cfg(test)]

@@ -4,9 +4,11 @@
 //! those that a VPN gateway propagates. A route whose target is gone leads to nothing.
 
 use aws_sdk_ec2::operation::create_route::builders::CreateRouteFluentBuilder;
+use aws_sdk_ec2::operation::delete_route::builders::DeleteRouteFluentBuilder;
 use aws_sdk_ec2::types::{self, RouteOrigin, RouteState};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::resolve;
 use super::route_table::{self, DESCRIBE};
@@ -136,7 +138,7 @@ fn desired_target(action: &str, target: &RouteTarget, ids: &Ids) -> Result<Targe
     })
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &Route) -> Result<CreateRouteFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &Route) -> Result<CreateRouteFluentBuilder, Failure> {
     let table = cx.resolve(CREATE, &spec.table)?;
     let target = desired_target(CREATE, &spec.target, cx.ids)?;
     let [v4, v6, list] = families(&spec.destination);
@@ -217,17 +219,27 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 }
 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
+    clients.call(DELETE, Effect::Idempotent, deletion(clients, id)?.send()).await.map(drop)
+}
+
+fn deletion(clients: &Clients, id: &str) -> Result<DeleteRouteFluentBuilder, Failure> {
     let (table, destination) = parts(DELETE, id)?;
     let [v4, v6, list] = families(destination);
-    let call = clients
+    Ok(clients
         .ec2
         .delete_route()
         .route_table_id(table)
         .set_destination_cidr_block(v4)
         .set_destination_ipv6_cidr_block(v6)
-        .set_destination_prefix_list_id(list)
-        .send();
-    clients.call(DELETE, Effect::Idempotent, call).await.map(drop)
+        .set_destination_prefix_list_id(list))
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &Route) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &Route) -> Vec<Probe<'a>> {
+    deletion(clients, id).map(|call| probe!(clients, DELETE, call)).into_iter().collect()
 }
 
 #[cfg(test)]

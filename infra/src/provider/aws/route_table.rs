@@ -7,6 +7,7 @@ use aws_sdk_ec2::operation::create_route_table::builders::CreateRouteTableFluent
 use aws_sdk_ec2::types::{self, Filter, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::{none_if_gone, translate};
@@ -52,7 +53,7 @@ fn seen(table: &types::RouteTable) -> Option<Found> {
     Some(found(table.route_table_id()?, table.tags(), Spec::RouteTable(spec), Condition::Ready))
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &RouteTable) -> Result<CreateRouteTableFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &RouteTable) -> Result<CreateRouteTableFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -92,4 +93,12 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_route_table().route_table_id(id).send();
     clients.call("ec2:DeleteRouteTable", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &RouteTable) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &RouteTable) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:DeleteRouteTable", clients.ec2.delete_route_table().route_table_id(id))]
 }

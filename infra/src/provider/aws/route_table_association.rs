@@ -8,6 +8,7 @@ use aws_sdk_ec2::operation::associate_route_table::builders::AssociateRouteTable
 use aws_sdk_ec2::types::{self, RouteTableAssociationStateCode};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe, stand_in};
 use super::failure::Effect;
 use super::identity::incomplete;
 use super::route_table::{self, DESCRIBE};
@@ -83,10 +84,7 @@ async fn of_subnet(clients: &Clients, subnet: &str) -> Result<Vec<Found>, Failur
     of(clients, &[], &[subnet.to_owned()]).await
 }
 
-pub(super) fn request(
-    cx: Context<'_>,
-    spec: &RouteTableAssociation,
-) -> Result<AssociateRouteTableFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &RouteTableAssociation) -> Result<AssociateRouteTableFluentBuilder, Failure> {
     let (table, subnet) = (cx.resolve(CREATE, &spec.table)?, cx.resolve(CREATE, &spec.subnet)?);
     Ok(cx.clients.ec2.associate_route_table().route_table_id(table).subnet_id(subnet))
 }
@@ -142,6 +140,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.disassociate_route_table().association_id(parts(id).1).send();
     clients.call(DELETE, Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &RouteTableAssociation) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, _id: &str, _spec: &RouteTableAssociation) -> Vec<Probe<'a>> {
+    vec![probe!(clients, DELETE, clients.ec2.disassociate_route_table().association_id(stand_in("rtbassoc")))]
 }
 
 #[cfg(test)]

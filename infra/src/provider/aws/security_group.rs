@@ -9,6 +9,7 @@ use aws_sdk_ec2::operation::create_security_group::builders::CreateSecurityGroup
 use aws_sdk_ec2::types::{Filter, IpPermission, IpRange, ResourceType, SecurityGroup as Answer, SecurityGroupRule};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{filter, incomplete, of_cluster, tag_specification, tags_of};
 use super::pages::translate;
@@ -75,7 +76,7 @@ fn seen(group: &Answer) -> Option<Found> {
     Some(if found.name.is_empty() { Found { name: name.to_owned(), ..found } } else { found })
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &SecurityGroup) -> Result<CreateSecurityGroupFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &SecurityGroup) -> Result<CreateSecurityGroupFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -176,6 +177,15 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     revoke(clients, id, &rules).await?;
     let call = clients.ec2.delete_security_group().group_id(id);
     clients.call(DELETE, Effect::Idempotent, call.send()).await.map(|_| ())
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &SecurityGroup) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(if spec.default { Vec::new() } else { vec![probe!(cx.clients, CREATE, request(cx, spec)?)] })
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, spec: &SecurityGroup) -> Vec<Probe<'a>> {
+    let call = clients.ec2.delete_security_group().group_id(id);
+    if spec.default { Vec::new() } else { vec![probe!(clients, DELETE, call)] }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use aws_sdk_ec2::types::{
 };
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, resolve, tag_specifications, tags_of};
 use super::pages::translate;
@@ -136,20 +137,14 @@ fn permission(spec: &SecurityGroupRule) -> IpPermission {
     .build()
 }
 
-pub(super) fn ingress(
-    cx: Context<'_>,
-    spec: &SecurityGroupRule,
-) -> Result<AuthorizeSecurityGroupIngressFluentBuilder, Failure> {
+fn ingress(cx: Context<'_>, spec: &SecurityGroupRule) -> Result<AuthorizeSecurityGroupIngressFluentBuilder, Failure> {
     let rule = resolved(AUTHORIZE_IN, spec, cx.ids)?;
     let call = cx.clients.ec2.authorize_security_group_ingress().group_id(rule.group.to_string());
     let tags = tag_specifications(ResourceType::SecurityGroupRule, cx.resource);
     Ok(call.ip_permissions(permission(&rule)).set_tag_specifications(tags))
 }
 
-pub(super) fn egress(
-    cx: Context<'_>,
-    spec: &SecurityGroupRule,
-) -> Result<AuthorizeSecurityGroupEgressFluentBuilder, Failure> {
+fn egress(cx: Context<'_>, spec: &SecurityGroupRule) -> Result<AuthorizeSecurityGroupEgressFluentBuilder, Failure> {
     let rule = resolved(AUTHORIZE_OUT, spec, cx.ids)?;
     let call = cx.clients.ec2.authorize_security_group_egress().group_id(rule.group.to_string());
     let tags = tag_specifications(ResourceType::SecurityGroupRule, cx.resource);
@@ -261,6 +256,25 @@ pub(super) async fn revoke(clients: &Clients, group: &str, egress: bool, rules: 
         let call = clients.ec2.revoke_security_group_ingress().group_id(group).set_security_group_rule_ids(Some(rules));
         clients.call(REVOKE_IN, Effect::Idempotent, call.send()).await.map(|_| ())
     }
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &SecurityGroupRule) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![match spec.direction {
+        Direction::In => probe!(cx.clients, AUTHORIZE_IN, ingress(cx, spec)?),
+        Direction::Out => probe!(cx.clients, AUTHORIZE_OUT, egress(cx, spec)?),
+    }])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, spec: &SecurityGroupRule) -> Vec<Probe<'a>> {
+    let (ec2, group) = (&clients.ec2, spec.group.to_string());
+    vec![match spec.direction {
+        Direction::In => {
+            probe!(clients, REVOKE_IN, ec2.revoke_security_group_ingress().group_id(group).security_group_rule_ids(id))
+        }
+        Direction::Out => {
+            probe!(clients, REVOKE_OUT, ec2.revoke_security_group_egress().group_id(group).security_group_rule_ids(id))
+        }
+    }]
 }
 
 #[cfg(test)]

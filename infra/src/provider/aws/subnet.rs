@@ -6,6 +6,7 @@ use aws_sdk_ec2::operation::create_subnet::builders::CreateSubnetFluentBuilder;
 use aws_sdk_ec2::types::{self, AttributeBooleanValue, Filter, ResourceType};
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, tag_specification};
 use super::pages::{none_if_gone, translate};
@@ -47,7 +48,7 @@ fn standing(subnet: &types::Subnet) -> Condition {
     }
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &Subnet) -> Result<CreateSubnetFluentBuilder, Failure> {
+fn request(cx: Context<'_>, spec: &Subnet) -> Result<CreateSubnetFluentBuilder, Failure> {
     Ok(cx
         .clients
         .ec2
@@ -99,6 +100,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_subnet().subnet_id(id).send();
     clients.call("ec2:DeleteSubnet", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &Subnet) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, CREATE, request(cx, spec)?)])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &Subnet) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:DeleteSubnet", clients.ec2.delete_subnet().subnet_id(id))]
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use aws_sdk_ec2::types::{self, Filter, ResourceType, VolumeState, VolumeType};
 
 use super::changes::any_differs;
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, of_cluster, tag_specification};
 use super::pages::none_if_gone;
@@ -72,7 +73,7 @@ fn size(spec: &Volume) -> i32 {
     i32::try_from(spec.gib).unwrap_or(i32::MAX)
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &Volume) -> CreateVolumeFluentBuilder {
+fn request(cx: Context<'_>, spec: &Volume) -> CreateVolumeFluentBuilder {
     cx.clients
         .ec2
         .create_volume()
@@ -118,6 +119,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     let call = clients.ec2.delete_volume().volume_id(id).send();
     clients.call("ec2:DeleteVolume", Effect::Idempotent, call).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &Volume) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, "ec2:CreateVolume", request(cx, spec))])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &Volume) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:DeleteVolume", clients.ec2.delete_volume().volume_id(id))]
 }
 
 #[cfg(test)]

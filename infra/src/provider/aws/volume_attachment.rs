@@ -7,6 +7,7 @@ use aws_sdk_ec2::types::{self, VolumeAttachmentState};
 
 use super::changes::any_differs;
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::tagged::untagged;
 use super::verbs::Context;
@@ -135,6 +136,15 @@ pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
             clients.call(DETACH, Effect::Idempotent, call).await.map(drop)
         }
     }
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &VolumeAttachment) -> Result<Vec<Probe<'a>>, Failure> {
+    let call = cx.clients.ec2.attach_volume().volume_id(cx.resolve(ATTACH, &spec.volume)?).device(&spec.device);
+    Ok(vec![probe!(cx.clients, ATTACH, call.instance_id(cx.resolve(ATTACH, &spec.instance)?))])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, _id: &str, spec: &VolumeAttachment) -> Vec<Probe<'a>> {
+    vec![probe!(clients, DETACH, clients.ec2.detach_volume().volume_id(spec.volume.to_string()))]
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use aws_sdk_ec2::types::{self, AttributeBooleanValue, Filter, ResourceType, VpcA
 use futures_util::future::try_join;
 
 use super::clients::Clients;
+use super::dry_run::{Probe, probe};
 use super::failure::Effect;
 use super::identity::{incomplete, tag_specification};
 use super::pages::none_if_gone;
@@ -99,7 +100,7 @@ fn standing(vpc: &types::Vpc) -> Condition {
     }
 }
 
-pub(super) fn request(cx: Context<'_>, spec: &Vpc) -> CreateVpcFluentBuilder {
+fn request(cx: Context<'_>, spec: &Vpc) -> CreateVpcFluentBuilder {
     let tags = tag_specification(ResourceType::Vpc, cx.resource);
     cx.clients.ec2.create_vpc().cidr_block(spec.cidr.to_string()).tag_specifications(tags)
 }
@@ -164,6 +165,14 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
 
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
     clients.call("ec2:DeleteVpc", Effect::Idempotent, clients.ec2.delete_vpc().vpc_id(id).send()).await.map(drop)
+}
+
+pub(super) fn may_create<'a>(cx: Context<'a>, spec: &Vpc) -> Result<Vec<Probe<'a>>, Failure> {
+    Ok(vec![probe!(cx.clients, "ec2:CreateVpc", request(cx, spec))])
+}
+
+pub(super) fn may_delete<'a>(clients: &'a Clients, id: &str, _spec: &Vpc) -> Vec<Probe<'a>> {
+    vec![probe!(clients, "ec2:DeleteVpc", clients.ec2.delete_vpc().vpc_id(id))]
 }
 
 #[cfg(test)]

@@ -12,7 +12,6 @@ use super::nature;
 use super::thing::Thing;
 use super::times;
 use crate::observed::Condition;
-use crate::plan::translate::translate;
 use crate::provider::{Class, Failure, Holder, Ids};
 use crate::resource::{CLUSTER_TAG, Identity, Kind, ROLE_TAG, Reference, Resource, SecurityGroup, Spec, Tags};
 
@@ -397,7 +396,7 @@ impl World {
     /// The specification with ids; refused if one is not (yet) known.
     fn resolved(&mut self, action: &str, spec: &Spec, ids: &Ids) -> Result<Spec, Failure> {
         let mut unknown = None;
-        let resolved = translate(spec, &mut |_, reference| match reference {
+        let resolved = spec.translated(&mut |_, reference| match reference {
             Reference::Id(_) => reference.clone(),
             Reference::Key(key) => ids.get(key).map_or_else(
                 || {

@@ -21,6 +21,20 @@ const CERTIFICATE: &[&str] = &["aws_acm_certificate", "aws_acm_certificate_valid
 const DEFAULT_IDLE_SECONDS: u32 = 60;
 const DEFAULT_DELAY_SECONDS: u32 = 300;
 
+pub(super) const TYPES: super::Types = &[
+    ("aws_acm_certificate", certificate),
+    ("aws_lb", load_balancer),
+    ("aws_alb", load_balancer),
+    ("aws_lb_listener", listener),
+    ("aws_alb_listener", listener),
+    ("aws_lb_listener_rule", listener_rule),
+    ("aws_alb_listener_rule", listener_rule),
+    ("aws_lb_target_group", target_group),
+    ("aws_alb_target_group", target_group),
+    ("aws_lb_target_group_attachment", target_registration),
+    ("aws_alb_target_group_attachment", target_registration),
+];
+
 /// A number, which some attributes have as text.
 fn number<N: TryFrom<u64>>(value: Option<&Value>) -> Option<N> {
     match value? {
@@ -30,7 +44,7 @@ fn number<N: TryFrom<u64>>(value: Option<&Value>) -> Option<N> {
     }
 }
 
-pub(super) fn certificate<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn certificate<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     // When it ends is compared with the time by whoever has a clock.
     let mut domain = reader.text(item, Kind::Certificate, "domain_name");
     if domain.is_empty() {
@@ -41,7 +55,7 @@ pub(super) fn certificate<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::Certificate(Certificate { domain, ends_soon: false }));
 }
 
-pub(super) fn target_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn target_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let check = item.values.get("health_check").and_then(|check| check.get(0));
     let health = |name: &str| number(check.and_then(|check| check.get(name))).unwrap_or_default();
     let path = check.and_then(|check| check.get("path")).and_then(Value::as_str);
@@ -62,7 +76,7 @@ pub(super) fn target_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::TargetGroup(spec));
 }
 
-pub(super) fn load_balancer<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn load_balancer<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::LoadBalancer;
     let mut subnets = reader.many(item, kind, &["subnets"], SUBNET);
     let mappings = item.values.get("subnet_mapping").and_then(Value::as_array).map_or(0, Vec::len);
@@ -98,7 +112,7 @@ fn has_record<'a>(reader: &Reader<'a>, balancer: &'a Item, alias: &Alias) -> boo
     })
 }
 
-pub(super) fn listener<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn listener<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::Listener;
     let load_balancer = reader.needed(item, kind, &["load_balancer_arn"], BALANCER);
     let certificate = reader.one(item, kind, &["certificate_arn"], CERTIFICATE);
@@ -125,7 +139,7 @@ fn default_status(item: &Item) -> Option<u16> {
     }
 }
 
-pub(super) fn listener_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn listener_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::ListenerRule;
     let listener = reader.needed(item, kind, &["listener_arn"], LISTENER);
     let Some(priority) = number(item.values.get("priority")) else {
@@ -175,7 +189,7 @@ fn forward<'a>(reader: &mut Reader<'a>, item: &'a Item) -> Option<Reference> {
     }
 }
 
-pub(super) fn target_registration<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn target_registration<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::TargetRegistration;
     let target_group = reader.needed(item, kind, &["target_group_arn"], TARGET_GROUP);
     let instance = reader.needed(item, kind, &["target_id"], &["aws_instance"]);

@@ -31,7 +31,18 @@ const BESIDE: [(&str, Translate); 5] = [
     ("aws_route", routing::route),
 ];
 
-pub(super) fn security_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+pub(super) const TYPES: super::Types = &[
+    ("aws_security_group", security_group),
+    ("aws_default_security_group", default_security_group),
+    ("aws_vpc_security_group_ingress_rule", ingress_rule),
+    ("aws_vpc_security_group_egress_rule", egress_rule),
+    ("aws_security_group_rule", older_rule),
+    ("aws_network_acl", network_acl),
+    ("aws_network_acl_rule", network_acl_rule),
+    ("aws_network_acl_association", network_acl_association),
+];
+
+fn security_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let spec = SecurityGroup {
         vpc: reader.needed(item, Kind::SecurityGroup, &["vpc_id"], VPC),
         description: reader.text(item, Kind::SecurityGroup, "description"),
@@ -40,7 +51,7 @@ pub(super) fn security_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     group(reader, item, spec);
 }
 
-pub(super) fn default_security_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn default_security_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let vpc = reader.needed(item, Kind::SecurityGroup, &["vpc_id"], VPC);
     group(reader, item, SecurityGroup { vpc, description: DEFAULT_GROUP_DESCRIPTION.to_owned(), default: true });
 }
@@ -116,11 +127,11 @@ fn rule_id(rule: &SecurityGroupRule) -> String {
     format!("{}/{way}/{}{ports}/{peer}", rule.group, rule.protocol)
 }
 
-pub(super) fn ingress_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn ingress_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     newer_rule(reader, item, Direction::In);
 }
 
-pub(super) fn egress_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn egress_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     newer_rule(reader, item, Direction::Out);
 }
 
@@ -143,7 +154,7 @@ fn newer_rule<'a>(reader: &mut Reader<'a>, item: &'a Item, direction: Direction)
 }
 
 /// A rule with any number of peers and no id.
-pub(super) fn older_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn older_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let group = reader.needed(item, Kind::SecurityGroupRule, &["security_group_id"], GROUP);
     let direction = match item.values.get("type").and_then(Value::as_str) {
         Some("egress") => Direction::Out,
@@ -162,7 +173,7 @@ pub(super) fn older_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     }
 }
 
-pub(super) fn network_acl<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn network_acl<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let vpc = reader.needed(item, Kind::NetworkAcl, &["vpc_id"], VPC);
     let acl = Reference::Id(reader.add(item, Spec::NetworkAcl(NetworkAcl { vpc })));
     for (name, direction) in BLOCKS {
@@ -175,7 +186,7 @@ pub(super) fn network_acl<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     }
 }
 
-pub(super) fn network_acl_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn network_acl_rule<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let acl = reader.needed(item, Kind::NetworkAclEntry, &["network_acl_id"], ACL);
     let direction = if reader.flag(item, "egress", false) { Direction::Out } else { Direction::In };
     entry(reader, item, &acl, direction, &Value::Object(item.values.clone()), false);
@@ -234,7 +245,7 @@ fn list_protocol(reported: &str) -> &str {
     }
 }
 
-pub(super) fn network_acl_association<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn network_acl_association<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let acl = reader.needed(item, Kind::NetworkAclAssociation, &["network_acl_id"], ACL);
     let subnet = reader.needed(item, Kind::NetworkAclAssociation, &["subnet_id"], SUBNET);
     associate(reader, acl, subnet, false);

@@ -15,7 +15,10 @@ use crate::resource::{Instance, Kind, Reference, Spec, Volume, VolumeAttachment}
 /// Names the digest of what the instance does at its first start.
 const USER_DATA_TAG: &str = "kvstore:user-data";
 
-pub(super) fn volume<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+pub(super) const TYPES: super::Types =
+    &[("aws_ebs_volume", volume), ("aws_instance", instance), ("aws_volume_attachment", volume_attachment)];
+
+fn volume<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let Some(gib) = item.values.get("size").and_then(Value::as_u64).and_then(|size| u32::try_from(size).ok()) else {
         return reader.unknown(Kind::Volume, item, "size");
     };
@@ -29,7 +32,7 @@ pub(super) fn volume<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::Volume(spec));
 }
 
-pub(super) fn instance<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn instance<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::Instance;
     let Ok(address) = reader.text(item, kind, "private_ip").parse::<Ipv4Addr>() else {
         return reader.unknown(kind, item, "private_ip");
@@ -79,7 +82,7 @@ fn subnet<'a>(reader: &mut Reader<'a>, item: &'a Item, address: Ipv4Addr) -> Ref
     }
 }
 
-pub(super) fn volume_attachment<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn volume_attachment<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::VolumeAttachment;
     let volume = reader.needed(item, kind, &["volume_id"], &["aws_ebs_volume"]);
     let instance = reader.needed(item, kind, &["instance_id"], &["aws_instance"]);

@@ -62,46 +62,9 @@ pub enum ReadError {
 type Translate = for<'a> fn(&mut Reader<'a>, &'a Item);
 
 /// Which type is translated by what.
-const TYPES: &[(&str, Translate)] = &[
-    ("aws_vpc", routing::vpc),
-    ("aws_internet_gateway", routing::internet_gateway),
-    ("aws_subnet", routing::subnet),
-    ("aws_eip", routing::elastic_ip),
-    ("aws_nat_gateway", routing::nat_gateway),
-    ("aws_route_table", routing::route_table),
-    ("aws_route", routing::route),
-    ("aws_route_table_association", routing::route_table_association),
-    ("aws_vpc_endpoint", routing::gateway_endpoint),
-    ("aws_security_group", filters::security_group),
-    ("aws_default_security_group", filters::default_security_group),
-    ("aws_vpc_security_group_ingress_rule", filters::ingress_rule),
-    ("aws_vpc_security_group_egress_rule", filters::egress_rule),
-    ("aws_security_group_rule", filters::older_rule),
-    ("aws_network_acl", filters::network_acl),
-    ("aws_network_acl_rule", filters::network_acl_rule),
-    ("aws_network_acl_association", filters::network_acl_association),
-    ("aws_cloudwatch_log_group", services::log_group),
-    ("aws_flow_log", services::flow_log),
-    ("aws_iam_role", services::role),
-    ("aws_iam_instance_profile", services::instance_profile),
-    ("aws_s3_bucket", services::bucket),
-    ("aws_s3_object", services::object),
-    ("aws_ssm_parameter", services::parameter),
-    ("aws_acm_certificate", balancer::certificate),
-    ("aws_lb", balancer::load_balancer),
-    ("aws_alb", balancer::load_balancer),
-    ("aws_lb_listener", balancer::listener),
-    ("aws_alb_listener", balancer::listener),
-    ("aws_lb_listener_rule", balancer::listener_rule),
-    ("aws_alb_listener_rule", balancer::listener_rule),
-    ("aws_lb_target_group", balancer::target_group),
-    ("aws_alb_target_group", balancer::target_group),
-    ("aws_lb_target_group_attachment", balancer::target_registration),
-    ("aws_alb_target_group_attachment", balancer::target_registration),
-    ("aws_ebs_volume", instances::volume),
-    ("aws_instance", instances::instance),
-    ("aws_volume_attachment", instances::volume_attachment),
-];
+type Types = &'static [(&'static str, Translate)];
+
+const TYPES: [Types; 5] = [routing::TYPES, filters::TYPES, services::TYPES, balancer::TYPES, instances::TYPES];
 
 /// Types that are read with the resource that they belong to.
 const COMPANIONS: &[&str] = &[
@@ -127,7 +90,7 @@ pub fn read(text: &str, network: &Network) -> Result<Reading, ReadError> {
     let mut reader = Reader::new(&document, network.domain());
     for item in &document.items {
         reader.begin(item);
-        match TYPES.iter().find(|(kind, _)| *kind == item.kind) {
+        match TYPES.into_iter().flatten().find(|(kind, _)| *kind == item.kind) {
             Some((_, translate)) => translate(&mut reader, item),
             None if item.kind.starts_with("aws_") && !COMPANIONS.contains(&item.kind.as_str()) => {
                 reader.note(format!("{}: resources of this type are not looked at", item.address));

@@ -35,7 +35,19 @@ const DESTINATIONS: [&str; 5] = [
     "destination_prefix_list_id",
 ];
 
-pub(super) fn vpc<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+pub(super) const TYPES: super::Types = &[
+    ("aws_vpc", vpc),
+    ("aws_internet_gateway", internet_gateway),
+    ("aws_subnet", subnet),
+    ("aws_eip", elastic_ip),
+    ("aws_nat_gateway", nat_gateway),
+    ("aws_route_table", route_table),
+    ("aws_route", route),
+    ("aws_route_table_association", route_table_association),
+    ("aws_vpc_endpoint", gateway_endpoint),
+];
+
+fn vpc<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let Some(cidr) = reader.text(item, Kind::Vpc, "cidr_block").parse().ok() else {
         return reader.unknown(Kind::Vpc, item, "cidr_block");
     };
@@ -53,7 +65,7 @@ pub(super) fn vpc<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::Vpc(spec));
 }
 
-pub(super) fn internet_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn internet_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let mut vpc = reader.one(item, Kind::InternetGateway, &["vpc_id"], VPC);
     for attachment in reader.companions(item, "aws_internet_gateway_attachment", "internet_gateway_id") {
         vpc = vpc.or(reader.one(attachment, Kind::InternetGateway, &["vpc_id"], VPC));
@@ -61,7 +73,7 @@ pub(super) fn internet_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::InternetGateway(InternetGateway { vpc }));
 }
 
-pub(super) fn subnet<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn subnet<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let Some(cidr) = reader.text(item, Kind::Subnet, "cidr_block").parse().ok() else {
         return reader.unknown(Kind::Subnet, item, "cidr_block");
     };
@@ -74,11 +86,11 @@ pub(super) fn subnet<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::Subnet(spec));
 }
 
-pub(super) fn elastic_ip<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn elastic_ip<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::ElasticIp(ElasticIp {}));
 }
 
-pub(super) fn nat_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn nat_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let spec = NatGateway {
         subnet: reader.needed(item, Kind::NatGateway, &["subnet_id"], SUBNET),
         address: reader.needed(item, Kind::NatGateway, &["allocation_id"], &["aws_eip"]),
@@ -86,7 +98,7 @@ pub(super) fn nat_gateway<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::NatGateway(spec));
 }
 
-pub(super) fn route_table<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn route_table<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let vpc = reader.needed(item, Kind::RouteTable, &["vpc_id"], VPC);
     let table = Reference::Id(reader.add(item, Spec::RouteTable(RouteTable { vpc })));
     if let Some(gateways) = item.values.get("propagating_vgws").and_then(Value::as_array).filter(|all| !all.is_empty())
@@ -131,7 +143,7 @@ fn one<'a>(reader: &mut Reader<'a>, item: &'a Item, table: Reference, values: &V
     reader.add_content(id, Spec::Route(Route { table, destination, target }), inline.is_some());
 }
 
-pub(super) fn route_table_association<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn route_table_association<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let table = reader.needed(item, Kind::RouteTableAssociation, &["route_table_id"], TABLE);
     let Some(subnet) = reader.one(item, Kind::RouteTableAssociation, &["subnet_id"], SUBNET) else {
         return reader.note(format!("{}: associations of gateways are not looked at", item.address));
@@ -140,7 +152,7 @@ pub(super) fn route_table_association<'a>(reader: &mut Reader<'a>, item: &'a Ite
     reader.add_content(id, Spec::RouteTableAssociation(RouteTableAssociation { table, subnet }), false);
 }
 
-pub(super) fn gateway_endpoint<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn gateway_endpoint<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
     if kind != "Gateway" {
         return reader.note(format!("{}: endpoints of type {kind} are not looked at", item.address));

@@ -19,13 +19,23 @@ const DEFAULT_AGGREGATION_SECONDS: u32 = 600;
 /// What must be true of a bucket that nobody outside may reach.
 const BLOCKS: [&str; 4] = ["block_public_acls", "block_public_policy", "ignore_public_acls", "restrict_public_buckets"];
 
-pub(super) fn log_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+pub(super) const TYPES: super::Types = &[
+    ("aws_cloudwatch_log_group", log_group),
+    ("aws_flow_log", flow_log),
+    ("aws_iam_role", role),
+    ("aws_iam_instance_profile", instance_profile),
+    ("aws_s3_bucket", bucket),
+    ("aws_s3_object", object),
+    ("aws_ssm_parameter", parameter),
+];
+
+fn log_group<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let days = item.values.get("retention_in_days").and_then(Value::as_u64).and_then(|days| u32::try_from(days).ok());
     let spec = LogGroup { retention_days: days.filter(|days| *days > 0) };
     reader.add(item, Spec::LogGroup(spec));
 }
 
-pub(super) fn flow_log<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn flow_log<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::FlowLog;
     let Some(vpc) = reader.one(item, kind, &["vpc_id"], VPC) else {
         return reader.note(format!("{}: flow logs of single subnets or interfaces are not looked at", item.address));
@@ -64,7 +74,7 @@ fn bare(group: Reference) -> Reference {
     }
 }
 
-pub(super) fn role<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn role<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = Kind::Role;
     let mut policies = BTreeMap::new();
     for block in item.values.get("inline_policy").and_then(Value::as_array).into_iter().flatten() {
@@ -95,12 +105,12 @@ fn canonical(document: &str) -> String {
     serde_json::from_str::<Value>(document).map_or_else(|_| document.to_owned(), |value| value.to_string())
 }
 
-pub(super) fn instance_profile<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn instance_profile<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let role = reader.one(item, Kind::InstanceProfile, &["role"], ROLE);
     reader.add(item, Spec::InstanceProfile(InstanceProfile { role }));
 }
 
-pub(super) fn bucket<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn bucket<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     // Older providers tell both in the bucket, newer ones repeat there what is so.
     let inside = |path: &str| Value::Object(item.values.clone()).pointer(path).cloned();
     let mut versioned = inside("/versioning/0/enabled") == Some(Value::Bool(true));
@@ -120,7 +130,7 @@ pub(super) fn bucket<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add(item, Spec::Bucket(Bucket { versioned, encrypted, private }));
 }
 
-pub(super) fn object<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn object<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let bucket = reader.needed(item, Kind::Object, &["bucket"], BUCKET);
     let path = reader.text(item, Kind::Object, "key");
     let digest = item.values.get("metadata").and_then(|metadata| metadata.get("sha256")).and_then(Value::as_str);
@@ -128,7 +138,7 @@ pub(super) fn object<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     reader.add_content(format!("{bucket}/{path}"), Spec::Object(spec), false);
 }
 
-pub(super) fn parameter<'a>(reader: &mut Reader<'a>, item: &'a Item) {
+fn parameter<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let secure = reader.text(item, Kind::Parameter, "type") == "SecureString";
     reader.add(item, Spec::Parameter(Parameter { secure }));
 }

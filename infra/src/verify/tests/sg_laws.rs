@@ -13,7 +13,6 @@ use super::{apply, broken, brute, ids, unconfirmed};
 use crate::network::{Draft, RuleDraft};
 use crate::observed::Found;
 use crate::plan::Plan;
-use crate::plan::translate::translate;
 use crate::resource::{Direction, Kind, Reference};
 use crate::verify::finding::Severity;
 use crate::verify::layers::groups::Groups;
@@ -246,7 +245,7 @@ fn repair(bed: &mut Bed) {
     let above = report.findings.iter().filter(|one| one.severity > Severity::Info);
     for (number, key) in above.clone().flat_map(|finding| &finding.desired).enumerate() {
         let resource = bed.desired.iter().find(|resource| resource.key == *key).expect("is desired");
-        let spec = translate(&resource.spec, &mut |_, reference| {
+        let spec = resource.spec.translated(&mut |_, reference| {
             let id = drift.ids.iter().find(|(known, _)| Some(known) == reference.key()).map(|(_, id)| id.clone());
             Reference::Id(id.expect("exists"))
         });

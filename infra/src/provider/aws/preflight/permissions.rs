@@ -5,50 +5,33 @@
 //! it looks at permissions, or a policy asks for tags, the answer is open, which is a warning. Other services have no dry
 //! runs and are not asked.
 
-mod makes;
-mod removes;
+use std::collections::{BTreeMap, BTreeSet};
 
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
-
-use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
-use aws_smithy_runtime_api::client::result::SdkError;
-use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use futures_util::future::join_all;
 
+use super::super::by_kind;
 use super::super::clients::Clients;
+use super::super::dry_run::{Probe, Verdict, probe, stand_in};
+use super::super::identity::ec2_tags;
+use super::super::verbs::Context;
 use super::{Preflight, Topic};
 use crate::plan::{Action, Plan, Step};
-use crate::provider::{Class, Failure, Ids};
-use crate::resource::{Kind, Reference};
-
-/// What a dry run reported.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Verdict {
-    /// It would have been done.
-    Allowed,
-    /// It may not be done.
-    Missing,
-    /// It may not be done to what stands in; a policy that allows it for tagged resources only says so too.
-    MissingForStandIns,
-    /// Something else was in the way; this is its code.
-    Open(String),
-    /// It was no dry run: the endpoint does not know them.
-    Done,
-}
-
-/// One dry run, not yet sent.
-type Probe<'a> = (&'static str, Pin<Box<dyn Future<Output = Verdict> + Send + 'a>>);
+use crate::provider::Ids;
+use crate::resource::{Kind, Reference, Tags};
 
 pub(super) async fn check(clients: &Clients, plan: &Plan) -> Preflight {
     let ids: Ids = plan.ids.iter().cloned().collect();
+    let named = plan.steps.iter().filter_map(|step| match &step.action {
+        Action::Create { resource } => Some(resource.spec.references()),
+        _ => None,
+    });
+    let all_ids = with_stand_ins(&named.flatten().collect(), &ids);
     let mut probes = BTreeMap::new();
     // Of several for one action, one about what exists tells most.
     let (real, stand_ins): (Vec<&Step>, Vec<&Step>) =
         plan.steps.iter().partition(|step| is_about_what_exists(step, &ids));
     for (steps, is_real) in [(real, true), (stand_ins, false)] {
-        for (action, probe) in steps.into_iter().flat_map(|step| probes_of(clients, step, &ids)) {
+        for (action, probe) in steps.into_iter().flat_map(|step| probes_of(clients, step, &all_ids)) {
             probes.entry(action).or_insert((is_real, probe));
         }
     }
@@ -79,45 +62,41 @@ fn is_about_what_exists(step: &Step, ids: &Ids) -> bool {
 
 fn probes_of<'a>(clients: &'a Clients, step: &'a Step, ids: &'a Ids) -> Vec<Probe<'a>> {
     match &step.action {
-        Action::Create { resource } => makes::probes(clients, resource, ids),
+        // A request that cannot be built is never sent, and so needs no permission.
+        Action::Create { resource } => by_kind::may_create(Context { clients, resource, ids }).unwrap_or_default(),
         Action::Update { id, changes, resource } if changes.iter().any(|change| change.field.starts_with("tag ")) => {
-            makes::tags(clients, id, &resource.tags).into_iter().collect()
+            tags(clients, id, &resource.tags).into_iter().collect()
         }
-        Action::Delete { found } => removes::probes(clients, found),
+        Action::Delete { found } => by_kind::may_delete(clients, found),
         Action::Update { .. } | Action::Await { .. } => Vec::new(),
     }
 }
 
-/// A dry run of a call that is complete but for saying so.
-macro_rules! probe {
-    ($clients:expr, $action:literal, $call:expr) => {{
-        let (clients, call) = ($clients, $call.dry_run(true));
-        let probe: $crate::provider::aws::preflight::permissions::Probe<'_> =
-            ($action, Box::pin(async move { super::ask(clients, $action, || call.clone().send()).await }));
-        probe
-    }};
-}
-use probe;
-
-async fn ask<O, E, F>(clients: &Clients, action: &str, call: impl Fn() -> F) -> Verdict
-where
-    E: ProvideErrorMetadata + std::error::Error + 'static,
-    F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
-{
-    verdict(clients.read(action, call).await.map(|_| ()))
-}
-
-fn verdict(answer: Result<(), Failure>) -> Verdict {
-    match answer {
-        Ok(()) => Verdict::Done,
-        Err(failure) if failure.code == "DryRunOperation" => Verdict::Allowed,
-        Err(failure) if failure.class == Class::Denied => Verdict::Missing,
-        Err(failure) => Verdict::Open(failure.code),
-    }
+/// The id of each reference, or one that looks like it if it does not exist yet.
+fn with_stand_ins(references: &BTreeSet<Reference>, ids: &Ids) -> Ids {
+    let prefix = |kind| match kind {
+        Kind::Vpc => "vpc",
+        Kind::InternetGateway => "igw",
+        Kind::Subnet => "subnet",
+        Kind::ElasticIp => "eipalloc",
+        Kind::NatGateway => "nat",
+        Kind::RouteTable => "rtb",
+        Kind::SecurityGroup => "sg",
+        Kind::NetworkAcl => "acl",
+        Kind::Volume => "vol",
+        Kind::Instance => "i",
+        _ => "name",
+    };
+    let keys = references.iter().filter_map(Reference::key);
+    keys.map(|key| (key.clone(), ids.get(key).cloned().unwrap_or_else(|| stand_in(prefix(key.kind))))).collect()
 }
 
-fn stand_in(prefix: &str) -> String {
-    format!("{prefix}-00000000000000000")
+/// Setting tags, in a call of its own.
+fn tags<'a>(clients: &'a Clients, id: &str, tags: &Tags) -> Option<Probe<'a>> {
+    let call = clients.ec2.create_tags().resources(id).set_tags(Some(ec2_tags(tags)));
+    // Ids of EC2 look like `vpc-…`; ARNs and names are another service's, whose tags are set by other calls.
+    let of_ec2 = id.contains('-') && !id.contains([':', '/', '.']);
+    of_ec2.then(|| probe!(clients, "ec2:CreateTags", call))
 }
 
 fn judge(verdicts: &[(&str, Verdict)]) -> Preflight {
@@ -159,22 +138,6 @@ mod tests {
     use super::*;
     use crate::resource::Key;
 
-    fn failure(code: &str, class: Class) -> Failure {
-        Failure { action: "ec2:CreateVpc".to_owned(), code: code.to_owned(), message: String::new(), class }
-    }
-
-    #[test]
-    fn answers_to_dry_runs_are_verdicts() {
-        for (answer, reported) in [
-            (Err(failure("DryRunOperation", Class::Invalid)), Verdict::Allowed),
-            (Err(failure("UnauthorizedOperation", Class::Denied)), Verdict::Missing),
-            (Err(failure("InvalidVpcID.NotFound", Class::Gone)), Verdict::Open("InvalidVpcID.NotFound".to_owned())),
-            (Ok(()), Verdict::Done),
-        ] {
-            assert_eq!(verdict(answer), reported);
-        }
-    }
-
     #[test]
     fn everything_that_is_missing_is_reported_at_once() {
         let found = judge(&[
@@ -203,7 +166,7 @@ mod tests {
         let key = Key::new(Kind::Vpc, "main");
         let ids = Ids::from([(key.clone(), "vpc-1".to_owned())]);
         let references = [key.clone().into(), Reference::Id("vpc-2".to_owned())].into();
-        assert_eq!(makes::with_stand_ins(&references, &ids), ids);
-        assert_eq!(makes::with_stand_ins(&references, &Ids::new())[&key], "vpc-00000000000000000");
+        assert_eq!(with_stand_ins(&references, &ids), ids);
+        assert_eq!(with_stand_ins(&references, &Ids::new())[&key], "vpc-00000000000000000");
     }
 }

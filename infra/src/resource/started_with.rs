@@ -1,6 +1,6 @@
 //! What an instance's daemon was told at the instance's first start, the only one that runs user data.
 //!
-//! Both sides of a comparison read it out of the script, where it stands as lines of the daemon's configuration. So a
+//! Both sides of a comparison read it out of the script, where it stands as lines of the daemon's configuration. So an
 //! instance that runs is known to listen where it does, whatever is desired by now.
 
 use serde::{Deserialize, Serialize};

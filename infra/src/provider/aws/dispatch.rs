@@ -1,0 +1,86 @@
+//! Makes the module `by_kind` of the table in `mod.rs`: each verb, sent to the file that knows the kind.
+
+/// A row of `kinds`: the kind, its file, in brackets what `create` and `configure` of that file take besides what all take,
+/// and `dry_runs` if it has those. A row of `queries`: a file, and the kinds that its `observe` returns.
+macro_rules! table {
+    (
+        kinds($material:ident) { $($kind:ident => $file:ident($($create:ident)?)($($configure:ident)?) $($dry:ident)?,)* }
+        queries { $($observer:ident => [$($seen:ident),*],)* }
+    ) => {
+        mod by_kind {
+            use super::clients::Clients;
+            use super::cloud::{Call, Query};
+            use super::dispatch::if_marked;
+            use super::dry_run::Probe;
+            use super::material::Material;
+            use super::scope::Scope;
+            use super::verbs::Context;
+            use $crate::observed::{Condition, Found};
+            use $crate::plan::Difference;
+            use $crate::provider::Failure;
+            use $crate::resource::{Kind, Spec};
+
+            pub(super) fn queries<'a>(clients: &'a Clients, scope: &'a Scope<'a>) -> Vec<Query<'a>> {
+                vec![$(Query::new(&[$(Kind::$seen),*], super::$observer::observe(clients, scope))),*]
+            }
+
+            pub(super) fn create<'a>(cx: Context<'a>, token: &'a str, $material: &'a dyn Material) -> Call<'a, String> {
+                match &cx.resource.spec {
+                    $(Spec::$kind(spec) => Box::pin(super::$file::create(cx, spec, token $(, $create)?)),)*
+                }
+            }
+
+            pub(super) fn find(cx: Context<'_>) -> Call<'_, Vec<String>> {
+                match &cx.resource.spec {
+                    $(Spec::$kind(spec) => Box::pin(super::$file::find(cx, spec)),)*
+                }
+            }
+
+            pub(super) fn configure<'a>(
+                cx: Context<'a>,
+                id: &'a str,
+                changes: Option<&'a [Difference]>,
+                $material: &'a dyn Material,
+            ) -> Call<'a, ()> {
+                match &cx.resource.spec {
+                    $(Spec::$kind(spec) => Box::pin(super::$file::configure(cx, id, spec, changes $(, $configure)?)),)*
+                }
+            }
+
+            pub(super) fn condition<'a>(clients: &'a Clients, kind: Kind, id: &'a str) -> Call<'a, Condition> {
+                match kind {
+                    $(Kind::$kind => Box::pin(super::$file::condition(clients, id)),)*
+                }
+            }
+
+            pub(super) fn delete<'a>(clients: &'a Clients, kind: Kind, id: &'a str) -> Call<'a, ()> {
+                match kind {
+                    $(Kind::$kind => Box::pin(super::$file::delete(clients, id)),)*
+                }
+            }
+
+            pub(super) fn may_create(cx: Context<'_>) -> Result<Vec<Probe<'_>>, Failure> {
+                match &cx.resource.spec {
+                    $(Spec::$kind(_spec) => if_marked!($($dry)? { super::$file::may_create(cx, _spec) } else { Ok(Vec::new()) }),)*
+                }
+            }
+
+            pub(super) fn may_delete<'a>(clients: &'a Clients, Found { id, spec, .. }: &Found) -> Vec<Probe<'a>> {
+                match spec {
+                    $(Spec::$kind(_spec) => if_marked!($($dry)? { super::$file::may_delete(clients, id, _spec) } else { Vec::new() }),)*
+                }
+            }
+        }
+    };
+}
+
+macro_rules! if_marked {
+    (dry_runs { $marked:expr } else { $plain:expr }) => {
+        $marked
+    };
+    ({ $marked:expr } else { $plain:expr }) => {
+        $plain
+    };
+}
+
+pub(super) use {if_marked, table};

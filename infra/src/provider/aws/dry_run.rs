@@ -1,0 +1,87 @@
+//! Dry runs of EC2's calls: whether one would be allowed.
+//!
+//! The file of each kind of EC2 says in `may_create` and `may_delete` which calls it needs. They are built like the real
+//! ones, so that a policy's conditions see what they will see later. `preflight` sends them.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
+use aws_smithy_runtime_api::client::result::SdkError;
+use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+
+use super::clients::Clients;
+use crate::provider::{Class, Failure};
+
+/// What a dry run reported.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It would have been done.
+    Allowed,
+    /// It may not be done.
+    Missing,
+    /// It may not be done to what stands in; a policy that allows it for tagged resources only says so too.
+    MissingForStandIns,
+    /// Something else was in the way; this is its code.
+    Open(String),
+    /// It was no dry run: the endpoint does not know them.
+    Done,
+}
+
+/// One dry run, not yet sent.
+pub(super) type Probe<'a> = (&'static str, Pin<Box<dyn Future<Output = Verdict> + Send + 'a>>);
+
+/// A dry run of a call that is complete but for saying so.
+macro_rules! probe {
+    ($clients:expr, $action:expr, $call:expr) => {{
+        use $crate::provider::aws::dry_run;
+        let (clients, call) = ($clients, $call.dry_run(true));
+        let probe: dry_run::Probe<'_> =
+            ($action, Box::pin(async move { dry_run::ask(clients, $action, || call.clone().send()).await }));
+        probe
+    }};
+}
+pub(super) use probe;
+
+pub(super) async fn ask<O, E, F>(clients: &Clients, action: &str, call: impl Fn() -> F) -> Verdict
+where
+    E: ProvideErrorMetadata + std::error::Error + 'static,
+    F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
+{
+    verdict(clients.read(action, call).await.map(|_| ()))
+}
+
+fn verdict(answer: Result<(), Failure>) -> Verdict {
+    match answer {
+        Ok(()) => Verdict::Done,
+        Err(failure) if failure.code == "DryRunOperation" => Verdict::Allowed,
+        Err(failure) if failure.class == Class::Denied => Verdict::Missing,
+        Err(failure) => Verdict::Open(failure.code),
+    }
+}
+
+/// An id that looks like one of its kind, for what does not exist yet.
+pub(super) fn stand_in(prefix: &str) -> String {
+    format!("{prefix}-00000000000000000")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(code: &str, class: Class) -> Failure {
+        Failure { action: "ec2:CreateVpc".to_owned(), code: code.to_owned(), message: String::new(), class }
+    }
+
+    #[test]
+    fn answers_to_dry_runs_are_verdicts() {
+        for (answer, reported) in [
+            (Err(failure("DryRunOperation", Class::Invalid)), Verdict::Allowed),
+            (Err(failure("UnauthorizedOperation", Class::Denied)), Verdict::Missing),
+            (Err(failure("InvalidVpcID.NotFound", Class::Gone)), Verdict::Open("InvalidVpcID.NotFound".to_owned())),
+            (Ok(()), Verdict::Done),
+        ] {
+            assert_eq!(verdict(answer), reported);
+        }
+    }
+}

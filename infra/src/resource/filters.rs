@@ -1,0 +1,245 @@
+//! What filters packets: security groups and network ACLs.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::field::{Field, Value, configure, leave, replace};
+use super::model::{Links, Model};
+use super::{Kind, Reference};
+
+/// Direction of a packet, seen from what is filtered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// Towards it.
+    In,
+    /// From it.
+    Out,
+}
+
+impl Direction {
+    /// `in` or `out`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::In => "in",
+            Self::Out => "out",
+        }
+    }
+}
+
+/// Ports, both ends included. For ICMP: type and code, -1 for any.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PortRange {
+    /// First.
+    pub from: i32,
+    /// Last.
+    pub to: i32,
+}
+
+impl PortRange {
+    /// The message of ICMP by which a router says that a packet is too large for the next part of its way. Whoever does
+    /// not hear it sends the same again and again.
+    pub const TOO_LARGE: Self = Self { from: 3, to: 4 };
+}
+
+impl fmt::Display for PortRange {
+    /// `7946`, or `1024-65535`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.from == self.to { write!(f, "{}", self.from) } else { write!(f, "{}-{}", self.from, self.to) }
+    }
+}
+
+/// The other side of a rule.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Peer {
+    /// An IPv4 or IPv6 CIDR as the cloud writes it.
+    Cidr(String),
+    /// The members of a group.
+    Group(Reference),
+    /// A prefix list by id.
+    PrefixList(String),
+}
+
+/// A stateful filter around network interfaces.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecurityGroup {
+    /// Its network.
+    pub vpc: Reference,
+    /// What it is for; the cloud cannot change it later.
+    pub description: String,
+    /// Whether this is the one that the network came with: it is emptied, and goes with the network.
+    pub default: bool,
+}
+
+impl Model for SecurityGroup {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc, description, default } = self;
+        vec![replace("vpc", vpc), leave("description", description), replace("default", *default)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+    }
+
+    fn carrier(&self) -> Option<(Kind, &Reference)> {
+        self.default.then_some((Kind::Vpc, &self.vpc))
+    }
+}
+
+/// One rule of a security group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecurityGroupRule {
+    /// Its group.
+    pub group: Reference,
+    /// Which packets.
+    pub direction: Direction,
+    /// `tcp`, `udp`, `icmp`, `icmpv6`, a number, or `-1` for all.
+    pub protocol: String,
+    /// Ports; none for protocols without, and for all protocols.
+    pub ports: Option<PortRange>,
+    /// The other side.
+    pub peer: Peer,
+    /// Why it is there.
+    pub description: String,
+}
+
+impl SecurityGroupRule {
+    /// For example `in/tcp/7946`, `out/all`.
+    fn packets(&self) -> String {
+        let protocol = if self.protocol == "-1" { "all" } else { &self.protocol };
+        let range = self.ports.map(|range| format!("/{range}")).unwrap_or_default();
+        format!("{}/{protocol}{range}", self.direction.name())
+    }
+}
+
+impl Model for SecurityGroupRule {
+    fn fields(&self) -> Vec<Field> {
+        // Direction, protocol and ports are one field: which packets.
+        let Self { group, direction: _, protocol: _, ports: _, peer, description } = self;
+        let peer: Value = match peer {
+            Peer::Cidr(text) | Peer::PrefixList(text) => text.into(),
+            Peer::Group(group) => group.into(),
+        };
+        vec![
+            replace("group", group),
+            replace("packets", self.packets()),
+            replace("peer", peer),
+            configure("description", description),
+        ]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::SecurityGroup, &mut self.group);
+        if let Peer::Group(group) = &mut self.peer {
+            links.one(Kind::SecurityGroup, group);
+        }
+    }
+
+    fn parent(&self) -> Option<(Kind, &Reference)> {
+        Some((Kind::SecurityGroup, &self.group))
+    }
+
+    fn derived_role(&self) -> Option<String> {
+        let other = match &self.peer {
+            Peer::Cidr(text) | Peer::PrefixList(text) => text,
+            Peer::Group(group) => group.role_or_id(),
+        };
+        Some(format!("{}/{}/{other}", self.group.role()?, self.packets()))
+    }
+}
+
+/// A stateless filter around subnets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkAcl {
+    /// Its network.
+    pub vpc: Reference,
+}
+
+impl Model for NetworkAcl {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc } = self;
+        vec![replace("vpc", vpc)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+    }
+}
+
+/// One entry of a network ACL. The cloud's own last entry (32767, deny) is never reported.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkAclEntry {
+    /// Its list.
+    pub acl: Reference,
+    /// Which packets.
+    pub direction: Direction,
+    /// Place in the order, 1 to 32766; the lowest that matches decides.
+    pub number: u16,
+    /// Whether they pass.
+    pub allow: bool,
+    /// IANA protocol number as text (`6`, `17`, `1`), or `-1` for all.
+    pub protocol: String,
+    /// Ports; none for protocols without, and for all protocols.
+    pub ports: Option<PortRange>,
+    /// The other side, a CIDR of either family.
+    pub cidr: String,
+}
+
+impl Model for NetworkAclEntry {
+    fn fields(&self) -> Vec<Field> {
+        let Self { acl, direction, number, allow, protocol, ports, cidr } = self;
+        vec![
+            replace("acl", acl),
+            replace("number", *number),
+            replace("direction", direction.name()),
+            configure("action", if *allow { "allow" } else { "deny" }),
+            configure("protocol", protocol),
+            configure("ports", ports.map(|range| range.to_string())),
+            configure("cidr", cidr),
+        ]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::NetworkAcl, &mut self.acl);
+    }
+
+    fn parent(&self) -> Option<(Kind, &Reference)> {
+        Some((Kind::NetworkAcl, &self.acl))
+    }
+
+    fn derived_role(&self) -> Option<String> {
+        Some(format!("{}/{}/{}", self.acl.role()?, self.direction.name(), self.number))
+    }
+}
+
+/// Which ACL a subnet uses. Every subnet always has exactly one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkAclAssociation {
+    /// The list.
+    pub acl: Reference,
+    /// The subnet.
+    pub subnet: Reference,
+}
+
+impl Model for NetworkAclAssociation {
+    fn fields(&self) -> Vec<Field> {
+        let Self { acl, subnet } = self;
+        vec![replace("subnet", subnet), configure("acl", acl)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::NetworkAcl, &mut self.acl);
+        links.one(Kind::Subnet, &mut self.subnet);
+    }
+
+    fn parent(&self) -> Option<(Kind, &Reference)> {
+        Some((Kind::Subnet, &self.subnet))
+    }
+
+    fn derived_role(&self) -> Option<String> {
+        self.subnet.role().map(str::to_owned)
+    }
+}

@@ -1,0 +1,238 @@
+//! The network itself: addresses, subnets, gateways and routes.
+
+use std::collections::BTreeSet;
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use super::field::{Field, Value, configure, leave, replace};
+use super::model::{Links, Model};
+use super::{Kind, Reference};
+
+/// A virtual network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vpc {
+    /// Its addresses.
+    pub cidr: Ipv4Net,
+    /// Whether the resolver at the second address answers.
+    pub dns_support: bool,
+    /// Whether instances get DNS names.
+    pub dns_hostnames: bool,
+    /// Blocks of addresses that somebody added, also of IPv6; never desired.
+    #[serde(default)]
+    pub other_blocks: BTreeSet<String>,
+}
+
+impl Model for Vpc {
+    fn fields(&self) -> Vec<Field> {
+        let Self { cidr, dns_support, dns_hostnames, other_blocks } = self;
+        vec![
+            replace("cidr", cidr.to_string()),
+            configure("dns support", *dns_support),
+            configure("dns hostnames", *dns_hostnames),
+            // Nobody but who added them knows what stands in them.
+            leave("other blocks", other_blocks),
+        ]
+    }
+}
+
+/// The way to and from the internet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InternetGateway {
+    /// The network it is attached to; none while detached.
+    pub vpc: Option<Reference>,
+}
+
+impl Model for InternetGateway {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc } = self;
+        vec![configure("attached to", vpc.as_ref())]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.maybe(Kind::Vpc, &mut self.vpc);
+    }
+}
+
+/// Addresses of one zone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subnet {
+    /// Its network.
+    pub vpc: Reference,
+    /// Its addresses.
+    pub cidr: Ipv4Net,
+    /// The availability zone by name, for example `us-east-1a`.
+    pub zone: String,
+    /// Whether instances get a public address by themselves; never desired here, public subnets hold gateways only.
+    pub public_addresses: bool,
+}
+
+impl Model for Subnet {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc, cidr, zone, public_addresses } = self;
+        vec![
+            replace("vpc", vpc),
+            replace("cidr", cidr.to_string()),
+            replace("zone", zone),
+            configure("public addresses", *public_addresses),
+        ]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+    }
+}
+
+/// A fixed public address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ElasticIp {}
+
+impl Model for ElasticIp {
+    fn fields(&self) -> Vec<Field> {
+        let Self {} = self;
+        Vec::new()
+    }
+}
+
+/// Outgoing internet for one zone's private subnet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NatGateway {
+    /// The public subnet it stands in.
+    pub subnet: Reference,
+    /// Its address (allocation).
+    pub address: Reference,
+}
+
+impl Model for NatGateway {
+    fn fields(&self) -> Vec<Field> {
+        let Self { subnet, address } = self;
+        vec![replace("subnet", subnet), replace("address", address)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Subnet, &mut self.subnet);
+        links.one(Kind::ElasticIp, &mut self.address);
+    }
+}
+
+/// A table of routes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteTable {
+    /// Its network.
+    pub vpc: Reference,
+}
+
+impl Model for RouteTable {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc } = self;
+        vec![replace("vpc", vpc)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+    }
+}
+
+/// Where packets go.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RouteTarget {
+    /// To an internet gateway.
+    InternetGateway(Reference),
+    /// To a NAT gateway.
+    NatGateway(Reference),
+    /// To something this project never sets, by its id; or to nothing, if the target is gone (`blackhole`).
+    Other(String),
+}
+
+/// One route of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    /// Its table.
+    pub table: Reference,
+    /// The destination as the cloud writes it: a CIDR of either family, or the id of a prefix list (`pl-…`). Routes
+    /// of gateway endpoints and `local` ones are never reported as resources.
+    pub destination: String,
+    /// Where such packets go.
+    pub target: RouteTarget,
+}
+
+impl Model for Route {
+    fn fields(&self) -> Vec<Field> {
+        let Self { table, destination, target } = self;
+        let target: Value = match target {
+            RouteTarget::InternetGateway(reference) | RouteTarget::NatGateway(reference) => reference.into(),
+            RouteTarget::Other(id) => id.into(),
+        };
+        vec![replace("table", table), replace("destination", destination), configure("target", target)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::RouteTable, &mut self.table);
+        match &mut self.target {
+            RouteTarget::InternetGateway(gateway) => links.one(Kind::InternetGateway, gateway),
+            RouteTarget::NatGateway(gateway) => links.one(Kind::NatGateway, gateway),
+            RouteTarget::Other(_) => {}
+        }
+    }
+
+    fn parent(&self) -> Option<(Kind, &Reference)> {
+        Some((Kind::RouteTable, &self.table))
+    }
+
+    fn derived_role(&self) -> Option<String> {
+        Some(format!("{}/{}", self.table.role()?, self.destination))
+    }
+}
+
+/// Which table a subnet uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteTableAssociation {
+    /// The table.
+    pub table: Reference,
+    /// The subnet.
+    pub subnet: Reference,
+}
+
+impl Model for RouteTableAssociation {
+    fn fields(&self) -> Vec<Field> {
+        let Self { table, subnet } = self;
+        vec![replace("subnet", subnet), configure("table", table)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::RouteTable, &mut self.table);
+        links.one(Kind::Subnet, &mut self.subnet);
+    }
+
+    fn parent(&self) -> Option<(Kind, &Reference)> {
+        Some((Kind::Subnet, &self.subnet))
+    }
+
+    fn derived_role(&self) -> Option<String> {
+        self.subnet.role().map(str::to_owned)
+    }
+}
+
+/// A way to a service of the cloud that needs no NAT.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayEndpoint {
+    /// Its network.
+    pub vpc: Reference,
+    /// The service, for example `com.amazonaws.us-east-1.s3`.
+    pub service: String,
+    /// The tables that get its route.
+    pub tables: BTreeSet<Reference>,
+}
+
+impl Model for GatewayEndpoint {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc, service, tables } = self;
+        vec![replace("vpc", vpc), replace("service", service), configure("tables", tables)]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+        links.each(Kind::RouteTable, &mut self.tables);
+    }
+}
