@@ -54,6 +54,12 @@ impl Group {
     }
 }
 
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.role())
+    }
+}
+
 /// Which packets a rule is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Packets {

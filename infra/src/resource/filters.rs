@@ -18,14 +18,9 @@ pub enum Direction {
     Out,
 }
 
-impl Direction {
-    /// `in` or `out`.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::In => "in",
-            Self::Out => "out",
-        }
+impl fmt::Display for Direction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::In { "in" } else { "out" })
     }
 }
 
@@ -111,7 +106,7 @@ impl SecurityGroupRule {
     fn packets(&self) -> String {
         let protocol = if self.protocol == "-1" { "all" } else { &self.protocol };
         let range = self.ports.map(|range| format!("/{range}")).unwrap_or_default();
-        format!("{}/{protocol}{range}", self.direction.name())
+        format!("{}/{protocol}{range}", self.direction)
     }
 }
 
@@ -194,7 +189,7 @@ impl Model for NetworkAclEntry {
         vec![
             replace("acl", acl),
             replace("number", *number),
-            replace("direction", direction.name()),
+            replace("direction", direction.to_string()),
             configure("action", if *allow { "allow" } else { "deny" }),
             configure("protocol", protocol),
             configure("ports", ports.map(|range| range.to_string())),
@@ -211,7 +206,7 @@ impl Model for NetworkAclEntry {
     }
 
     fn derived_role(&self) -> Option<String> {
-        Some(format!("{}/{}/{}", self.acl.role()?, self.direction.name(), self.number))
+        Some(format!("{}/{}/{}", self.acl.role()?, self.direction, self.number))
     }
 }
 

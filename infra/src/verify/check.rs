@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::defects::Defect;
 use super::explanation::Explanation;
 use super::finding::{Finding, Severity, Subject};
 use super::snapshot::{Query, Snapshot};
@@ -161,7 +162,7 @@ impl Check {
     }
 
     /// A finding of it, see [`Explanation::finding`].
-    pub(super) fn finding(&self, resource: Subject, things: &[impl AsRef<str>], summary: String) -> Finding {
-        Explanation::from(self).finding(resource, things, summary)
+    pub(super) fn finding(&self, resource: Subject, things: &[impl AsRef<str>], defect: &dyn Defect) -> Finding {
+        Explanation::from(self).finding(resource, things, defect)
     }
 }

@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use super::check::{Check, Topic};
+use super::defects::Defect;
 use super::finding::{Finding, Severity, Status, Subject};
 use super::{checks, local, waive};
 
@@ -41,20 +42,20 @@ impl From<&Check> for Explanation {
 }
 
 impl Explanation {
-    /// A finding in the check's own words, to which the caller adds its evidence. What it is about makes its fingerprint:
+    /// A defect as a finding, to which the caller adds its evidence. What it is about makes its fingerprint:
     /// roles and ports, never ids of the cloud.
-    pub(super) fn finding(&self, resource: Subject, things: &[impl AsRef<str>], summary: String) -> Finding {
+    pub(super) fn finding(&self, resource: Subject, things: &[impl AsRef<str>], defect: &dyn Defect) -> Finding {
         let things: Vec<String> = things.iter().map(|thing| thing.as_ref().to_owned()).collect();
         Finding {
             id: self.id.to_owned(),
             severity: self.severity,
             status: Status::Fail,
-            summary,
+            summary: defect.to_string(),
             resource,
             witness: None,
             because: Vec::new(),
-            intended: self.title.to_owned(),
-            fix: self.fix.to_owned(),
+            intended: defect.intended().unwrap_or_else(|| self.title.to_owned()),
+            fix: defect.fix().unwrap_or_else(|| self.fix.to_owned()),
             desired: Vec::new(),
             fingerprint: format!("{}/{}", self.id, things.join("+")),
             things,

@@ -7,6 +7,7 @@
 pub mod baseline;
 pub mod check;
 mod checks;
+mod defects;
 pub mod explanation;
 pub mod finding;
 pub mod fix;
@@ -27,6 +28,7 @@ use layers::journey::Journey;
 pub use layers::paths::{Layer, Row, Stop, matrix};
 
 use self::check::{Check, Context, Memo, Topic};
+use self::defects::Unknown;
 use self::finding::{Checked, Finding, Outcome, Report, Severity, Status, Subject, Verdict};
 use self::snapshot::Snapshot;
 use crate::network::Network;
@@ -132,14 +134,10 @@ fn unseen(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let queries = context.snapshot.surroundings.unseen.iter().filter(|one| check.queries.contains(&one.query));
     let queries = queries.map(|one| (one.action.as_str(), one.reason.as_str(), true));
     let finding = |(action, reason, refused): (&str, &str, bool)| {
-        let (summary, fix) = if refused {
-            (format!("{action} was refused ({reason})"), format!("allow {action}, then verify again"))
-        } else {
-            (reason.to_owned(), "verify again when it is known".to_owned())
-        };
+        let unknown = if refused { Unknown::Refused { action, reason } } else { Unknown::NotYet { reason } };
         let resource = Subject { kind: None, id: action.to_owned(), name: String::new() };
-        let summary = format!("could not be determined: {summary}");
-        Finding { status: Status::Unknown, fix, ..check.finding(resource, &[format!("unseen/{action}")], summary) }
+
+        Finding { status: Status::Unknown, ..check.finding(resource, &[format!("unseen/{action}")], &unknown) }
     };
     kinds.chain(queries).map(finding).collect()
 }

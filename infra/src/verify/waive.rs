@@ -5,6 +5,7 @@
 
 use crate::network::{Day, Waiver};
 use crate::verify::check::{Check, Topic};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Accepted, Checked, Finding, Outcome, Report, Severity, Status, Subject};
 
 /// What an ended waiver is reported as. Not one of [`super::checks`], because waivers are not part of a network.
@@ -107,9 +108,8 @@ fn tell_expired(report: &mut Report, expired: &[&Waiver]) {
 
 fn finding(waiver: &Waiver) -> Finding {
     let (check, resource) = (&waiver.check, waiver.resource.as_deref().unwrap_or("*"));
-    let summary = format!("the waiver of {check} for {resource} ended on {}: {}", waiver.until, waiver.reason);
     let subject = Subject { kind: None, id: check.clone(), name: resource.to_owned() };
-    EXPIRED.finding(subject, &[format!("{check}/{resource}")], summary)
+    EXPIRED.finding(subject, &[format!("{check}/{resource}")], &ResourceDefect::WaiverEnded { waiver, resource })
 }
 
 #[cfg(test)]

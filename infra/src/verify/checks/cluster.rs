@@ -9,6 +9,7 @@ use crate::observed::Condition;
 use crate::plan::Kept;
 use crate::resource::Kind;
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
 
 /// Id of the check whether there is a cluster at all.
@@ -58,7 +59,7 @@ fn failed(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let owned = failed.filter(|(kept, _)| owners::of_failed(kept.found.kind()) == Owner::Check(check.id));
     let tell = |(kept, reason): (&Kept<'_>, &String)| {
         let desired = vec![kept.resource.key.clone()];
-        Finding { desired, ..of_kept(check, kept, "failed", &format!("failed: {reason}")) }
+        Finding { desired, ..of_kept(check, kept, "failed", &ResourceDefect::Failed { kept, reason }) }
     };
     owned.map(tell).collect()
 }
@@ -66,7 +67,7 @@ fn failed(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 /// What the cloud is still making or changing. Nothing is wrong with it yet.
 fn pending(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let pending = context.compared.kept.values().filter_map(|kept| match &kept.found.condition {
-        Condition::Pending { state } => Some(of_kept(check, kept, "pending", &format!("is not ready yet: {state}"))),
+        Condition::Pending { state } => Some(of_kept(check, kept, "pending", &ResourceDefect::Pending { kept, state })),
         _ => None,
     });
     pending.collect()
@@ -77,12 +78,7 @@ fn missing(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let cluster = context.network.cluster();
-    let kept = context.compared.kept.len();
-    let rest = match kept {
-        0 => String::new(),
-        1 => "; 1 resource that holds data is left".to_owned(),
-        _ => format!("; {kept} resources that hold data are left"),
-    };
+    let defect = ResourceDefect::NoCluster { cluster, with_data: context.compared.kept.len() };
     let subject = Subject { kind: None, id: "(missing)".to_owned(), name: cluster.to_owned() };
-    vec![check.finding(subject, &[cluster], format!("the cluster {cluster} does not exist{rest}"))]
+    vec![check.finding(subject, &[cluster], &defect)]
 }

@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::owners::{self, Owner};
-use super::words;
+
 use crate::observed::{Condition, Found};
 use crate::plan::{Blocker, Difference, Extra, Kept};
-use crate::resource::{CLUSTER_TAG, Key, Kind, Reference, Resource, Spec, Value};
+use crate::resource::{CLUSTER_TAG, Key, Kind, ROLE_TAG, Reference, Resource, Spec, Value};
 use crate::verify::check::{Check, Context};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
 
 /// What is left on purpose when a cluster is taken down.
@@ -154,12 +155,12 @@ fn twin<'c, 'a>(context: &'c Context<'a>, missing: &Resource) -> Option<&'c Extr
 
 fn of_missing(check: &Check, context: &Context<'_>, resource: &Resource) -> Finding {
     let key = &resource.key;
-    let summary = format!("{} {} does not exist", key.kind.noun(), resource.name);
-    let finding = check.finding(Subject::missing(resource), &[format!("{key}/missing")], summary);
+    let twin = twin(context, resource);
+    let defect = ResourceDefect::Missing { desired: resource, instead: twin.map(|twin| &twin.spec) };
+    let finding = check.finding(Subject::missing(resource), &[format!("{key}/missing")], &defect);
     let finding = Finding { desired: vec![key.clone()], ..finding };
-    let Some(twin) = twin(context, resource) else { return finding };
+    let Some(twin) = twin else { return finding };
     Finding {
-        summary: words::instead(resource, &twin.spec),
         because: vec![twin.found.id.clone()],
         // Its place in the order means nothing as long as it takes the same requests.
         severity: if key.kind == Kind::ListenerRule { Severity::Info } else { finding.severity },
@@ -175,16 +176,16 @@ fn of_changes(check: &Check, kept: &Kept<'_>, changes: &[&Difference]) -> Findin
         because: vec![kept.found.id.clone()],
         desired: vec![key.clone()],
         severity: severity(check, key, changes),
-        ..check.finding(Subject::kept(kept), &[thing], words::differs(kept, changes))
+        ..check.finding(Subject::kept(kept), &[thing], &ResourceDefect::Differs { kept, changes })
     }
 }
 
 /// A finding about the state of something that exists, for example `instance a1 is not ready yet`.
-pub(super) fn of_kept(check: &Check, kept: &Kept<'_>, what: &str, state: &str) -> Finding {
+pub(super) fn of_kept(check: &Check, kept: &Kept<'_>, what: &str, defect: &ResourceDefect<'_>) -> Finding {
     let key = &kept.resource.key;
-    let summary = format!("{} {} {state}", key.kind.noun(), kept.resource.name);
+
     let because = vec![kept.found.id.clone()];
-    Finding { because, ..check.finding(Subject::kept(kept), &[format!("{key}/{what}")], summary) }
+    Finding { because, ..check.finding(Subject::kept(kept), &[format!("{key}/{what}")], defect) }
 }
 
 fn severity(check: &Check, key: &Key, changes: &[&Difference]) -> Severity {
@@ -199,16 +200,29 @@ fn severity(check: &Check, key: &Key, changes: &[&Difference]) -> Severity {
 }
 
 fn of_extra(check: &Check, extra: &Extra<'_>) -> Finding {
-    let (found, place) = (extra.found, words::place(extra));
+    let (found, place) = (extra.found, place(extra));
     let key = Key::new(found.kind(), place.clone());
-    let mut summary = format!("{} {place} exists and is not part of the cluster", found.kind().noun());
-    let mut severity = check.severity;
-    if matches!(found.kind(), Kind::Volume | Kind::Parameter) {
-        severity = Severity::Low;
-        summary.push_str("; it is kept, because it may hold data");
-    }
+    let (severity, defect) = match found.kind() {
+        kind @ (Kind::Volume | Kind::Parameter) => {
+            (Severity::Low, ResourceDefect::ExtraWithData { kind, place: &place })
+        }
+        kind => (check.severity, ResourceDefect::Extra { kind, place: &place }),
+    };
     let because = vec![found.id.clone()];
-    Finding { because, severity, ..check.finding(Subject::named(found, &place), &[format!("{key}/extra")], summary) }
+    Finding { because, severity, ..check.finding(Subject::named(found, &place), &[format!("{key}/extra")], &defect) }
+}
+
+/// Which one of its kind an unwanted resource is, without the cloud's ids where that is possible: the same in every
+/// observation.
+fn place(extra: &Extra<'_>) -> String {
+    let found = extra.found;
+    let address = match &found.spec {
+        Spec::Instance(instance) => instance.address.to_string(),
+        _ => String::new(),
+    };
+    let role = found.tags.get(ROLE_TAG).cloned().or_else(|| extra.spec.derived_role()).unwrap_or_default();
+    let candidates = [found.name.clone(), role, address];
+    candidates.into_iter().find(|one| !one.is_empty()).unwrap_or_else(|| found.id.clone())
 }
 
 /// The key of each found resource that is kept, by kind and id.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::drift::{judge, of_kept};
 use crate::resource::{Key, Kind, Spec};
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
 use crate::verify::snapshot::Query;
 
@@ -51,10 +52,10 @@ fn further_addresses(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         }
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
         for interface in interfaces.filter(|one| one.instance.as_ref() == Some(&kept.found.id)) {
-            let Some(public) = interface.public else { continue };
-            let state = format!("has the public address {public} on {}", interface.id);
+            let Some(address) = interface.public else { continue };
+            let defect = ResourceDefect::PublicAddress { kept, address, interface: &interface.id };
             let because = vec![interface.id.clone()];
-            all.push(Finding { because, ..of_kept(check, kept, "interface-address", &state) });
+            all.push(Finding { because, ..of_kept(check, kept, "interface-address", &defect) });
         }
     }
     all
@@ -72,11 +73,10 @@ fn unmanaged(check: &Check, context: &Context<'_>) -> Vec<Finding> {
                 continue;
             };
             let addresses: Vec<String> = interface.addresses.iter().map(ToString::to_string).collect();
-            let (addresses, id, role) = (addresses.join(", "), &interface.id, &key.role);
-            let summary = format!("instance {instance} ({addresses} on {id}) is in {role} and is not the cluster's");
+            let defect = ResourceDefect::UnmanagedInstance { id: instance, interface, subnet: &key.role };
             let subject = Subject { kind: None, id: instance.to_owned(), name: String::new() };
-            let finding = check.finding(subject, &[format!("{key}/{addresses}")], summary);
-            all.push(Finding { because: vec![id.clone()], ..finding });
+            let finding = check.finding(subject, &[format!("{key}/{}", addresses.join(", "))], &defect);
+            all.push(Finding { because: vec![interface.id.clone()], ..finding });
         }
     }
     all

@@ -1,13 +1,14 @@
 //! The check of the targets' health, as the load balancer sees it.
 //!
 //! Where an instance does not run, or the way to it is not as desired, that is reported by the check of it, and the health that
-//! follows is not reported again. What the load balancer is itself is told by the rows of `attributes`.
+//! follows is not reported again. What the load balancer is itself is reported by the rows of `attributes`.
 
 use super::drift::of_kept;
 use crate::observed::Condition;
 use crate::plan::Kept;
 use crate::resource::{Kind, Reference, Spec};
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, Severity};
 use crate::verify::snapshot::Query;
 
@@ -50,7 +51,7 @@ fn health(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             continue;
         }
         let severity = if state == "initial" { Severity::Low } else { check.severity };
-        all.push(Finding { severity, ..of_kept(check, kept, "unhealthy", &format!("is {state}")) });
+        all.push(Finding { severity, ..of_kept(check, kept, "unhealthy", &ResourceDefect::Unhealthy { kept, state }) });
     }
     all
 }

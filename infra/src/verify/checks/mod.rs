@@ -15,7 +15,8 @@ mod reachability;
 mod routes;
 mod sg_rules;
 mod tags;
-mod words;
+
+use packets::{ICMP, ICMP_V6, Packet, TCP, UDP};
 
 use super::check::{Check, Context};
 use super::finding::Finding;
@@ -57,6 +58,16 @@ pub(super) fn is_absent(context: &Context<'_>) -> bool {
 /// Whether it is run whatever was asked for: that nothing is there must not look like a pass.
 pub(super) fn is_always_run(check: &Check) -> bool {
     check.id == cluster::ABSENT
+}
+
+/// Protocol and port of a packet as fingerprints name them, for example `tcp/7946`.
+fn service(packet: &Packet) -> String {
+    match packet.protocol {
+        TCP => format!("tcp/{}", packet.destination_port),
+        UDP => format!("udp/{}", packet.destination_port),
+        ICMP | ICMP_V6 => format!("icmp/{}", packet.destination_port >> 8),
+        other => format!("protocol/{other}"),
+    }
 }
 
 #[cfg(test)]

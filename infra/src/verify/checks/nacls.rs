@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::words::service;
+use super::service;
 use crate::network::MAX_ENTRIES;
 use crate::resource::{Direction, Key, Kind};
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::AclDefect;
 use crate::verify::finding::{Finding, Severity, Subject, Witness};
-use crate::verify::layers::acls::{AccessList, Line, list_of, name};
+use crate::verify::layers::acls::{AccessList, Line, list_of};
 use crate::verify::layers::flows::{self, Side, without};
 use crate::verify::layers::lookup::Lookup;
 use crate::verify::layers::subnet_acls::{DIRECTIONS, SubnetAcl, crossing, demand, hops, recognisable, subnet_acls};
@@ -183,34 +184,26 @@ fn blocks(
     packet: Packet,
     what: &str,
 ) -> Finding {
-    let decides = acl.list.deciding(direction, &packet);
-    let by = decides.map_or_else(|| "no entry allows it".to_owned(), |line| format!("entry {} denies it", line.number));
-    let summary = format!("{} ({}) blocks {packet} {}: {by}", acl.found.id, acl.side.role(), moving(direction));
-    let thing = format!("{}/{}{what}", acl.side.role(), name(direction));
+    let (side, entry) = (acl.side, acl.list.deciding(direction, &packet).map(|line| line.number));
+    let defect =
+        AclDefect::Blocks { acl: &acl.found.id, side, direction, packet, entry, flow: reason(context, acl, &packet) };
+    let thing = format!("{side}/{direction}{what}");
     Finding {
         witness: Some(Witness::of(packet, false)),
         because: acl.because(direction, &packet),
-        intended: reason(context, acl, &packet),
-        ..check.finding(Subject::of(acl.found), &[thing], summary)
-    }
-}
 
-const fn moving(direction: Direction) -> &'static str {
-    match direction {
-        Direction::In => "coming in",
-        Direction::Out => "going out",
+        ..check.finding(Subject::of(acl.found), &[thing], &defect)
     }
 }
 
 /// The flow that a packet belongs to.
-fn reason(context: &Context<'_>, acl: &SubnetAcl<'_>, packet: &Packet) -> String {
+fn reason(context: &Context<'_>, acl: &SubnetAcl<'_>, packet: &Packet) -> Option<String> {
     let flows = flows::all(context.network);
     let belongs = |flow: &&flows::Flow| {
         let mut hops = hops(context.network, flow, acl.side).into_iter();
         hops.any(|(_, block, _)| holds(&block, packet))
     };
-    let reason = flows.iter().find(belongs).map(|flow| flow.reason.clone());
-    reason.unwrap_or_else(|| format!("{} {} passes", Kind::NetworkAcl.noun(), acl.side.role()))
+    flows.iter().find(belongs).map(|flow| flow.reason.clone())
 }
 
 /// Whether a block holds a packet.
@@ -253,17 +246,16 @@ fn lets_pass(
     let decided = acl.list.decided(direction);
     let guilty = decided.iter().filter(|(line, takes)| line.allow && !takes.intersection(extra).is_empty());
     let because: Vec<String> = guilty.map(|(line, _)| line.id.clone()).collect();
-    let (list, role, by) = (&acl.found.id, acl.side.role(), because.join(", "));
-    let summary = format!("{list} ({role}) lets {packet} pass {}, by {by}", moving(direction));
+    let defect = AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &because };
     let severity = if world.is_empty() { check.severity } else { check.severity.max(Severity::High) };
-    let about = format!("{}/{}/{}", acl.side.role(), name(direction), service(&packet));
+    let about = format!("{}/{direction}/{}", acl.side, service(&packet));
+    let finding = check.finding(Subject::of(acl.found), &[about], &defect);
     Some(Finding {
         severity,
         witness: Some(Witness::of(packet, true)),
         desired: acl.changed(lookup, &because),
         because,
-        intended: format!("{} {} blocks it", Kind::NetworkAcl.noun(), acl.side.role()),
-        ..check.finding(Subject::of(acl.found), &[about], summary)
+        ..finding
     })
 }
 
@@ -293,9 +285,9 @@ fn unreachable(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             .into_iter()
             .filter(|(line, takes)| takes.is_empty() && !as_desired(line.number));
         let tell = |(line, _): (&Line, PacketSet)| {
-            let summary = format!("{} never decides: earlier entries match all its packets", line.id);
-            let thing = format!("{}/{}/{}", acl.side.role(), name(direction), line.number);
-            Finding { because: vec![line.id.clone()], ..check.finding(Subject::of(acl.found), &[thing], summary) }
+            let defect = AclDefect::Shadowed { entry: &line.id };
+            let thing = format!("{}/{direction}/{}", acl.side, line.number);
+            Finding { because: vec![line.id.clone()], ..check.finding(Subject::of(acl.found), &[thing], &defect) }
         };
         idle.map(tell).collect::<Vec<_>>()
     })
@@ -308,9 +300,8 @@ fn nearly_full(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         let count = lines.len();
         let unwanted = lines.iter().filter(|line| desired.iter().all(|desired| desired.number != line.number));
         let because = unwanted.map(|line| line.id.clone()).collect();
-        let (list, role, direction) = (&acl.found.id, acl.side.role(), name(direction));
-        let summary = format!("{list} ({role}) has {count} of {MAX_ENTRIES} entries for packets going {direction}");
-        let finding = check.finding(Subject::of(acl.found), &[format!("{role}/{direction}")], summary);
+        let defect = AclDefect::NearlyFull { acl: &acl.found.id, side: acl.side, direction, count };
+        let finding = check.finding(Subject::of(acl.found), &[format!("{}/{direction}", acl.side)], &defect);
         (count + ROOM >= MAX_ENTRIES && count > desired.len()).then_some(Finding { because, ..finding })
     })
 }
@@ -368,15 +359,15 @@ fn finding(
     }
     let associations = names.iter().map(|role| Key::new(Kind::NetworkAclAssociation, *role));
     repairing.extend(associations.filter(|key| lookup.repairs(key).is_some()));
-    let summary =
-        format!("{} uses {acl}, not {}", names.join(", "), context.network.name(&format!("acl-{}", side.role())));
+    let desired = &context.network.name(&format!("acl-{side}"));
+    let defect = AclDefect::OtherList { subnets: &names, side, acl, desired };
     Finding {
         severity: if same { Severity::Info } else { check.severity },
         witness: witness.map(|(packet, passes)| Witness::of(packet, passes)),
         because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-        intended: format!("{} is the list of every {} subnet", key.role, side.role()),
+
         desired: repairing,
-        ..check.finding(resource, &names, summary)
+        ..check.finding(resource, &names, &defect)
     }
 }
 

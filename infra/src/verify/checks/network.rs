@@ -9,6 +9,7 @@ use crate::observed::{Condition, Found};
 use crate::plan::Action;
 use crate::resource::{Key, Kind, Reference, Resource, Spec};
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::NetworkDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
 use crate::verify::layers::flows::Side;
 use crate::verify::layers::lookup::Lookup;
@@ -184,8 +185,8 @@ fn vpc(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let Some(resource) = context.resource(Kind::Vpc, "main") else { return Vec::new() };
     let key = &resource.key;
     let Some(found) = lookup.found(key) else {
-        let summary = format!("{} does not exist", resource.name);
-        let finding = check.finding(Subject::missing(resource), &["missing"], summary);
+        let defect = NetworkDefect::Missing { name: &resource.name };
+        let finding = check.finding(Subject::missing(resource), &["missing"], &defect);
         return vec![Finding { desired: vec![key.clone()], ..finding }];
     };
     let mut all = added(check, found);
@@ -199,15 +200,12 @@ fn added(check: &Check, found: &Found) -> Vec<Finding> {
     if vpc.other_blocks.is_empty() {
         return Vec::new();
     }
-    let blocks: Vec<&str> = vpc.other_blocks.iter().map(String::as_str).collect();
-    let summary = format!("{} ({}) has other blocks of addresses as well: {}", found.name, found.id, blocks.join(", "));
-    let fix =
-        "move what stands in them to a network of its own, then take them away (aws ec2 disassociate-vpc-cidr-block)";
+    let defect = NetworkDefect::OtherBlocks { vpc: found, blocks: vpc.other_blocks.iter().collect() };
     vec![Finding {
         severity: Severity::Medium,
         because: vec![found.id.clone()],
-        fix: fix.to_owned(),
-        ..check.finding(Subject::of(found), &["blocks"], summary)
+
+        ..check.finding(Subject::of(found), &["blocks"], &defect)
     }]
 }
 
@@ -215,15 +213,14 @@ fn changed(check: &Check, context: &Context<'_>, resource: &Resource, found: &Fo
     let (lookup, key) = (Lookup::of(context), &resource.key);
     let Some(step) = lookup.repairs(key) else { return Vec::new() };
     let because = vec![found.id.clone()];
-    let summary = match (&step.action, &found.spec) {
-        (Action::Update { .. }, _) => format!("{} ({}): {}", found.name, found.id, step.because),
+    let (about, defect) = match (&step.action, &found.spec) {
+        (Action::Update { .. }, _) => ("dns", NetworkDefect::Dns { vpc: found, differences: &step.because }),
         (_, Spec::Vpc(vpc)) => {
-            format!("{} ({}) has {}, desired {}", found.name, found.id, vpc.cidr, context.network.vpc())
+            ("cidr", NetworkDefect::Block { vpc: found, block: vpc.cidr, desired: context.network.vpc() })
         }
         _ => return Vec::new(),
     };
-    let about = if matches!(step.action, Action::Update { .. }) { "dns" } else { "cidr" };
-    vec![Finding { because, desired: vec![key.clone()], ..check.finding(Subject::of(found), &[about], summary) }]
+    vec![Finding { because, desired: vec![key.clone()], ..check.finding(Subject::of(found), &[about], &defect) }]
 }
 
 fn subnet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -238,18 +235,21 @@ fn subnet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             let Some(resource) = context.resource(Kind::Subnet, &role) else { continue };
             let key = vec![resource.key.clone()];
             let Some(found) = lookup.found(&resource.key) else {
-                let summary = format!("{} does not exist in {}", resource.name, zone.name);
-                findings.push(Finding { desired: key, ..check.finding(Subject::missing(resource), &[&role], summary) });
+                let defect = NetworkDefect::NoSubnet { name: &resource.name, zone: zone.name.as_str() };
+                findings.push(Finding { desired: key, ..check.finding(Subject::missing(resource), &[&role], &defect) });
                 continue;
             };
             if let (Spec::Subnet(is), Spec::Subnet(expected)) = (&found.spec, &resource.spec)
                 && (is.cidr, &is.zone) != (expected.cidr, &expected.zone)
             {
-                let (there, expected) =
-                    (format!("{} in {}", is.cidr, is.zone), format!("{} in {}", expected.cidr, expected.zone));
-                let summary = format!("{role} ({}) is {there}, desired {expected}", found.id);
+                let defect =
+                    NetworkDefect::SubnetElsewhere { role: &role, id: &found.id, found: is, desired: expected };
                 let because = vec![found.id.clone()];
-                findings.push(Finding { because, desired: key, ..check.finding(Subject::of(found), &[role], summary) });
+                findings.push(Finding {
+                    because,
+                    desired: key,
+                    ..check.finding(Subject::of(found), &[&role], &defect)
+                });
             }
         }
     }
@@ -263,14 +263,14 @@ fn internet_gateway(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let route = lookup.repairing(Kind::Route).filter(|step| step.key.role.starts_with("public/"));
     let desired: Vec<_> = std::iter::once(resource.key.clone()).chain(route.map(|step| step.key.clone())).collect();
     let Some(found) = lookup.found(&resource.key) else {
-        let summary = format!("{} does not exist", resource.name);
-        return vec![Finding { desired, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
+        let defect = NetworkDefect::Missing { name: &resource.name };
+        return vec![Finding { desired, ..check.finding(Subject::missing(resource), &["missing"], &defect) }];
     };
     match &found.spec {
         Spec::InternetGateway(gateway) if gateway.vpc != Some(Reference::Id(vpc.id.clone())) => {
-            let summary = format!("{} ({}) is not attached to the network", resource.name, found.id);
+            let defect = NetworkDefect::Detached { name: &resource.name, id: &found.id };
             let because = vec![found.id.clone()];
-            vec![Finding { because, desired, ..check.finding(Subject::of(found), &["detached"], summary) }]
+            vec![Finding { because, desired, ..check.finding(Subject::of(found), &["detached"], &defect) }]
         }
         _ => Vec::new(),
     }
@@ -288,18 +288,18 @@ fn in_zone(check: &Check, context: &Context<'_>, lookup: &Lookup<'_>, zone: &Zon
     let resource = context.resource(Kind::NatGateway, zone.name.as_str())?;
     let desired = made_anew(lookup, zone);
     let Some(found) = lookup.found(&resource.key) else {
-        let summary = format!("{} has no NAT gateway: nodes there do not reach the internet", zone.name);
-        return Some(Finding { desired, ..check.finding(Subject::missing(resource), &[zone.name.as_str()], summary) });
+        let defect = NetworkDefect::NoNat { zone: zone.name.as_str() };
+        return Some(Finding { desired, ..check.finding(Subject::missing(resource), &[zone.name.as_str()], &defect) });
     };
     let Spec::NatGateway(gateway) = &found.spec else { return None };
     let elsewhere = lookup.id(Kind::Subnet, id_of(&gateway.subnet)).filter(|one| one.id != subnet.id);
-    let summary = match (&found.condition, elsewhere) {
-        (Condition::Failed { reason }, _) => format!("{} ({}) failed: {reason}", found.name, found.id),
-        (_, Some(other)) => format!("{} ({}) stands in {}, not in {}", found.name, found.id, other.name, subnet.name),
+    let defect = match (&found.condition, elsewhere) {
+        (Condition::Failed { reason }, _) => NetworkDefect::NatFailed { gateway: found, reason },
+        (_, Some(other)) => NetworkDefect::NatElsewhere { gateway: found, subnet: &other.name, desired: &subnet.name },
         (_, None) => return None,
     };
     let because = vec![found.id.clone()];
-    Some(Finding { because, desired, ..check.finding(Subject::of(found), &[zone.name.as_str()], summary) })
+    Some(Finding { because, desired, ..check.finding(Subject::of(found), &[zone.name.as_str()], &defect) })
 }
 
 /// A gateway that is made anew, with what it needs and the route that has to lead to it.
@@ -323,12 +323,12 @@ fn elastic_ip(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         if own.is_some_and(|own| own.id == id_of(&spec.address)) {
             continue;
         }
-        let summary =
-            format!("the NAT gateway of {name} ({}) uses {}, not {}", gateway.id, spec.address, resource.name);
+        let defect =
+            NetworkDefect::NatAddress { zone: name, id: &gateway.id, address: &spec.address, desired: &resource.name };
         findings.push(Finding {
             because: vec![gateway.id.clone()],
             desired: made_anew(&lookup, zone),
-            ..check.finding(own.map_or_else(|| Subject::missing(resource), Subject::of), &[name], summary)
+            ..check.finding(own.map_or_else(|| Subject::missing(resource), Subject::of), &[name], &defect)
         });
     }
     findings
@@ -340,12 +340,12 @@ fn public_addresses(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     for (side, zone, found) in subnets(context.network, &lookup) {
         if matches!(&found.spec, Spec::Subnet(subnet) if subnet.public_addresses) {
             let role = side.subnet(zone);
-            let summary = format!("{role} ({}) gives instances public addresses", found.id);
+            let defect = NetworkDefect::PublicAddresses { role: &role, id: &found.id };
             findings.push(Finding {
                 severity: if side == Side::Private { check.severity } else { Severity::Low },
                 because: vec![found.id.clone()],
                 desired: vec![Key::new(Kind::Subnet, role.clone())],
-                ..check.finding(Subject::of(found), &[role], summary)
+                ..check.finding(Subject::of(found), &[&role], &defect)
             });
         }
     }
@@ -358,9 +358,9 @@ fn neighbour(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let others = neighbours.filter(|(id, _)| !observed.contains_key(id.as_str()));
     others
         .map(|(id, block)| {
-            let summary = format!("{id} ({block}) is in the cluster's network and is not the cluster's");
+            let defect = NetworkDefect::UnmanagedSubnet { id, block: *block };
             let subject = Subject { kind: Some(Kind::Subnet), id: id.clone(), name: String::new() };
-            Finding { because: vec![id.clone()], ..check.finding(subject, &[block.to_string()], summary) }
+            Finding { because: vec![id.clone()], ..check.finding(subject, &[block.to_string()], &defect) }
         })
         .collect()
 }
@@ -373,16 +373,17 @@ fn endpoint(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     }
     let keys = vec![resource.key.clone()];
     let Some(found) = lookup.found(&resource.key) else {
-        let summary = format!("{} does not exist", resource.name);
-        return vec![Finding { desired: keys, ..check.finding(Subject::missing(resource), &["missing"], summary) }];
+        let defect = NetworkDefect::Missing { name: &resource.name };
+        return vec![Finding { desired: keys, ..check.finding(Subject::missing(resource), &["missing"], &defect) }];
     };
     let (Spec::GatewayEndpoint(is), Spec::GatewayEndpoint(expected)) = (&found.spec, &resource.spec) else {
         return Vec::new();
     };
     let because = vec![found.id.clone()];
+    let (name, id) = (&resource.name, &found.id);
     if is.service != expected.service {
-        let summary = format!("{} ({}) leads to {}, not to {}", resource.name, found.id, is.service, expected.service);
-        return vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &["service"], summary) }];
+        let defect = NetworkDefect::EndpointService { name, id, service: &is.service, desired: &expected.service };
+        return vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &["service"], &defect) }];
     }
     let tables = expected.tables.iter().filter_map(Reference::key);
     let served = |key: &&Key| lookup.found(key).is_none_or(|table| is.tables.iter().any(|one| id_of(one) == table.id));
@@ -390,6 +391,6 @@ fn endpoint(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     if left_out.is_empty() {
         return Vec::new();
     }
-    let summary = format!("{} ({}) does not serve {}", resource.name, found.id, left_out.join(", "));
-    vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &left_out, summary) }]
+    let defect = NetworkDefect::EndpointTables { name, id, tables: &left_out };
+    vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &left_out, &defect) }]
 }

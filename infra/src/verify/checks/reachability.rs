@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::words::service;
+use super::service;
 use crate::resource::Kind;
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::PathDefect;
 use crate::verify::finding::{Finding, Severity, Subject, Witness};
 use crate::verify::layers::paths::{Layer, Row, Stop, allowed, denied};
 
@@ -81,8 +82,7 @@ fn finding(check: &Check, row: &Row, stop: &Stop) -> Finding {
         Layer::NetworkAcl => Kind::NetworkAcl,
         Layer::Route => Kind::RouteTable,
     };
-    let Row { reason, from, to, .. } = row;
-    let summary = format!("{reason:?} from {from} to {to} is blocked at {}: {}", stop.id, stop.packet);
+    let Row { from, to, .. } = row;
     let subject = Subject { kind: Some(kind), id: stop.id.clone(), name: String::new() };
     let about = format!("{from}/{to}/{}", service(&stop.packet));
     Finding {
@@ -90,8 +90,7 @@ fn finding(check: &Check, row: &Row, stop: &Stop) -> Finding {
         severity: if row.extra { Severity::Medium } else { check.severity },
         witness: Some(Witness::of(stop.packet, false)),
         because: vec![stop.id.clone()],
-        intended: format!("{reason}: from {from} to {to}"),
-        ..check.finding(subject, &[about], summary)
+        ..check.finding(subject, &[about], &PathDefect::Blocked { row, stop })
     }
 }
 
@@ -102,11 +101,10 @@ fn open(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let findings = passing.iter().map(|(row, packet)| {
-        let summary = format!("{packet} passes from {} to {}", row.from, row.to);
         let subject = Subject { kind: None, id: row.to.clone(), name: row.to.clone() };
         let about = format!("{}/{}/{}", row.from, row.to, service(packet));
         let witness = Some(Witness::of(*packet, true));
-        Finding { witness, intended: row.reason.clone(), ..check.finding(subject, &[about], summary) }
+        Finding { witness, ..check.finding(subject, &[about], &PathDefect::Open { row, packet: *packet }) }
     });
     findings.collect()
 }

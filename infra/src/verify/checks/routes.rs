@@ -5,11 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use ipnet::IpNet;
+
 use crate::network::Zone;
 use crate::observed::Found;
 use crate::plan::{Action, Step};
 use crate::resource::{Key, Kind, Reference};
 use crate::verify::check::{Check, Context};
+use crate::verify::defects::NetworkDefect;
 use crate::verify::finding::{Finding, Severity, Subject, Witness};
 use crate::verify::layers::flows::Side;
 use crate::verify::layers::lookup::Lookup;
@@ -29,43 +32,36 @@ pub(super) const ROUTING: &[Kind] = &[
 ];
 
 pub(super) fn other_zone(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |routes, lane, leads| match leads {
-        Leads::OtherZone(zone) => {
-            Some(format!("{} sends {} through the NAT gateway of {zone}", routes.key.role, lane.destination))
-        }
+    each(check, context, |subnet, destination, leads| match leads {
+        Leads::OtherZone(zone) => Some(NetworkDefect::ThroughOtherZone { subnet, destination, zone }),
         _ => None,
     })
 }
 
 pub(super) fn nowhere(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |routes, lane, leads| {
-        let nowhere = *leads == Leads::Nowhere;
-        nowhere.then(|| format!("{} sends {} to nothing: its target is gone", routes.key.role, lane.destination))
+    each(check, context, |subnet, destination, leads| {
+        (*leads == Leads::Nowhere).then_some(NetworkDefect::Blackhole { subnet, destination })
     })
 }
 
 pub(super) fn internet(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |routes, lane, leads| {
-        let straight = *leads == Leads::Internet;
-        straight.then(|| format!("{} sends {} straight to the internet", routes.key.role, lane.destination))
+    each(check, context, |subnet, destination, leads| {
+        (*leads == Leads::Internet).then_some(NetworkDefect::ToInternet { subnet, destination })
     })
 }
 
 pub(super) fn unintended(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    each(check, context, |routes, lane, leads| match leads {
-        Leads::Unintended(to) => {
-            Some(format!("{} sends {} to {to}, which nobody intended", routes.key.role, lane.destination))
-        }
+    each(check, context, |subnet, destination, leads| match leads {
+        Leads::Unintended(target) => Some(NetworkDefect::UnintendedRoute { subnet, destination, target }),
         _ => None,
     })
 }
 
-/// One finding for each route in use that leads where `text` says something about; it is given the route and where
-/// it leads.
+/// One finding for each route in use that has a defect, by its subnet, its destination and where it leads.
 fn each(
     check: &Check,
     context: &Context<'_>,
-    text: impl Fn(&SubnetRoutes<'_>, &Lane, &Leads) -> Option<String>,
+    defect: for<'a> fn(&'a str, IpNet, &'a Leads) -> Option<NetworkDefect<'a>>,
 ) -> Vec<Finding> {
     let lookup = Lookup::of(context);
     let mut findings = Vec::new();
@@ -76,8 +72,8 @@ fn each(
             if lane.takes.is_empty() {
                 continue;
             }
-            if let Some(summary) = text(&routes, lane, &judge.leads(lane)) {
-                findings.push(of_lane(check, &lookup, &routes, &judge, lane, summary));
+            if let Some(defect) = defect(&routes.key.role, lane.destination, &judge.leads(lane)) {
+                findings.push(of_lane(check, &lookup, &routes, &judge, lane, &defect));
             }
         }
     }
@@ -90,7 +86,7 @@ fn of_lane(
     routes: &SubnetRoutes<'_>,
     judge: &Judge<'_, '_>,
     lane: &Lane,
-    summary: String,
+    defect: &NetworkDefect<'_>,
 ) -> Finding {
     let packet = judge.witness(&lane.takes);
     let about = format!("{}/{}", routes.key.role, lane.destination);
@@ -103,7 +99,7 @@ fn of_lane(
         witness: packet.map(|packet| Witness::of(packet, is_alive(lookup, lane))),
         because: vec![lane.id.clone()],
         desired: keys.into_iter().filter(|key| lookup.repairs(key).is_some()).collect(),
-        ..check.finding(Subject::of(routes.found), &[about], summary)
+        ..check.finding(Subject::of(routes.found), &[about], defect)
     }
 }
 
@@ -113,13 +109,13 @@ pub(super) fn no_default(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     for routes in subnet_routes(context, &lookup) {
         let judge = Judge { context, lookup: &lookup, side: routes.side, zone: routes.zone };
         let Some(packet) = judge.witness(&judge.gap(&routes.routing)) else { continue };
-        let summary = format!("{} has no route for {packet}", routes.key.role);
+        let defect = NetworkDefect::NoRoute { subnet: &routes.key.role, packet };
         let key = Key::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
         findings.push(Finding {
             witness: Some(Witness::of(packet, false)),
             because: vec![routes.found.id.clone()],
             desired: vec![key],
-            ..check.finding(Subject::of(routes.found), &[&routes.key.role], summary)
+            ..check.finding(Subject::of(routes.found), &[&routes.key.role], &defect)
         });
     }
     findings
@@ -176,15 +172,15 @@ fn finding(
     }
     let associations = roles.iter().map(|role| Key::new(Kind::RouteTableAssociation, role.clone()));
     keys.extend(associations.filter(|key| lookup.repairs(key).is_some()));
-    let summary = format!("{} uses {used}, not {}", roles.join(", "), resource.name);
+    let defect = NetworkDefect::OtherTable { subnets: &roles, table: used, desired: &resource.name };
     let subject = if table.is_none() { Subject::missing(resource) } else { Subject::of(first.found) };
     Some(Finding {
         severity,
         witness: evidence.map(|(packet, passes)| Witness::of(packet, passes)),
         because: strays.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-        intended: format!("{} is the table of {}", resource.name, roles.join(", ")),
+
         desired: keys,
-        ..check.finding(subject, &roles, summary)
+        ..check.finding(subject, &roles, &defect)
     })
 }
 

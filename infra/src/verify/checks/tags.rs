@@ -10,6 +10,7 @@ use super::owners::{self, Owner};
 use crate::plan::{Kept, Second};
 use crate::resource::{Kind, MANAGED_BY};
 use crate::verify::check::{Check, Context, Topic};
+use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
 
 const TAG: Check = Check::base(Topic::Tags, &Kind::ALL, judge);
@@ -74,9 +75,9 @@ pub(super) const CHECKS: &[Check] = &[
 
 fn wrong(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let taken = foreign(context).map(|(key, name, id, why)| {
-        let summary = format!("{} {name} has a name of this cluster, but {why}", key.kind.noun());
+        let defect = ResourceDefect::NameTaken { kind: key.kind, name, why };
         let subject = Subject { kind: Some(key.kind), id: id.to_owned(), name: name.to_owned() };
-        let finding = check.finding(subject, &[format!("{key}/foreign")], summary);
+        let finding = check.finding(subject, &[format!("{key}/foreign")], &defect);
         Finding { severity: Severity::High, because: vec![id.to_owned()], ..finding }
     });
     taken.chain(judge(check, context)).collect()
@@ -91,18 +92,17 @@ fn managers(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let (silent, other): (Vec<_>, Vec<_>) =
         odd.into_iter().partition(|(kept, _)| !kept.found.tags.contains_key(MANAGED_BY));
     let total = context.compared.kept.len();
-    let of_cluster = |all: &[(&Kept<'_>, &str)], what: &str, summary: String| {
+    let of_cluster = |all: &[(&Kept<'_>, &str)], what: &str, defect: &ResourceDefect<'_>| {
         let (first, _) = all.first()?;
         let thing = format!("{}/{what}", context.network.cluster());
         let because = all.iter().map(|(kept, _)| kept.found.id.clone()).collect();
-        Some(Finding { because, ..check.finding(Subject::kept(first), &[thing], summary) })
+        Some(Finding { because, ..check.finding(Subject::kept(first), &[thing], defect) })
     };
     let names: BTreeSet<&str> = other.iter().map(|(_, manager)| *manager).collect();
-    let names = names.into_iter().collect::<Vec<_>>().join(" or ");
-    let summary = format!("{} of {total} resources say that {names} writes them, others do not", other.len());
-    let mut all: Vec<Finding> = of_cluster(&other, "writers", summary).into_iter().collect();
-    let summary = format!("{} of {total} resources do not say who writes them", silent.len());
-    all.extend(of_cluster(&silent, "no-writer", summary).map(|finding| {
+    let defect = ResourceDefect::OtherManagers { count: other.len(), total, managers: names.into_iter().collect() };
+    let mut all: Vec<Finding> = of_cluster(&other, "writers", &defect).into_iter().collect();
+    let defect = ResourceDefect::NoManager { count: silent.len(), total };
+    all.extend(of_cluster(&silent, "no-writer", &defect).map(|finding| {
         let desired = silent.iter().map(|(kept, _)| kept.resource.key.clone()).collect();
         Finding { desired, severity: Severity::Low, ..finding }
     }));
@@ -117,9 +117,9 @@ fn duplicates(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let reported = |second: &Second<'_>| {
         let (kind, found, kept) = (second.found.kind(), second.found, second.kept);
         let key = keys.get(&(kind, kept.id.as_str()))?;
-        let summary = format!("{} {} is a second {}; {} is kept", kind.noun(), found.id, kept.name, kept.id);
+        let defect = ResourceDefect::Duplicate { found, kept };
         let subject = Subject::named(found, &kept.name);
-        Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], summary) })
+        Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], &defect) })
     };
     context.compared.seconds.iter().filter(owned).filter_map(reported).collect()
 }

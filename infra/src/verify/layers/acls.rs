@@ -47,7 +47,7 @@ impl AccessList {
         if let Some(entries) = neighbours.and_then(|neighbours| neighbours.lists.get(id)) {
             known = true;
             for entry in entries {
-                let direction = name(entry.direction);
+                let direction = entry.direction;
                 list.add(&format!("{id}/{direction}/{}", entry.number), entry.direction, &Matcher::of_other(entry));
             }
         }
@@ -133,14 +133,6 @@ pub(crate) fn list_of<'a>(snapshot: &'a Snapshot, subnet: &str) -> Option<(&'a s
         },
         _ => None,
     })
-}
-
-/// `in` or `out`.
-pub(crate) const fn name(direction: Direction) -> &'static str {
-    match direction {
-        Direction::In => "in",
-        Direction::Out => "out",
-    }
 }
 
 /// What an entry says, whichever look it is from.

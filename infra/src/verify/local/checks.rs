@@ -2,8 +2,11 @@
 //!
 //! A node that is down is reported once, by its missing sockets; nothing else is asked of it then.
 
-use super::{Answer, Dial, LocalCheck, Machine, Node, Probe, Socket, State, finding, ipv4, undetermined};
+use std::net::SocketAddrV4;
+
+use super::{Answer, Dial, LocalCheck, Machine, Node, Probe, Service, Socket, State, finding, ipv4};
 use crate::verify::check::Topic;
+use crate::verify::defects::MachineDefect;
 use crate::verify::explanation::Explanation;
 use crate::verify::finding::{Finding, Severity, Witness};
 
@@ -76,12 +79,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "HIGH  KV-LOCAL-005  the API of b1 does not answer over TLS (certificate expired)",
         },
         dials: true,
-        find: |reported, machine, sockets| {
-            dialled(reported, machine, sockets, &[Probe::ApiOverTls], |answer| match answer {
-                Answer::Refused(how) => Some(format!("does not answer over TLS ({how})")),
-                _ => None,
-            })
-        },
+        find: |reported, machine, sockets| dialled(reported, machine, sockets, &[Probe::ApiOverTls]),
     },
     LocalCheck {
         reported: Explanation {
@@ -94,11 +92,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "CRITICAL  KV-LOCAL-006  the API of b1 answers in plain text",
         },
         dials: true,
-        find: |reported, machine, sockets| {
-            dialled(reported, machine, sockets, &[Probe::ApiInPlainText], |answer| {
-                (*answer == Answer::Served).then(|| "answers in plain text".to_owned())
-            })
-        },
+        find: |reported, machine, sockets| dialled(reported, machine, sockets, &[Probe::ApiInPlainText]),
     },
     LocalCheck {
         reported: Explanation {
@@ -113,9 +107,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
         dials: true,
         find: |reported, machine, sockets| {
             let probes = [Probe::PeerInPlainText, Probe::PeerWithoutCertificate];
-            dialled(reported, machine, sockets, &probes, |answer| {
-                (*answer == Answer::Served).then(|| "serves an unauthenticated client".to_owned())
-            })
+            dialled(reported, machine, sockets, &probes)
         },
     },
     LocalCheck {
@@ -129,11 +121,7 @@ pub(super) const CHECKS: &[LocalCheck] = &[
             example: "HIGH  KV-LOCAL-008  the gossip port of b1 answers a datagram that no key sealed",
         },
         dials: true,
-        find: |reported, machine, sockets| {
-            dialled(reported, machine, sockets, &[Probe::GossipWithoutKey], |answer| {
-                (*answer == Answer::Served).then(|| "answers a datagram that no key sealed".to_owned())
-            })
-        },
+        find: |reported, machine, sockets| dialled(reported, machine, sockets, &[Probe::GossipWithoutKey]),
     },
     LocalCheck {
         reported: Explanation {
@@ -151,19 +139,19 @@ pub(super) const CHECKS: &[LocalCheck] = &[
 ];
 
 /// What a node shall listen with and nothing takes.
-fn missing<'a>(node: &'a Node, sockets: &'a [Socket]) -> impl Iterator<Item = String> + 'a {
+fn missing(node: &Node, sockets: &[Socket]) -> Vec<(Service, SocketAddrV4)> {
     let absent = node.sockets.iter().filter(|(service, address)| {
         // A socket that takes everything is reported by itself; it is why the node cannot have the address.
         !sockets.iter().any(|socket| socket.takes(*address, service.is_udp()))
     });
-    absent.map(|(service, address)| format!("{} {address}", if service.is_udp() { "udp" } else { "tcp" }))
+    absent.copied().collect()
 }
 
 fn listening(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
     let find = |node: &Node| {
-        let absent: Vec<String> = missing(node, sockets).collect();
-        let summary = format!("{} does not listen at {}", node.name, absent.join(", "));
-        (!absent.is_empty()).then(|| finding(reported, &node.name, summary))
+        let absent = missing(node, sockets);
+        let defect = MachineDefect::NotListening { node: &node.name, sockets: &absent };
+        (!absent.is_empty()).then(|| finding(reported, &node.name, &defect))
     };
     machine.nodes.iter().filter_map(find).collect()
 }
@@ -180,14 +168,11 @@ fn held_by_others(reported: &Explanation, machine: &Machine, sockets: &[Socket])
                 }
                 let place = format!("{} {address}", socket.protocol());
                 let subject = format!("{}/{}", node.name, service.name());
-                let summary = format!("{place} of {} is held by {}", node.name, socket.holder());
-                let one = match holder {
-                    None if node.pid.is_some() => {
-                        let summary = format!("could not be determined: whose socket {place} is");
-                        undetermined(reported, &subject, summary)
-                    }
-                    _ => finding(reported, &subject, summary),
+                let defect = match holder {
+                    None if node.pid.is_some() => MachineDefect::HolderUnknown { place: &place },
+                    _ => MachineDefect::Held { node: &node.name, place: &place, socket },
                 };
+                let one = finding(reported, &subject, &defect);
                 found.push(Finding { because: vec![place], ..one });
             }
         }
@@ -205,9 +190,9 @@ fn unauthenticated(reported: &Explanation, machine: &Machine, sockets: &[Socket]
             return None;
         }
         let place = format!("{} {}", socket.protocol(), socket.address);
-        let summary = format!("{} listens at {place}", socket.holder());
+        let defect = MachineDefect::OtherListener { place: &place, socket };
         let witness = Some(witness(socket, socket.address.ip().to_string()));
-        Some(Finding { witness, because: vec![place.clone()], ..finding(reported, &place, summary) })
+        Some(Finding { witness, because: vec![place.clone()], ..finding(reported, &place, &defect) })
     };
     sockets.iter().filter_map(find).collect()
 }
@@ -220,10 +205,10 @@ fn everywhere(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> 
             continue;
         };
         let place = format!("{} port {}", socket.protocol(), socket.address.port());
-        let summary = format!("{} listens on all addresses at {place}", socket.holder());
+        let defect = MachineDefect::Everywhere { place: &place, socket };
         let witness = Some(witness(socket, address.ip().to_string()));
         let because = vec![format!("{} {}", socket.protocol(), socket.address)];
-        found.push(Finding { witness, because, ..finding(reported, &place, summary) });
+        found.push(Finding { witness, because, ..finding(reported, &place, &defect) });
     }
     found
 }
@@ -248,54 +233,35 @@ fn witness(socket: &Socket, destination: String) -> Witness {
 
 /// Whether a node listens everywhere it should; only then is more asked of it.
 fn listens(node: &Node, sockets: &[Socket]) -> bool {
-    missing(node, sockets).next().is_none()
+    missing(node, sockets).is_empty()
 }
 
-fn dialled(
-    reported: &Explanation,
-    machine: &Machine,
-    sockets: &[Socket],
-    probes: &[Probe],
-    wrong: fn(&Answer) -> Option<String>,
-) -> Vec<Finding> {
+fn dialled(reported: &Explanation, machine: &Machine, sockets: &[Socket], probes: &[Probe]) -> Vec<Finding> {
     let mut found = Vec::new();
     for node in machine.nodes.iter().filter(|node| listens(node, sockets)) {
         for probe in probes {
             let subject = format!("{}/{}", node.name, probe.service().name());
             let one = |dial: &&Dial| dial.node == node.name && dial.probe == *probe;
             let answer = machine.dials.iter().flatten().find(one).map(|dial| &dial.answer);
-            let what = format!("the {} of {}", port_of(*probe), node.name);
-            match answer {
-                None => found.push(undetermined(reported, &subject, format!("could not be determined: {what}"))),
-                Some(Answer::Failed(why)) => {
-                    found.push(undetermined(reported, &subject, format!("could not be determined: {what}: {why}")));
-                }
-                Some(answer) => {
-                    let how =
-                        if *probe == Probe::PeerWithoutCertificate { " over TLS without a certificate" } else { "" };
-                    let text = wrong(answer).map(|text| format!("{what} {text}{how}"));
-                    found.extend(text.map(|text| finding(reported, &subject, text)));
-                }
-            }
+            let (node, probe) = (node.name.as_str(), *probe);
+            let must_serve = probe == Probe::ApiOverTls;
+            let defect = match answer {
+                None => MachineDefect::NotProbed { node, probe },
+                Some(Answer::Failed(why)) => MachineDefect::ProbeFailed { node, probe, why },
+                Some(Answer::Refused(how)) if must_serve => MachineDefect::Refuses { node, probe, how },
+                Some(Answer::Served) if !must_serve => MachineDefect::Serves { node, probe },
+                Some(Answer::Refused(_) | Answer::Served) => continue,
+            };
+            found.push(finding(reported, &subject, &defect));
         }
     }
     found
 }
 
-const fn port_of(probe: Probe) -> &'static str {
-    match probe {
-        Probe::ApiOverTls | Probe::ApiInPlainText => "API",
-        Probe::PeerInPlainText | Probe::PeerWithoutCertificate => "peer port",
-        Probe::GossipWithoutKey => "gossip port",
-    }
-}
-
 fn ready(reported: &Explanation, machine: &Machine, sockets: &[Socket]) -> Vec<Finding> {
-    let find = |node: &Node| match &node.state {
-        State::NotReady(why) => Some(finding(reported, &node.name, format!("{} is not ready: {why}", node.name))),
-        State::Unknown(why) => {
-            Some(undetermined(reported, &node.name, format!("could not be determined: {} ({why})", node.name)))
-        }
+    let find = |Node { name: node, state, .. }: &Node| match state {
+        State::NotReady(why) => Some(finding(reported, node, &MachineDefect::NotReady { node, why })),
+        State::Unknown(why) => Some(finding(reported, node, &MachineDefect::StateUnknown { node, why })),
         State::Ready | State::Down => None,
     };
     machine.nodes.iter().filter(|node| listens(node, sockets)).filter_map(find).collect()

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 use super::check::Topic;
+use super::defects::MachineDefect;
 use super::explanation::Explanation;
 use super::finding::{Checked, Finding, Outcome, Report, Status, Subject, Verdict};
 
@@ -190,11 +191,7 @@ fn run(check: &LocalCheck, machine: &Machine) -> (Outcome, Vec<Finding>) {
     }
     let found = match &machine.sockets {
         Ok(sockets) => (check.find)(&check.reported, machine, sockets),
-        Err(why) => {
-            let summary = format!("could not be determined: the machine's sockets cannot be read ({why})");
-            let fix = "run it on Linux, with /proc, in the network namespace of the nodes".to_owned();
-            vec![Finding { fix, ..undetermined(&check.reported, "machine", summary) }]
-        }
+        Err(why) => vec![finding(&check.reported, "machine", &MachineDefect::SocketsUnknown { why })],
     };
     let outcome = if found.iter().any(|one| one.status == Status::Fail) {
         Outcome::Fail
@@ -207,14 +204,10 @@ fn run(check: &LocalCheck, machine: &Machine) -> (Outcome, Vec<Finding>) {
 }
 
 /// A finding about a node or an address.
-fn finding(reported: &Explanation, subject: &str, summary: String) -> Finding {
+fn finding(reported: &Explanation, subject: &str, defect: &MachineDefect<'_>) -> Finding {
     let resource = Subject { kind: None, id: subject.to_owned(), name: String::new() };
-    reported.finding(resource, &[subject], summary)
-}
-
-/// The want of an answer.
-fn undetermined(reported: &Explanation, subject: &str, summary: String) -> Finding {
-    Finding { status: Status::Unknown, ..finding(reported, subject, summary) }
+    let status = if defect.is_unknown() { Status::Unknown } else { Status::Fail };
+    Finding { status, ..reported.finding(resource, &[subject], defect) }
 }
 
 impl Socket {
@@ -234,14 +227,6 @@ impl Socket {
 
     fn protocol(&self) -> &'static str {
         if self.udp { "udp" } else { "tcp" }
-    }
-
-    /// `pid 4121 (python3)`
-    fn holder(&self) -> String {
-        match &self.process {
-            Some((pid, program)) => format!("pid {pid} ({program})"),
-            None => "another user's program".to_owned(),
-        }
     }
 }
 

@@ -118,7 +118,7 @@ fn number(values: &Value, name: &str) -> Option<i32> {
 
 /// For rules without an id of their own: what they say.
 fn rule_id(rule: &SecurityGroupRule) -> String {
-    let way = if rule.direction == Direction::In { "in" } else { "out" };
+    let way = rule.direction;
     let ports = rule.ports.map(|ports| format!("/{}-{}", ports.from, ports.to)).unwrap_or_default();
     let peer = match &rule.peer {
         Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
@@ -230,7 +230,7 @@ fn entry<'a>(
         },
         cidr: cidr.to_owned(),
     };
-    let way = if direction == Direction::In { "in" } else { "out" };
+    let way = direction;
     reader.add_content(format!("{acl}/{way}/{place}"), Spec::NetworkAclEntry(spec), inline);
 }
 

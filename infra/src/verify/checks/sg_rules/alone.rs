@@ -4,10 +4,11 @@
 //! packet shows it. It shows on the day when somebody wears only one. What is wrong already today is reported elsewhere.
 
 use super::extra;
-use super::judged::{DIRECTIONS, Judged, peer_words, toward, way};
+use super::judged::{DIRECTIONS, Judged, peer_words};
 use super::missing::lacks;
 use crate::resource::Direction;
 use crate::verify::check::{Check, Context};
+use crate::verify::defects::{GroupDefect, Revoke};
 use crate::verify::finding::Finding;
 use crate::verify::layers::groups::{Groups, Members, Unit};
 use packets::PacketSet;
@@ -50,16 +51,10 @@ fn lacking(check: &Check, judged: &Judged<'_>, unit: &Unit<'_>, direction: Direc
                 continue;
             }
             let Some(key) = judged.key(row.rule) else { continue };
-            let (role, words) = (group.role(), judged.row_words(row.rule));
-            let summary = format!("{role} has no rule of its own for {words}: another group of the same instances has");
-            let finding = check.finding(judged.subject(*group), &[&key.role], summary);
-            all.push(Finding {
-                because: vec![(*id).to_owned()],
-                intended: format!("{words} ({})", row.rule.description),
-                fix: format!("authorise {key}"),
-                desired: vec![key],
-                ..finding
-            });
+            let missing = std::slice::from_ref(&key);
+            let defect = GroupDefect::ByOtherGroup { network: judged.context.network, row: row.rule, missing };
+            let finding = check.finding(judged.subject(*group), &[&key.role], &defect);
+            all.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
         }
     }
     all
@@ -84,16 +79,14 @@ fn surplus(
             if extra.is_empty() || extra::is_reported(judged.context, rule.id) {
                 continue;
             }
-            let (role, what, peer) = (group.role(), form.what(), peer_words(rule));
-            let thing = format!("{role}/{}/{what}/{peer}", way(direction));
-            let summary = format!(
-                "{role} has a rule for {what} {} {peer} that nobody intended; today it changes nothing",
-                toward(direction)
-            );
+            let (group, peer) = (*group, &peer_words(rule));
             let because = vec![rule.id.to_owned()];
-            let desired = extra::carried(judged, unit, &[*group], direction, &form.packets(direction, &locals));
-            let fix = extra::revoke(&because, &desired);
-            all.push(Finding { because, fix, desired, ..check.finding(judged.subject(*group), &[thing], summary) });
+            let desired = extra::carried(judged, unit, &[group], direction, &form.packets(direction, &locals));
+            let rules = Revoke { ids: &because, first: &desired };
+            let defect = GroupDefect::Dormant { group, direction, ports: form, peer, rules };
+            let finding =
+                check.finding(judged.subject(group), &[format!("{group}/{direction}/{form}/{peer}")], &defect);
+            all.push(Finding { because, desired, ..finding });
         }
     }
     all

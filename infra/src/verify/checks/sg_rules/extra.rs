@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::judged::{DIRECTIONS, Judged, peer_words, toward, way};
+use super::judged::{DIRECTIONS, Judged, peer_words};
 use super::world;
 use crate::network::Group;
 use crate::resource::{Direction, Key, Peer};
 use crate::verify::check::{Check, Context, Memo};
+use crate::verify::defects::{GroupDefect, Intent, Revoke};
 use crate::verify::finding::{Finding, Severity, Status};
 use crate::verify::layers::groups::{Form, GroupRule, PeerIs, Unit};
 use packets::{Block, ICMP, ICMP_V6, PacketSet, TCP, UDP, everywhere};
@@ -19,8 +20,6 @@ use packets::{Block, ICMP, ICMP_V6, PacketSet, TCP, UDP, everywhere};
 const ADMINISTRATION: [u16; 6] = [22, 23, 3389, 5900, 5985, 5986];
 /// As many ports as this are all of them: those that need no privileges.
 const MANY_PORTS: usize = 64_512;
-/// Most blocks that a sentence names; the rest is counted.
-const PIECES_REPORTED: usize = 3;
 
 /// What is wrong with an extra rule; the first that fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +92,7 @@ fn every(context: &Context<'_>) -> Vec<Finding> {
             collect(&judged, unit, direction, &mut all);
         }
     }
-    all.into_iter().map(|((class, ..), extra)| tell(class.check(), &judged, class, &extra)).collect()
+    all.into_iter().map(|((class, ..), extra)| finding(class.check(), &judged, class, &extra)).collect()
 }
 
 fn collect<'a>(judged: &'a Judged<'a>, unit: &'a Unit<'a>, direction: Direction, all: &mut BTreeMap<Same, Extra<'a>>) {
@@ -158,51 +157,32 @@ fn administration() -> PacketSet {
     PacketSet::of(&ADMINISTRATION.map(block))
 }
 
-fn tell(check: &Check, judged: &Judged<'_>, class: Class, extra: &Extra<'_>) -> Finding {
-    let (direction, role, what) = (extra.direction, extra.group.role(), extra.form.what());
-    let mut fingerprint = format!("{role}/{}/{what}", way(direction));
-    if !extra.world {
-        fingerprint = format!("{fingerprint}/{}", extra.peer);
-    }
-    let peer = if extra.world { format!("{} ({})", extra.peer, pieces(extra)) } else { extra.peer.clone() };
-    let summary = match direction {
-        Direction::In => format!("{peer} may reach {what} of {role}"),
-        Direction::Out => format!("{role} may reach {what} of {peer}"),
-    };
-    let mut finding = check.finding(judged.subject(extra.group), &[fingerprint], summary);
-    finding.severity = severity(check, judged, class, extra);
+fn finding(check: &Check, judged: &Judged<'_>, class: Class, extra: &Extra<'_>) -> Finding {
+    let Extra { group, direction, unit, form: ref ports, ref peer, .. } = *extra;
+    let thing = format!("{group}/{direction}/{ports}");
+    let thing = if extra.world { thing } else { format!("{thing}/{peer}") };
     let passing = passing(extra);
-    let packets = passing.difference(&judged.intended(extra.unit, direction));
+    let packets = passing.difference(&judged.intended(unit, direction));
     let reported = if class == Class::Administration { packets.intersection(&administration()) } else { packets };
-    finding.witness = judged.witness(extra.unit, direction, &reported, true);
-    finding.intended = judged.intended_words(extra.unit, direction, &extra.form);
-    if let Some(reason) = denied(judged, extra, &reported) {
-        finding.severity = finding.severity.max(Severity::High);
-        finding.intended = format!("{}; cluster.yaml denies it: {reason}", finding.intended);
-    }
-    finding.because = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
-    finding.desired = carried(judged, extra.unit, &extra.unit.groups, direction, &passing);
-    finding.fix = revoke(&finding.because, &finding.desired);
-    finding
-}
+    let denied = denied(judged, extra, &reported);
+    let severity = severity(check, judged, class, extra);
+    let severity = if denied.is_some() { severity.max(Severity::High) } else { severity };
+    let because: Vec<String> = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
+    let desired = carried(judged, unit, &unit.groups, direction, &passing);
 
-/// What takes rules away, in words; what they stand in for is made first.
-pub(super) fn revoke(rules: &[String], desired: &[Key]) -> String {
-    let revoke = format!("revoke {}", rules.join(", "));
-    if desired.is_empty() {
-        return revoke;
-    }
-    let keys: Vec<String> = desired.iter().map(ToString::to_string).collect();
-    format!("authorise {} first, then {revoke}", keys.join(", "))
-}
-
-/// The blocks that together are the internet.
-fn pieces(extra: &Extra<'_>) -> String {
-    let mut pieces: Vec<String> = extra.rules.iter().take(PIECES_REPORTED).map(|(rule, _)| peer_words(rule)).collect();
-    if extra.rules.len() > PIECES_REPORTED {
-        pieces.push(format!("{} more", extra.rules.len() - PIECES_REPORTED));
-    }
-    pieces.join(", ")
+    let rows = judged.groups.rows(&unit.groups, direction).into_iter().filter(|row| row.form.meets(ports));
+    let intent = Intent { network: judged.context.network, rows: rows.map(|row| row.rule).collect(), denied };
+    let rules = Revoke { ids: &because, first: &desired };
+    let defect = match direction {
+        Direction::In if extra.world => {
+            let blocks = extra.rules.iter().map(|(rule, _)| peer_words(rule)).collect();
+            GroupDefect::OpenToInternet { group, ports, blocks, intent, rules }
+        }
+        Direction::In => GroupDefect::OpenFrom { group, ports, peer, intent, rules },
+        Direction::Out => GroupDefect::OpenTo { group, ports, peer, intent, rules },
+    };
+    let finding = check.finding(judged.subject(group), &[thing], &defect);
+    Finding { severity, witness: judged.witness(unit, direction, &reported, true), because, desired, ..finding }
 }
 
 fn severity(check: &Check, judged: &Judged<'_>, class: Class, extra: &Extra<'_>) -> Severity {
@@ -223,12 +203,12 @@ fn passing(extra: &Extra<'_>) -> PacketSet {
 }
 
 /// Why cluster.yaml denies by name what passes, if it does.
-fn denied(judged: &Judged<'_>, extra: &Extra<'_>, reported: &PacketSet) -> Option<String> {
+fn denied<'a>(judged: &Judged<'a>, extra: &Extra<'_>, reported: &PacketSet) -> Option<&'a str> {
     let locals = extra.unit.locals();
     let rows = if extra.direction == Direction::In { judged.groups.denied(extra.group) } else { Vec::new() };
     let hit =
         rows.into_iter().find(|(_, form)| !form.packets(extra.direction, &locals).intersection(reported).is_empty());
-    hit.map(|(row, _)| row.reason.clone())
+    hit.map(|(row, _)| row.reason.as_str())
 }
 
 /// Desired rows of these groups that are not there and whose packets other rules let pass meanwhile.
@@ -262,16 +242,13 @@ fn unreadable(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         for direction in DIRECTIONS {
             for (group, rule) in judged.rules(unit, direction) {
                 let Err(reason) = &rule.form else { continue };
-                let (role, way) = (group.role(), way(direction));
-                let summary =
-                    format!("what a rule admits {} {role} could not be determined: {reason}", toward(direction));
-                let protocol = &rule.rule.protocol;
-                let fingerprint = format!("{role}/{way}/{protocol}/unreadable");
-                let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
-                finding.status = Status::Unknown;
-                finding.because = vec![rule.id.to_owned()];
-                "allow ec2:GetManagedPrefixListEntries, or revoke the rule".clone_into(&mut finding.fix);
-                findings.push(finding);
+                let thing = format!("{group}/{direction}/{}/unreadable", rule.rule.protocol);
+                let finding = check.finding(
+                    judged.subject(group),
+                    &[thing],
+                    &GroupDefect::Unreadable { group, direction, reason },
+                );
+                findings.push(Finding { status: Status::Unknown, because: vec![rule.id.to_owned()], ..finding });
             }
         }
     }

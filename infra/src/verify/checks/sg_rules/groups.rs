@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use super::alone;
-use super::judged::{DIRECTIONS, Judged, peer_words, toward, way};
+use super::judged::{DIRECTIONS, Judged, peer_words};
 use super::missing::is_missed;
 use crate::network::{Group, Other};
 use crate::observed::Found;
 use crate::plan::Action;
 use crate::resource::{Direction, Key, Kind, Reference, Resource, Spec};
 use crate::verify::check::{Check, Context};
+use crate::verify::defects::{GroupDefect, NetworkDefect};
 use crate::verify::finding::{Finding, Subject};
 use crate::verify::layers::groups::{Form, GroupRule, PeerIs, Row, Unit};
 use packets::{Block, PacketSet};
@@ -25,15 +26,15 @@ pub(super) fn default_group(check: &Check, context: &Context<'_>) -> Vec<Finding
     let is_default = |spec: &Spec| matches!(spec, Spec::SecurityGroup(group) if group.default);
     let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
     let id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
-    let mut finding = check.finding(Subject::missing(desired), &["default"], String::new());
+
     let Some(id) = id else {
         // A file may leave it out; the cloud makes it nevertheless, with rules.
         let steps = &context.drift.steps;
         let is_made =
             |kind: Kind| steps.iter().any(|step| step.kind() == kind && matches!(step.action, Action::Create { .. }));
         let unmanaged = steps.iter().any(|step| step.key == desired.key) && !is_made(Kind::Vpc);
-        "nobody looks after the network's default group: it lets its members talk".clone_into(&mut finding.summary);
-        finding.desired = vec![desired.key.clone()];
+        let finding = check.finding(Subject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
+        let finding = Finding { desired: vec![desired.key.clone()], ..finding };
         return if unmanaged { vec![finding] } else { Vec::new() };
     };
     let inside = |spec: &Spec| match spec {
@@ -41,14 +42,13 @@ pub(super) fn default_group(check: &Check, context: &Context<'_>) -> Vec<Finding
         _ => false,
     };
     let rules = context.snapshot.observed.of(Kind::SecurityGroupRule).filter(|found| inside(&found.spec));
-    finding.because = rules.map(|found| found.id.clone()).collect();
-    if finding.because.is_empty() {
+    let because: Vec<String> = rules.map(|found| found.id.clone()).collect();
+    if because.is_empty() {
         return Vec::new();
     }
-    finding.resource.id = id;
-    finding.summary = format!("the network's default group has {} rules", finding.because.len());
-    finding.fix = format!("revoke {}", finding.because.join(", "));
-    vec![finding]
+    let subject = Subject { id, ..Subject::missing(desired) };
+    let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &because });
+    vec![Finding { because, ..finding }]
 }
 
 pub(super) fn missing(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -61,12 +61,12 @@ pub(super) fn missing(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         .filter(|step| step.kind() == Kind::SecurityGroup)
         .filter_map(|step| context.resource(Kind::SecurityGroup, &step.key.role));
     let groups = groups.filter(|group| !matches!(&group.spec, Spec::SecurityGroup(group) if group.default));
-    let tell = |group: &Resource| {
-        let summary = format!("{} does not exist", group.name);
-        let finding = check.finding(Subject::missing(group), &[&group.key.role], summary);
+    let finding = |group: &Resource| {
+        let defect = NetworkDefect::Missing { name: &group.name };
+        let finding = check.finding(Subject::missing(group), &[&group.key.role], &defect);
         Finding { desired: vec![group.key.clone()], ..finding }
     };
-    groups.map(tell).collect()
+    groups.map(finding).collect()
 }
 
 pub(super) fn orphans(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -83,15 +83,13 @@ pub(super) fn orphans(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         let is_second = found.role().is_some_and(|role| roles.contains(&role));
         !is_default && !is_kept && !is_second
     });
-    let tell = |found: &Found| {
+    let finding = |found: &Found| {
         let role = found.role().unwrap_or("without a role");
-        let summary = format!("{} is tagged as the cluster's ({role}), and nobody wants it", found.name);
-        let mut finding = check.finding(Subject::of(found), &[format!("{role}/{}", found.name)], summary);
-        finding.because = vec![found.id.clone()];
-        finding.fix = format!("delete {}", found.id);
-        finding
+        let defect = GroupDefect::Orphan { group: found, role };
+        let finding = check.finding(Subject::of(found), &[format!("{role}/{}", found.name)], &defect);
+        Finding { because: vec![found.id.clone()], ..finding }
     };
-    extra.map(tell).collect()
+    extra.map(finding).collect()
 }
 
 pub(super) fn nearly_full(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -103,11 +101,9 @@ pub(super) fn nearly_full(check: &Check, context: &Context<'_>) -> Vec<Finding> 
             if count < NEARLY {
                 continue;
             }
-            let (role, way) = (group.role(), way(direction));
-            let summary = format!("{role} has {count} rules {way}; the usual quota is {QUOTA}");
-            let mut finding = check.finding(judged.subject(group), &[format!("{role}/{way}")], summary);
-            finding.because = vec![id.to_owned()];
-            findings.push(finding);
+            let defect = GroupDefect::NearlyFull { group, direction, count, quota: QUOTA };
+            let finding = check.finding(judged.subject(group), &[format!("{group}/{direction}")], &defect);
+            findings.push(Finding { because: vec![id.to_owned()], ..finding });
         }
     }
     findings
@@ -120,13 +116,10 @@ pub(super) fn stale_reference(check: &Check, context: &Context<'_>) -> Vec<Findi
         for direction in DIRECTIONS {
             let rules = judged.rules(unit, direction).into_iter();
             for (group, rule) in rules.filter(|(_, rule)| rule.peer == PeerIs::Gone) {
-                let what = rule.what();
-                let fingerprint = format!("{}/{}/{what}", group.role(), way(direction));
-                let summary = format!("a rule of {} for {what} names a group that does not exist", group.role());
-                let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
-                finding.because = vec![rule.id.to_owned()];
-                finding.fix = format!("revoke {}", rule.id);
-                findings.push(finding);
+                let ports = &rule.what();
+                let defect = GroupDefect::PeerIsGone { group, ports, rule: rule.id };
+                let finding = check.finding(judged.subject(group), &[format!("{group}/{direction}/{ports}")], &defect);
+                findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });
             }
         }
     }
@@ -142,14 +135,11 @@ pub(super) fn redundant_rules(check: &Check, context: &Context<'_>) -> Vec<Findi
                 if alone::is_reported(context, |one| one.because.iter().any(|id| id == rule.id)) {
                     continue;
                 }
-                let what = rule.what();
-                let (role, peer) = (group.role(), peer_words(rule));
-                let fingerprint = format!("{role}/{}/{what}/{peer}", way(direction));
-                let summary = format!("a rule of {role} for {what} {} {peer} changes nothing", toward(direction));
-                let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
-                finding.because = vec![rule.id.to_owned()];
-                finding.fix = format!("revoke {}", rule.id);
-                findings.push(finding);
+                let (ports, peer) = (&rule.what(), &peer_words(rule));
+                let defect = GroupDefect::Redundant { group, direction, ports, peer, rule: rule.id };
+                let finding =
+                    check.finding(judged.subject(group), &[format!("{group}/{direction}/{ports}/{peer}")], &defect);
+                findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });
             }
         }
     }
@@ -214,12 +204,10 @@ pub(super) fn one_by_one(check: &Check, context: &Context<'_>) -> Vec<Finding> {
             }
             let redundant: Vec<&str> = redundant(&judged, unit, direction).iter().map(|(_, rule)| rule.id).collect();
             for (group, rule, form) in rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id)) {
-                let (role, what) = (group.role(), form.what());
-                let fingerprint = format!("{role}/{}/{what}", way(direction));
-                let finding = all.entry(fingerprint.clone()).or_insert_with(|| {
-                    let summary = format!("{role} admits {what} by single addresses: a new node is left out");
-                    check.finding(judged.subject(group), &[fingerprint], summary)
-                });
+                let thing = format!("{group}/{direction}/{form}");
+                let defect = GroupDefect::SingleAddresses { group, ports: form };
+                let finding =
+                    all.entry(thing.clone()).or_insert_with(|| check.finding(judged.subject(group), &[thing], &defect));
                 finding.because.push(rule.id.to_owned());
             }
         }
@@ -240,13 +228,8 @@ pub(super) fn description(check: &Check, context: &Context<'_>) -> Vec<Finding> 
         let Action::Update { id, changes, .. } = &step.action else { continue };
         let Some(change) = changes.iter().find(|change| change.field == "description") else { continue };
         let resource = Subject { kind: Some(Kind::SecurityGroupRule), id: id.clone(), name: step.name.clone() };
-        let said = if change.from.is_empty() { "nothing".to_owned() } else { format!("{:?}", change.from) };
-        let summary = format!("{} says {said} of itself", step.key);
-        let mut finding = check.finding(resource, &[&step.key.role], summary);
-        finding.because = vec![id.clone()];
-        finding.desired = vec![step.key.clone()];
-        finding.intended.clone_from(&change.to);
-        findings.push(finding);
+        let finding = check.finding(resource, &[&step.key.role], &GroupDefect::Description { rule: &step.key, change });
+        findings.push(Finding { because: vec![id.clone()], desired: vec![step.key.clone()], ..finding });
     }
     findings
 }
@@ -261,10 +244,9 @@ pub(super) fn other_words(check: &Check, context: &Context<'_>) -> Vec<Finding> 
         if judged.groups.id(group).is_none() || reported {
             continue;
         }
-        let summary = format!("{} is not there, and its packets pass by other rules", step.key);
-        let mut finding = check.finding(judged.subject(group), &[&step.key.role], summary);
-        finding.desired = vec![step.key.clone()];
-        findings.push(finding);
+        let finding =
+            check.finding(judged.subject(group), &[&step.key.role], &GroupDefect::Equivalent { rule: &step.key });
+        findings.push(Finding { desired: vec![step.key.clone()], ..finding });
     }
     findings
 }

@@ -1,4 +1,4 @@
-//! What the checks of security groups have in common: the groups of a context, their rows, and words for them.
+//! What the checks of security groups have in common: the groups of a context and their rows.
 //!
 //! Everything is made anew by each check from the same context, so that checks stay pure and can be asked alone.
 //! Nothing here finds fault.
@@ -8,10 +8,10 @@ use std::net::IpAddr;
 
 use crate::network::{Group, Other, Packets, Rule};
 use crate::plan::{Action, Step};
-use crate::resource::{Direction, Key, Kind, Peer, PortRange, Reference, Spec};
+use crate::resource::{Direction, Key, Kind, Peer, Reference, Spec};
 use crate::verify::check::Context;
 use crate::verify::finding::{Subject, Witness};
-use crate::verify::layers::groups::{Form, GroupRule, Groups, PeerIs, Unit};
+use crate::verify::layers::groups::{GroupRule, Groups, PeerIs, Unit};
 use packets::{Block, Packet, PacketSet, everywhere};
 
 /// Both ways, in the order in which they are shown.
@@ -98,38 +98,6 @@ impl<'a> Judged<'a> {
         steps.iter().filter(|step| matches!(step.action, Action::Create { .. }))
     }
 
-    /// Which rows speak of such packets, in words.
-    pub(super) fn intended_words(&self, unit: &Unit<'a>, direction: Direction, form: &Form) -> String {
-        let rows = self.groups.rows(&unit.groups, direction);
-        let rows: Vec<String> =
-            rows.iter().filter(|row| row.form.meets(form)).map(|row| self.row_words(row.rule)).collect();
-        let (what, preposition) = (form.what(), toward(direction));
-        if rows.is_empty() { format!("{what} {preposition} nobody") } else { format!("only {}", rows.join("; ")) }
-    }
-
-    /// For example `tcp/7946 from kvstore-dev-sg-nodes`.
-    pub(super) fn row_words(&self, rule: &Rule) -> String {
-        let packets = match rule.packets {
-            Packets::All => "all".to_owned(),
-            Packets::Tcp(ports) if ports.from == ports.to => format!("tcp/{}", ports.from),
-            Packets::Udp(ports) if ports.from == ports.to => format!("udp/{}", ports.from),
-            Packets::Tcp(ports) => format!("tcp/{}-{}", ports.from, ports.to),
-            Packets::Udp(ports) => format!("udp/{}-{}", ports.from, ports.to),
-            Packets::Icmp(PortRange::TOO_LARGE) => {
-                "what routers say of packets that are too large (icmp 3/4)".to_owned()
-            }
-            Packets::Icmp(PortRange { from: -1, .. }) => "icmp".to_owned(),
-            Packets::Icmp(PortRange { from, to: -1 }) => format!("icmp {from}"),
-            Packets::Icmp(PortRange { from, to }) => format!("icmp {from}/{to}"),
-        };
-        let other = match rule.other {
-            Other::Cidr(cidr) => cidr.to_string(),
-            Other::Group(group) => self.subject(group).name,
-            Other::Foreign(id) => id.to_string(),
-        };
-        format!("{packets} {} {other}", toward(rule.direction))
-    }
-
     /// A witness of a set, unless only members to come would send or get its packets. The group's own side becomes another member
     /// where the first would speak to itself.
     pub(super) fn witness(
@@ -155,22 +123,6 @@ impl<'a> Judged<'a> {
             Direction::Out => Packet { source: local, ..packet },
         };
         Some(Witness::of(packet, passes))
-    }
-}
-
-/// `from` or `to`.
-pub(super) const fn toward(direction: Direction) -> &'static str {
-    match direction {
-        Direction::In => "from",
-        Direction::Out => "to",
-    }
-}
-
-/// `in` or `out`.
-pub(super) const fn way(direction: Direction) -> &'static str {
-    match direction {
-        Direction::In => "in",
-        Direction::Out => "out",
     }
 }
 

@@ -9,6 +9,7 @@ use super::judged::Judged;
 use crate::network::Group;
 use crate::resource::{Key, Kind, Reference, Spec};
 use crate::verify::check::{Check, Context};
+use crate::verify::defects::GroupDefect;
 use crate::verify::finding::{Finding, Subject};
 use crate::verify::snapshot::Interface;
 
@@ -75,30 +76,29 @@ fn name_of(context: &Context<'_>, id: &str) -> String {
 }
 
 pub(super) fn lacking(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    tell(check, context, |carrier| &carrier.lacking, |name, groups| format!("{name} lacks {groups}"))
+    each(check, context, |carrier| &carrier.lacking, |instance, groups| GroupDefect::Lacks { instance, groups })
 }
 
 pub(super) fn unwanted(check: &Check, context: &Context<'_>) -> Vec<Finding> {
-    let words = |name: &str, groups: &str| format!("{name} carries {groups}, which nobody wants there");
-    tell(check, context, |carrier| &carrier.unwanted, words)
+    each(check, context, |carrier| &carrier.unwanted, |instance, groups| GroupDefect::Carries { instance, groups })
 }
 
 /// One finding for each carrier that has some of these groups.
-fn tell(
+fn each(
     check: &Check,
     context: &Context<'_>,
     groups: fn(&Carrier) -> &Vec<String>,
-    words: fn(&str, &str) -> String,
+    defect: for<'a> fn(&'a str, &'a [String]) -> GroupDefect<'a>,
 ) -> Vec<Finding> {
     let carriers = all(context).into_iter().filter(|carrier| !groups(carrier).is_empty());
-    let tell = |carrier: Carrier| {
+    let finding = |carrier: Carrier| {
         let named: Vec<String> = groups(&carrier).iter().map(|id| name_of(context, id)).collect();
-        let summary = words(&carrier.resource.name, &named.join(", "));
+
         let thing = format!("{}/{}", carrier.key.role, named.join(","));
-        let finding = check.finding(carrier.resource, &[thing], summary);
+        let finding = check.finding(carrier.resource.clone(), &[thing], &defect(&carrier.resource.name, &named));
         Finding { because: vec![carrier.at], desired: vec![carrier.key], ..finding }
     };
-    carriers.map(tell).collect()
+    carriers.map(finding).collect()
 }
 
 pub(super) fn unmanaged(check: &Check, context: &Context<'_>) -> Vec<Finding> {
@@ -111,13 +111,9 @@ pub(super) fn unmanaged(check: &Check, context: &Context<'_>) -> Vec<Finding> {
         });
         for group in carried {
             let address = interface.addresses.first().map(ToString::to_string).unwrap_or_default();
-            let fingerprint = format!("{}/{address}", group.role());
-            let owner = interface.instance.as_deref().unwrap_or(&interface.description);
-            let summary =
-                format!("{} guards {} ({address}, {owner}), which is not the cluster's", group.role(), interface.id);
-            let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
-            finding.because = vec![interface.id.clone()];
-            findings.push(finding);
+            let defect = GroupDefect::GuardsUnmanaged { group, interface, address: &address };
+            let finding = check.finding(judged.subject(group), &[format!("{group}/{address}")], &defect);
+            findings.push(Finding { because: vec![interface.id.clone()], ..finding });
         }
     }
     findings

@@ -4,10 +4,11 @@
 //! whichever rules let them pass will do. A rule that could not be read may admit anything: it is reported as unknown
 //! elsewhere, and nothing is called missing meanwhile. Rows of a group that does not exist are reported with the group.
 
-use super::judged::{DIRECTIONS, Judged, way};
+use super::judged::{DIRECTIONS, Judged};
 use crate::network::{Group, Packets};
 use crate::resource::{Direction, Key, PortRange};
 use crate::verify::check::{Check, Context, Memo};
+use crate::verify::defects::GroupDefect;
 use crate::verify::finding::{Finding, Severity};
 use crate::verify::layers::groups::{Row, Unit};
 use packets::{PacketSet, everywhere};
@@ -60,7 +61,7 @@ fn every(context: &Context<'_>) -> Vec<Finding> {
             collect(&judged, unit, direction, &mut all);
         }
     }
-    all.iter().map(|missing| tell(missing.class.check(), &judged, missing)).collect()
+    all.iter().map(|missing| finding(missing.class.check(), &judged, missing)).collect()
 }
 
 fn collect<'a>(judged: &Judged<'a>, unit: &'a Unit<'a>, direction: Direction, all: &mut Vec<Missing<'a>>) {
@@ -139,25 +140,20 @@ fn is_replication(judged: &Judged<'_>, row: &Row<'_>) -> bool {
     row.rule.group == Group::Nodes && matches!(row.rule.packets, Packets::Tcp(range) if covers(range, port))
 }
 
-fn tell(check: &Check, judged: &Judged<'_>, missing: &Missing<'_>) -> Finding {
-    let rule = missing.row.rule;
-    let group = rule.group;
-    let words = judged.row_words(rule);
-    let summary = format!("{} needs {words}, and not all of it passes", group.role());
+fn finding(check: &Check, judged: &Judged<'_>, missing: &Missing<'_>) -> Finding {
+    let row = missing.row.rule;
     let rows = std::iter::once(&missing.row).chain(&missing.same);
     let desired: Vec<Key> = rows.filter_map(|row| judged.key(row.rule)).collect();
-    let other = || format!("{}/{}/{}", group.role(), way(missing.direction), missing.row.form.what());
-    let fingerprint = desired.first().map_or_else(other, |key| key.role.clone());
-    let mut finding = check.finding(judged.subject(group), &[fingerprint], summary);
-    finding.witness = judged.witness(missing.unit, missing.direction, &missing.packets, false);
-    finding.because = missing.unit.ids.iter().map(|(_, id)| (*id).to_owned()).collect();
-    finding.intended = format!("{words} ({})", rule.description);
-    // Clusters of an earlier version are without it, and serve.
-    if rule.packets == Packets::TOO_LARGE {
-        finding.severity = Severity::Low;
+    let other = || format!("{}/{}/{}", row.group, missing.direction, missing.row.form);
+    let thing = desired.first().map_or_else(other, |key| key.role.clone());
+    let defect = GroupDefect::Blocked { network: judged.context.network, row, missing: &desired };
+    let finding = check.finding(judged.subject(row.group), &[thing], &defect);
+    Finding {
+        // Clusters of an earlier version are without it, and serve.
+        severity: if row.packets == Packets::TOO_LARGE { Severity::Low } else { check.severity },
+        witness: judged.witness(missing.unit, missing.direction, &missing.packets, false),
+        because: missing.unit.ids.iter().map(|(_, id)| (*id).to_owned()).collect(),
+        desired,
+        ..finding
     }
-    let keys: Vec<String> = desired.iter().map(ToString::to_string).collect();
-    finding.fix = format!("authorise {}", keys.join(", "));
-    finding.desired = desired;
-    finding
 }

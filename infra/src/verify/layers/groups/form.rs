@@ -67,6 +67,12 @@ impl Form {
     }
 }
 
+impl std::fmt::Display for Form {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.what())
+    }
+}
+
 /// IANA numbers of a protocol as the cloud names it.
 pub(super) fn protocols(text: &str) -> Option<RangeInclusive<u8>> {
     let number = match text {

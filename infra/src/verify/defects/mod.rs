@@ -1,0 +1,52 @@
+//! What checks find, as types, and the only place where that becomes sentences.
+//!
+//! A check decides that something is wrong, and names it by a variant of its topic. Words are made when the variant
+//! becomes a [`Finding`](super::finding::Finding) of the report, and nothing is decided by them afterwards.
+
+mod groups;
+mod machine;
+mod network;
+mod resources;
+
+use std::fmt;
+
+pub(super) use groups::{GroupDefect, Intent, Revoke};
+pub(super) use machine::MachineDefect;
+pub(super) use network::{AclDefect, NetworkDefect, PathDefect};
+pub(super) use resources::ResourceDefect;
+
+/// Something that is not as intended. It displays as the summary of its finding.
+pub(super) trait Defect: fmt::Display {
+    /// What was intended, where the title of its check says too little.
+    fn intended(&self) -> Option<String> {
+        None
+    }
+
+    /// What repairs it, where its check's advice says too little.
+    fn fix(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The want of an answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unknown<'a> {
+    #[error("could not be determined: {action} was refused ({reason})")]
+    Refused { action: &'a str, reason: &'a str },
+    #[error("could not be determined: {reason}")]
+    NotYet { reason: &'a str },
+}
+
+impl Defect for Unknown<'_> {
+    fn fix(&self) -> Option<String> {
+        Some(match self {
+            Self::Refused { action, .. } => format!("allow {action}, then verify again"),
+            Self::NotYet { .. } => "verify again when it is known".to_owned(),
+        })
+    }
+}
+
+/// `a, b, c`
+fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}

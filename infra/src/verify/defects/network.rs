@@ -1,0 +1,130 @@
+//! What can be wrong with the network's places and routes, with its ACLs, and with whole paths.
+
+use ipnet::{IpNet, Ipv4Net};
+use packets::Packet;
+
+use super::{Defect, list};
+use crate::network::MAX_ENTRIES;
+use crate::observed::Found;
+use crate::resource::{Direction, Reference, Subnet};
+use crate::verify::layers::flows::Side;
+use crate::verify::layers::paths::{Row, Stop};
+
+#[derive(thiserror::Error, Debug)]
+pub(in crate::verify) enum NetworkDefect<'a> {
+    #[error("{name} does not exist")]
+    Missing { name: &'a str },
+    #[error("{} has other blocks of addresses as well: {}", both(.vpc), list(.blocks))]
+    OtherBlocks { vpc: &'a Found, blocks: Vec<&'a String> },
+    #[error("{} has {block}, desired {desired}", both(.vpc))]
+    Block { vpc: &'a Found, block: Ipv4Net, desired: Ipv4Net },
+    #[error("{}: {differences}", both(.vpc))]
+    Dns { vpc: &'a Found, differences: &'a str },
+    #[error("{name} does not exist in {zone}")]
+    NoSubnet { name: &'a str, zone: &'a str },
+    #[error("{role} ({id}) is {} in {}, desired {} in {}", .found.cidr, .found.zone, .desired.cidr, .desired.zone)]
+    SubnetElsewhere { role: &'a str, id: &'a str, found: &'a Subnet, desired: &'a Subnet },
+    #[error("{role} ({id}) gives instances public addresses")]
+    PublicAddresses { role: &'a str, id: &'a str },
+    #[error("{id} ({block}) is in the cluster's network and is not the cluster's")]
+    UnmanagedSubnet { id: &'a str, block: IpNet },
+    #[error("{name} ({id}) is not attached to the network")]
+    Detached { name: &'a str, id: &'a str },
+    #[error("{zone} has no NAT gateway: nodes there do not reach the internet")]
+    NoNat { zone: &'a str },
+    #[error("{} failed: {reason}", both(.gateway))]
+    NatFailed { gateway: &'a Found, reason: &'a str },
+    #[error("{} stands in {subnet}, not in {desired}", both(.gateway))]
+    NatElsewhere { gateway: &'a Found, subnet: &'a str, desired: &'a str },
+    #[error("the NAT gateway of {zone} ({id}) uses {address}, not {desired}")]
+    NatAddress { zone: &'a str, id: &'a str, address: &'a Reference, desired: &'a str },
+    #[error("{name} ({id}) leads to {service}, not to {desired}")]
+    EndpointService { name: &'a str, id: &'a str, service: &'a str, desired: &'a str },
+    #[error("{name} ({id}) does not serve {}", list(*.tables))]
+    EndpointTables { name: &'a str, id: &'a str, tables: &'a [&'a str] },
+    #[error("{subnet} sends {destination} through the NAT gateway of {zone}")]
+    ThroughOtherZone { subnet: &'a str, destination: IpNet, zone: &'a str },
+    #[error("{subnet} sends {destination} to nothing: its target is gone")]
+    Blackhole { subnet: &'a str, destination: IpNet },
+    #[error("{subnet} sends {destination} straight to the internet")]
+    ToInternet { subnet: &'a str, destination: IpNet },
+    #[error("{subnet} sends {destination} to {target}, which nobody intended")]
+    UnintendedRoute { subnet: &'a str, destination: IpNet, target: &'a str },
+    #[error("{subnet} has no route for {packet}")]
+    NoRoute { subnet: &'a str, packet: Packet },
+    #[error("{} uses {table}, not {desired}", list(*.subnets))]
+    OtherTable { subnets: &'a [String], table: &'a str, desired: &'a str },
+}
+
+impl Defect for NetworkDefect<'_> {
+    fn intended(&self) -> Option<String> {
+        let Self::OtherTable { subnets, desired, .. } = self else { return None };
+        Some(format!("{desired} is the table of {}", list(*subnets)))
+    }
+
+    fn fix(&self) -> Option<String> {
+        let fix = "move what stands in them to a network of its own, then take them away (aws ec2 disassociate-vpc-cidr-block)";
+        matches!(self, Self::OtherBlocks { .. }).then(|| fix.to_owned())
+    }
+}
+
+/// Name and id.
+fn both(found: &Found) -> String {
+    format!("{} ({})", found.name, found.id)
+}
+
+#[derive(thiserror::Error, Debug)]
+pub(in crate::verify) enum AclDefect<'a> {
+    /// `entry` denies it, or none allows it; `flow` is why it should pass.
+    #[error("{acl} ({side}) blocks {packet} {}: {}", moving(*.direction), denial(*.entry))]
+    Blocks { acl: &'a str, side: Side, direction: Direction, packet: Packet, entry: Option<u16>, flow: Option<String> },
+    #[error("{acl} ({side}) lets {packet} pass {}, by {}", moving(*.direction), list(*.entries))]
+    LetsPass { acl: &'a str, side: Side, direction: Direction, packet: Packet, entries: &'a [String] },
+    #[error("{entry} never decides: earlier entries match all its packets")]
+    Shadowed { entry: &'a str },
+    #[error("{acl} ({side}) has {count} of {MAX_ENTRIES} entries for packets going {direction}")]
+    NearlyFull { acl: &'a str, side: Side, direction: Direction, count: usize },
+    #[error("{} uses {acl}, not {desired}", list(*.subnets))]
+    OtherList { subnets: &'a [&'a str], side: Side, acl: &'a str, desired: &'a str },
+}
+
+impl Defect for AclDefect<'_> {
+    fn intended(&self) -> Option<String> {
+        match self {
+            Self::Blocks { side, flow, .. } => {
+                Some(flow.clone().unwrap_or_else(|| format!("network acl {side} passes")))
+            }
+            Self::LetsPass { side, .. } => Some(format!("network acl {side} blocks it")),
+            Self::OtherList { side, .. } => Some(format!("{side} is the list of every {side} subnet")),
+            Self::Shadowed { .. } | Self::NearlyFull { .. } => None,
+        }
+    }
+}
+
+const fn moving(direction: Direction) -> &'static str {
+    match direction {
+        Direction::In => "coming in",
+        Direction::Out => "going out",
+    }
+}
+
+fn denial(entry: Option<u16>) -> String {
+    entry.map_or_else(|| "no entry allows it".to_owned(), |number| format!("entry {number} denies it"))
+}
+
+#[derive(thiserror::Error, Debug)]
+pub(in crate::verify) enum PathDefect<'a> {
+    #[error("{:?} from {} to {} is blocked at {}: {}", .row.reason, .row.from, .row.to, .stop.id, .stop.packet)]
+    Blocked { row: &'a Row, stop: &'a Stop },
+    #[error("{packet} passes from {} to {}", .row.from, .row.to)]
+    Open { row: &'a Row, packet: Packet },
+}
+
+impl Defect for PathDefect<'_> {
+    fn intended(&self) -> Option<String> {
+        Some(match self {
+            Self::Blocked { row, .. } => format!("{}: from {} to {}", row.reason, row.from, row.to),
+            Self::Open { row, .. } => row.reason.clone(),
+        })
+    }
+}

@@ -1,0 +1,131 @@
+//! What can be wrong with a resource of any kind: short enough for a line, without the texts of whole policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::{Defect, list};
+use crate::network::Waiver;
+use crate::observed::Found;
+use crate::plan::{Difference, Kept};
+use crate::resource::{Kind, Resource, Spec};
+use crate::verify::snapshot::Interface;
+
+/// Longest value that is shown in full: a line of a terminal takes two of them.
+const MAX_VALUE: usize = 80;
+
+#[derive(thiserror::Error, Debug)]
+pub(in crate::verify) enum ResourceDefect<'a> {
+    /// `instead` is the same in another place.
+    #[error("{}", missing(.desired, *.instead))]
+    Missing { desired: &'a Resource, instead: Option<&'a Spec> },
+    #[error("{}: {}", name(.kept), differences(.kept, .changes))]
+    Differs { kept: &'a Kept<'a>, changes: &'a [&'a Difference] },
+    #[error("{} {place} exists and is not part of the cluster", .kind.noun())]
+    Extra { kind: Kind, place: &'a str },
+    #[error("{} {place} exists and is not part of the cluster; it is kept, because it may hold data", .kind.noun())]
+    ExtraWithData { kind: Kind, place: &'a str },
+    #[error("{} {} is a second {}; {} is kept", .found.kind().noun(), .found.id, .kept.name, .kept.id)]
+    Duplicate { found: &'a Found, kept: &'a Found },
+    #[error("{} {name} has a name of this cluster, but {why}", .kind.noun())]
+    NameTaken { kind: Kind, name: &'a str, why: &'a str },
+    #[error("{count} of {total} resources say that {} writes them, others do not", .managers.join(" or "))]
+    OtherManagers { count: usize, total: usize, managers: Vec<&'a str> },
+    #[error("{count} of {total} resources do not say who writes them")]
+    NoManager { count: usize, total: usize },
+    #[error("{} failed: {reason}", name(.kept))]
+    Failed { kept: &'a Kept<'a>, reason: &'a str },
+    #[error("{} is not ready yet: {state}", name(.kept))]
+    Pending { kept: &'a Kept<'a>, state: &'a str },
+    #[error("{} is {state}", name(.kept))]
+    Unhealthy { kept: &'a Kept<'a>, state: &'a str },
+    #[error("{} has the public address {address} on {interface}", name(.kept))]
+    PublicAddress { kept: &'a Kept<'a>, address: IpAddr, interface: &'a str },
+    #[error("instance {id} ({} on {}) is in {subnet} and is not the cluster's", list(&.interface.addresses), .interface.id)]
+    UnmanagedInstance { id: &'a str, interface: &'a Interface, subnet: &'a str },
+    #[error("the cluster {cluster} does not exist{}", left(*.with_data))]
+    NoCluster { cluster: &'a str, with_data: usize },
+    #[error("the waiver of {} for {resource} ended on {}: {}", .waiver.check, .waiver.until, .waiver.reason)]
+    WaiverEnded { waiver: &'a Waiver, resource: &'a str },
+}
+
+impl Defect for ResourceDefect<'_> {}
+
+fn name(kept: &Kept<'_>) -> String {
+    format!("{} {}", kept.found.kind().noun(), kept.resource.name)
+}
+
+fn left(count: usize) -> String {
+    match count {
+        0 => String::new(),
+        1 => "; 1 resource that holds data is left".to_owned(),
+        _ => format!("; {count} resources that hold data are left"),
+    }
+}
+
+/// `traffic is REJECT, desired ALL`
+fn differences(kept: &Kept<'_>, changes: &[&Difference]) -> String {
+    changes.iter().map(|change| one(kept, change)).collect::<Vec<_>>().join("; ")
+}
+
+fn one(kept: &Kept<'_>, change: &Difference) -> String {
+    match (&kept.found.spec, &kept.resource.spec, change.field.as_str()) {
+        (Spec::Role(_), Spec::Role(_), "trust") => "others than intended may take it on".to_owned(),
+        (Spec::Role(found), Spec::Role(desired), "policies") => policies(&found.policies, &desired.policies),
+        (_, _, field) => format!("{field} is {}, desired {}", short(&change.from), short(&change.to)),
+    }
+}
+
+fn policies(found: &BTreeMap<String, String>, desired: &BTreeMap<String, String>) -> String {
+    let names: BTreeSet<&String> = found.keys().chain(desired.keys()).collect();
+    let reported = names.into_iter().filter_map(|name| match (found.get(name), desired.get(name)) {
+        (Some(_), None) => Some(format!("policy {} is not intended", short(name))),
+        (None, Some(_)) => Some(format!("policy {name} is missing")),
+        (Some(one), Some(other)) if one != other => Some(format!("policy {name} allows something else")),
+        _ => None,
+    });
+    reported.collect::<Vec<_>>().join(", ")
+}
+
+fn short(text: &str) -> String {
+    if text.chars().count() <= MAX_VALUE {
+        return text.to_owned();
+    }
+    let start: String = text.chars().take(MAX_VALUE - 1).collect();
+    format!("{start}…")
+}
+
+fn missing(desired: &Resource, instead: Option<&Spec>) -> String {
+    let (noun, name) = (desired.key.kind.noun(), &desired.name);
+    let (field, found, desired) = match (instead, &desired.spec) {
+        (Some(Spec::Listener(found)), Spec::Listener(desired)) => ("port", found.port.into(), desired.port.into()),
+        (Some(Spec::TargetRegistration(found)), Spec::TargetRegistration(desired)) => {
+            ("port", found.port.into(), desired.port.into())
+        }
+        (Some(Spec::ListenerRule(found)), Spec::ListenerRule(desired)) => {
+            ("priority", found.priority, desired.priority)
+        }
+        _ => return format!("{noun} {name} does not exist"),
+    };
+    format!("{noun} {name}: {field} is {found}, desired {desired}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn policies_are_reported_by_name() {
+        let of =
+            |all: &[(&str, &str)]| all.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+        let found = of(&[("read", "1"), ("write", "2")]);
+        let desired = of(&[("read", "0"), ("tell", "3")]);
+        let reported = "policy read allows something else, policy tell is missing, policy write is not intended";
+        assert_eq!(policies(&found, &desired), reported);
+    }
+
+    #[test]
+    fn long_values_are_cut() {
+        assert_eq!(short("abc"), "abc");
+        assert_eq!(short(&"ü".repeat(200)).chars().count(), MAX_VALUE);
+    }
+}
