@@ -238,18 +238,22 @@ impl Network {
     }
 
     /// The host name that the imported certificate is for: its subject's common name and first alternative name.
-    ///
-    /// Unless one was asked for it covers the names that the cloud gives to load balancers, of which ours is one:
-    /// only those who trust the cluster's own authority are convinced by it.
+    /// Unless one was asked for, that is [`Network::balancer_names`].
     #[must_use]
     pub fn domain(&self) -> String {
+        self.draft.domain.clone().unwrap_or_else(|| self.balancer_names())
+    }
+
+    /// The names that the cloud gives to load balancers, of which ours is one, as a wildcard. Only those who trust the
+    /// cluster's own authority are convinced by a certificate for it.
+    #[must_use]
+    pub fn balancer_names(&self) -> String {
         let suffix = match self.partition() {
             "aws-cn" => "amazonaws.com.cn",
             "aws-eusc" => "amazonaws.eu",
             _ => "amazonaws.com",
         };
-        let default = || format!("*.{}.elb.{suffix}", self.region());
-        self.draft.domain.clone().unwrap_or_else(default)
+        format!("*.{}.elb.{suffix}", self.region())
     }
 
     /// The bucket that holds the cluster's artifacts in an account. Buckets share one world of names.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use infra::network::Network;
 use infra::topology::{NodeName, Topology};
 use kvnode::api::tokens::{self, Entry, ParseError, Role, Token, Tokens};
 use kvnode::certificates::{
@@ -191,15 +192,19 @@ pub fn balancer_files(folder: &Folder) -> NodeFiles {
     NodeFiles { certificate: folder.join("load-balancer.pem"), key: folder.join("load-balancer-key.pem") }
 }
 
-/// Gives the load balancer a new certificate for `domain` by the cluster's authority.
+/// Gives the load balancer a new certificate by the cluster's authority. Beside the network's domain it is for the
+/// load balancer's own name: a context uses that one unless kvctl makes the domain lead there.
 ///
 /// # Errors
 /// See [`Error`]; the old certificate stays in place.
-pub fn issue_balancer(folder: &Folder, domain: &str, formed: bool) -> Result<(), Error> {
+pub fn issue_balancer(folder: &Folder, network: &Network, formed: bool) -> Result<(), Error> {
+    let domain = &network.domain();
+    let mut names = vec![domain.clone(), network.balancer_names()];
+    names.dedup();
     let authority = ensure_authority(folder, formed)?;
     // The cloud shows a certificate by its common name.
     let issued = authority
-        .issue_server(domain, vec![domain.to_owned()], DEFAULT_NODE_VALIDITY)
+        .issue_server(domain, names, DEFAULT_NODE_VALIDITY)
         .map_err(|source| Error::Certificate { whose: "the load balancer".to_owned(), source })?;
     let files = balancer_files(folder);
     issued.write(&files.certificate, &files.key)?;
@@ -211,18 +216,18 @@ fn balancer_domain_file(folder: &Folder) -> PathBuf {
     folder.certificate_dir().join("load-balancer.domain")
 }
 
-/// As [`issue_balancer`], but keeps a certificate that was made for `domain` and holds until `until` at least, in
-/// seconds since 1970.
+/// As [`issue_balancer`], but keeps a certificate that was made for the same domain and holds until `until` at least,
+/// in seconds since 1970.
 ///
 /// # Errors
 /// As [`issue_balancer`].
-pub fn ensure_balancer(folder: &Folder, domain: &str, formed: bool, until: i64) -> Result<(), Error> {
+pub fn ensure_balancer(folder: &Folder, network: &Network, formed: bool, until: i64) -> Result<(), Error> {
     let files = balancer_files(folder);
     check_private(&files.key, 0o600)?;
-    let same = read_text(&balancer_domain_file(folder))?.as_deref() == Some(domain);
+    let same = read_text(&balancer_domain_file(folder))? == Some(network.domain());
     let holds =
         read_text(&files.certificate)?.and_then(|pem| certificates::expiry(&pem).ok()).is_some_and(|end| end >= until);
-    if same && holds && files.key.exists() { Ok(()) } else { issue_balancer(folder, domain, formed) }
+    if same && holds && files.key.exists() { Ok(()) } else { issue_balancer(folder, network, formed) }
 }
 
 fn issue(authority: &Authority, node: &NodeName, host: String, files: &NodeFiles) -> Result<(), Error> {

@@ -33,7 +33,7 @@ const RENEW_BEFORE: i64 = 30 * 24 * 60 * 60;
 pub fn ensure(folder: &Folder, network: &Network, exists: bool) -> Result<(), CommandError> {
     let nodes = network.nodes().iter().map(|node| (&node.name, node.address.to_string()));
     secrets::ensure_for(folder, nodes, exists)?;
-    Ok(secrets::issue_balancer(folder, &network.domain(), true)?)
+    Ok(secrets::issue_balancer(folder, network, true)?)
 }
 
 /// As [`ensure`], but keeps the load balancer's certificate as long as it holds: what Terraform sees changed, it changes.
@@ -43,7 +43,7 @@ pub fn ensure(folder: &Folder, network: &Network, exists: bool) -> Result<(), Co
 pub fn ensure_lasting(folder: &Folder, network: &Network, exists: bool, now: i64) -> Result<(), CommandError> {
     let nodes = network.nodes().iter().map(|node| (&node.name, node.address.to_string()));
     secrets::ensure_for(folder, nodes, exists)?;
-    Ok(secrets::ensure_balancer(folder, &network.domain(), true, now + RENEW_BEFORE)?)
+    Ok(secrets::ensure_balancer(folder, network, true, now + RENEW_BEFORE)?)
 }
 
 /// The file that Terraform makes the parameter `tokens` of: the list, or of a long one the part that fits. What it goes on
@@ -177,5 +177,26 @@ mod tests {
         assert_eq!(material.artifact(&digest).ok(), Some(program));
         assert!(material.artifact("00").is_err());
         assert!(material.parameter("nodes/z9/key.pem").is_err());
+    }
+
+    #[test]
+    fn the_certificate_for_a_domain_is_for_the_load_balancers_own_name_too() {
+        use rustls::pki_types::CertificateDer;
+        use rustls::pki_types::pem::PemObject as _;
+
+        let temporary = tempfile::tempdir().expect("a folder");
+        let network =
+            Network::parse(Draft { domain: Some("kv.example.com".to_owned()), ..Draft::default() }).expect("valid");
+        let folder = Folder::new(temporary.path(), &network.cluster().parse().expect("a name"));
+        Folder::ensure_dir(folder.root()).expect("made");
+        ensure(&folder, &network, false).expect("made");
+        let bytes = CertificateDer::from_pem_file(secrets::balancer_files(&folder).certificate).expect("written");
+        let certificate = rustls::server::ParsedCertificate::try_from(&bytes).expect("a certificate");
+        for (host, expected) in
+            [("kv.example.com", true), ("alb-1.us-east-1.elb.amazonaws.com", true), ("example.com", false)]
+        {
+            let is_for = rustls::client::verify_server_name(&certificate, &host.try_into().expect("a name")).is_ok();
+            assert_eq!(is_for, expected, "{host}");
+        }
     }
 }
