@@ -1,12 +1,13 @@
-//! Tests of the API against a fake node: `requests`, `access` and `page` in process, `sockets` over TLS, `openapi` for
-//! the description.
+//! Tests of the API against a fake node: `sockets` over TLS, `openapi` for the description, all others in process.
 //!
 //! This file holds the tools: a fake with three nodes, tokens of each role, and one call that answers as text.
 
 mod access;
+mod batches;
 mod events;
 mod fake;
 mod openapi;
+mod operation;
 mod page;
 mod requests;
 mod sockets;
@@ -102,4 +103,10 @@ async fn ask(api: &Api<FakeNode>, line: &str, headers: &[(&str, &str)], body: im
         api.respond(request, Ipv4Addr::LOCALHOST.into(), &Outbox::new(&api.shared.answers)).await.into_parts();
     let body = body.collect().await.expect("a body in memory").to_bytes();
     Answered { status: parts.status, headers: parts.headers, body }
+}
+
+/// Asks a fresh node and compares the problem.
+async fn check(line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>, expected: &str) {
+    let answered = ask(&api(&FakeNode::default(), Limits::default()), line, headers, body).await;
+    assert_eq!(answered.problem(), expected, "{line}");
 }
