@@ -8,7 +8,7 @@ use kvnode::certificates;
 use kvnode::runtime::clock;
 use serde::Serialize;
 
-use super::kept::{Changed, Kept};
+use super::kept::{Changed, Kept, KeptNode};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -61,7 +61,7 @@ pub struct Row {
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     let kept = Kept::find(session)?;
     match command {
-        Command::Show => show(session, &rows(kept.folder(), kept.nodes().iter().map(|(name, _)| name))),
+        Command::Show => show(session, &rows(kept.folder(), kept.nodes().iter().map(|node| &node.name))),
         Command::Renew(renew) => kept.changing(session, self::renew(session, &kept, renew)).await,
     }
 }
@@ -112,22 +112,22 @@ fn show(session: &Session, rows: &[Row]) -> Result<Exit, CommandError> {
 async fn renew(session: &Session, kept: &Kept, renew: &Renew) -> Result<Exit, CommandError> {
     let (folder, all) = (kept.folder(), kept.nodes());
     let named = |name: &String| {
-        let node = all.iter().find(|(node, _)| node.as_str() == name);
+        let node = all.iter().find(|node| node.name.as_str() == name);
         node.ok_or_else(|| CommandError::usage(format!("there is no node {name} in cluster {}", folder.cluster())))
     };
-    let nodes: Vec<&(NodeName, String)> = match renew.node.is_empty() {
+    let nodes: Vec<&KeptNode> = match renew.node.is_empty() {
         true => all.iter().collect(),
         false => renew.node.iter().map(named).collect::<Result<_, _>>()?,
     };
     let _lock = folder.lock()?;
     if renew.dry_run {
-        nodes.iter().try_for_each(|(name, _)| session.ui.line(format!("would renew the certificate of {name}")))?;
+        nodes.iter().try_for_each(|node| session.ui.line(format!("would renew the certificate of {}", node.name)))?;
         return Ok(Exit::Ok);
     }
-    let names = nodes.iter().map(|(name, _)| name.clone()).collect();
+    let names = nodes.iter().map(|node| node.name.clone()).collect();
     let change = kept.change(session, &Changed::Certificates(names)).await?;
-    for (name, host) in nodes {
-        secrets::renew(folder, name, host.clone())?;
+    for KeptNode { name, api, .. } in nodes {
+        secrets::renew(folder, name, api.ip().to_string())?;
         session.ui.note(format!("renewed {name}"));
     }
     let asked = change.take_up(session).await?;

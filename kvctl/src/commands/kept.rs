@@ -2,8 +2,10 @@
 //!
 //! Certificates and tokens are changed in the folder; then running nodes take them up, without a restart.
 
+use std::net::SocketAddr;
+
 use futures_util::future::join_all;
-use infra::topology::{NodeName, Topology};
+use infra::topology::{NodeName, Topology, ZoneName};
 
 use super::cluster::{self, HostsTarget, Layout, Provider, of_ssh};
 #[cfg(feature = "aws")]
@@ -14,6 +16,20 @@ use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::launch;
 use crate::session::Session;
 use crate::state::Folder;
+
+/// A node of any provider.
+pub(super) struct KeptNode {
+    pub(super) name: NodeName,
+    pub(super) zone: ZoneName,
+    /// Its certificate is for this address.
+    pub(super) api: SocketAddr,
+}
+
+impl KeptNode {
+    fn new(name: &NodeName, zone: &ZoneName, api: impl Into<SocketAddr>) -> Self {
+        Self { name: name.clone(), zone: zone.clone(), api: api.into() }
+    }
+}
 
 /// The cluster of the context.
 pub(super) enum Kept {
@@ -75,18 +91,18 @@ impl Kept {
         }
     }
 
-    /// Its nodes, with the addresses that their certificates are for.
-    pub(super) fn nodes(&self) -> Vec<(NodeName, String)> {
+    /// Its nodes.
+    pub(super) fn nodes(&self) -> Vec<KeptNode> {
         let topology = match self {
             Self::Local(_, topology) => topology,
             Self::Hosts(target) => target.hosts.topology(),
             #[cfg(feature = "aws")]
             Self::Aws(target) => {
-                let nodes = target.network.nodes().iter();
-                return nodes.map(|node| (node.name.clone(), node.address.to_string())).collect();
+                let (nodes, port) = (target.network.nodes().iter(), target.network.ports().api);
+                return nodes.map(|node| KeptNode::new(&node.name, &node.zone, (node.address, port))).collect();
             }
         };
-        topology.nodes().iter().map(|node| (node.name.clone(), node.api.ip().to_string())).collect()
+        topology.nodes().iter().map(|node| KeptNode::new(&node.name, &node.zone, node.api)).collect()
     }
 
     /// Its nodes, if their APIs can be reached from here.

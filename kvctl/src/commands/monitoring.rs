@@ -13,7 +13,7 @@ use infra::network::NODE_EXPORTER_PORT;
 use kvnode::certificates::write_public;
 use serde::Serialize;
 
-use super::kept::Kept;
+use super::kept::{Kept, KeptNode};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ssh::shell_word;
@@ -35,13 +35,6 @@ pub struct Monitoring {
     pub folder: PathBuf,
 }
 
-/// A node as Prometheus sees it.
-struct Target {
-    node: String,
-    zone: String,
-    api: SocketAddr,
-}
-
 #[derive(Serialize)]
 struct Written {
     files: Vec<PathBuf>,
@@ -59,7 +52,7 @@ pub fn run(session: &Session, command: &Monitoring) -> Result<Exit, CommandError
     let ca_file = secrets::ca_file(kept.folder());
     let ca = std::fs::read_to_string(&ca_file).map_err(failed("read", ca_file.clone()))?;
     // The nodes of a local cluster share one machine, and nothing there installs an exporter.
-    let configuration = configuration(&targets(&kept), !matches!(kept, Kept::Local(..)));
+    let configuration = configuration(&kept.nodes(), !matches!(kept, Kept::Local(..)));
     let dashboard = format!("{:#}\n", dashboard::document());
     std::fs::create_dir_all(&command.folder).map_err(failed("make", command.folder.clone()))?;
     let mut written = Written { files: Vec::new(), token_file: command.folder.join(TOKEN_FILE) };
@@ -86,29 +79,12 @@ pub fn run(session: &Session, command: &Monitoring) -> Result<Exit, CommandError
     Ok(Exit::Ok)
 }
 
-fn targets(kept: &Kept) -> Vec<Target> {
-    #[cfg(feature = "aws")]
-    if let Kept::Aws(target) = kept {
-        let port = target.network.ports().api;
-        let of = |node: &infra::network::Node| Target {
-            node: node.name.to_string(),
-            zone: node.zone.to_string(),
-            api: (node.address, port).into(),
-        };
-        return target.network.nodes().iter().map(of).collect();
-    }
-    let nodes = kept.reachable().into_iter().flat_map(infra::topology::Topology::nodes);
-    nodes
-        .map(|node| Target { node: node.name.to_string(), zone: node.zone.to_string(), api: node.api.into() })
-        .collect()
-}
-
 /// Jobs and labels are those that the alert rules name. Paths count from the file's own folder.
-fn configuration(targets: &[Target], exporters: bool) -> String {
-    let listed = |address: fn(&Target) -> SocketAddr| -> String {
+fn configuration(targets: &[KeptNode], exporters: bool) -> String {
+    let listed = |address: fn(&KeptNode) -> SocketAddr| -> String {
         // `zone` is a label of the node's own figures: the zone of the members that it counts.
-        let one = |target: &Target| {
-            let (address, Target { node, zone, .. }) = (address(target), target);
+        let one = |target: &KeptNode| {
+            let (address, node, zone) = (address(target), target.name.as_str(), target.zone.as_str());
             format!("      - targets: [\"{address}\"]\n        labels: {{node: {node:?}, node_zone: {zone:?}}}\n")
         };
         targets.iter().map(one).collect()
@@ -146,7 +122,11 @@ mod tests {
 
     #[test]
     fn each_node_and_its_machine_is_a_target() {
-        let target = Target { node: "a1".into(), zone: "no".into(), api: "10.0.0.11:8443".parse().unwrap() };
+        let target = KeptNode {
+            name: "a1".parse().unwrap(),
+            zone: "no".parse().unwrap(),
+            api: "10.0.0.11:8443".parse().unwrap(),
+        };
         let text = configuration(&[target], true);
         insta::assert_snapshot!(text.split_once("      ca_file").unwrap().1, @r#"
         : kvstore-ca.pem

@@ -50,7 +50,16 @@ pub(super) fn taken(alias: &Alias, record: &ResourceRecordSet) -> String {
 /// The name that the tags promise, if it leads to the load balancer.
 pub(super) async fn observe(clients: &Clients, balancer: &LoadBalancer, tags: &Tags) -> Result<Option<Alias>, Failure> {
     let Some(alias) = Alias::of_tags(tags) else { return Ok(None) };
-    Ok(record(clients, &alias).await?.filter(|record| leads_to(record, balancer.dns_name())).map(|_| alias))
+    Ok(own_record(clients, balancer, &alias).await?.map(|_| alias))
+}
+
+/// The record of this name, if it leads to the load balancer.
+async fn own_record(
+    clients: &Clients,
+    balancer: &LoadBalancer,
+    alias: &Alias,
+) -> Result<Option<ResourceRecordSet>, Failure> {
+    Ok(record(clients, alias).await?.filter(|record| leads_to(record, balancer.dns_name())))
 }
 
 /// Gives a load balancer this name in place of the one it has, or none. Calling it again goes on.
@@ -64,7 +73,7 @@ pub(super) async fn set(clients: &Clients, balancer: &LoadBalancer, desired: Opt
         None => false,
     };
     if let Some(old) = before.as_ref().filter(|old| Some(*old) != desired)
-        && let Some(record) = record(clients, old).await?.filter(|record| leads_to(record, balancer.dns_name()))
+        && let Some(record) = own_record(clients, balancer, old).await?
     {
         change(clients, old, ChangeAction::Delete, record).await?;
     }

@@ -71,7 +71,7 @@ pub use material::{
     CertificateMaterial, MAX_ARTIFACT_BYTES, MAX_PEM_BYTES, MAX_SECRET_BYTES, Material, MaterialError, Secret,
     read_text,
 };
-pub use preflight::{Preflight, Problem, Topic, preflight};
+pub use preflight::{Preflight, Problem, Topic, needs_preflight, preflight};
 pub use script::{MAX_OUTPUT, Script, ScriptError};
 pub use session::{Session, SessionOptions, is_not_connected};
 pub use shared::Shared;

@@ -14,7 +14,7 @@ mod references;
 use serde::{Deserialize, Serialize};
 
 use super::clients::Clients;
-use crate::plan::Plan;
+use crate::plan::{Action, Plan};
 use crate::provider::{Class, Failure};
 use needs::Needs;
 
@@ -77,6 +77,12 @@ impl Preflight {
         self.warnings.extend(other.warnings);
         self.facts.extend(other.facts);
     }
+}
+
+/// Whether a plan is worth a [`preflight`]: it makes a resource, or a record in Route 53.
+#[must_use]
+pub fn needs_preflight(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| matches!(step.action, Action::Create { .. }) || references::named(step).is_some())
 }
 
 /// Asks everything that a plan depends on. `account` is the account that the cluster is pinned to, if it is.

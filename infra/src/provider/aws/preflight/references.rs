@@ -8,27 +8,41 @@ use super::super::clients::Clients;
 use super::super::verbs::if_there;
 use super::super::{alias, load_balancer, security_group};
 use super::{Preflight, Topic};
-use crate::plan::{Action, Plan};
+use crate::plan::{Action, Plan, Step};
 use crate::provider::Failure;
 use crate::resource::{Alias, Kind, LoadBalancer, Peer, Reference, SecurityGroupRule, Spec};
+
+/// Something of others that a step begins to use.
+pub(super) enum Named<'a> {
+    Alias { alias: &'a Alias, balancer: &'a str },
+    Group(&'a str),
+}
+
+pub(super) fn named(step: &Step) -> Option<Named<'_>> {
+    let resource = match &step.action {
+        Action::Create { resource } => resource,
+        Action::Update { resource, changes, .. } if changes.iter().any(|one| one.field == "alias") => resource,
+        Action::Update { .. } | Action::Delete { .. } | Action::Await { .. } => return None,
+    };
+    match &resource.spec {
+        Spec::LoadBalancer(LoadBalancer { alias: Some(alias), .. }) => {
+            Some(Named::Alias { alias, balancer: &resource.name })
+        }
+        Spec::SecurityGroupRule(SecurityGroupRule { peer: Peer::Group(Reference::Id(id)), .. }) => {
+            Some(Named::Group(id))
+        }
+        _ => None,
+    }
+}
 
 pub(super) async fn check(clients: &Clients, plan: &Plan) -> Preflight {
     let mut found = Preflight::default();
     let network = plan.ids.iter().find(|(key, _)| key.kind == Kind::Vpc).map(|(_, id)| id.as_str());
     for step in &plan.steps {
-        let (resource, renamed) = match &step.action {
-            Action::Create { resource } => (resource, true),
-            Action::Update { resource, changes, .. } => (resource, changes.iter().any(|one| one.field == "alias")),
-            Action::Delete { .. } | Action::Await { .. } => continue,
-        };
-        let (what, answer) = match &resource.spec {
-            Spec::LoadBalancer(LoadBalancer { alias: Some(alias), .. }) if renamed => {
-                (&alias.name, name(clients, alias, &resource.name).await)
-            }
-            Spec::SecurityGroupRule(SecurityGroupRule { peer: Peer::Group(Reference::Id(id)), .. }) => {
-                (id, group(clients, id, network).await)
-            }
-            _ => continue,
+        let (what, answer) = match named(step) {
+            Some(Named::Alias { alias, balancer }) => (alias.name.as_str(), name(clients, alias, balancer).await),
+            Some(Named::Group(id)) => (id, group(clients, id, network).await),
+            None => continue,
         };
         found.add(answer.unwrap_or_else(|failure| Preflight::untold(&format!("whether {what} can be used"), &failure)));
     }

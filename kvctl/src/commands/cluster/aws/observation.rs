@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use infra::network::Network;
 use infra::observed::Observed;
-use infra::plan::{Action, Opening, Outage, Plan, written_by};
+use infra::plan::{Opening, Outage, Plan, written_by};
 use infra::pricing::{self, Estimate};
 use infra::provider::Cloud;
-use infra::provider::aws::{Preflight, Problem, Topic, preflight};
-use infra::resource::{MANAGED_BY, Spec};
+use infra::provider::aws::{Preflight, Problem, Topic, needs_preflight, preflight};
+use infra::resource::MANAGED_BY;
 use kvnode::runtime::clock;
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -110,14 +110,9 @@ pub(super) async fn observe_as_its_manager(
     Ok(observation)
 }
 
-/// Checks what AWS would refuse, if something is to be made: a resource, or the load balancer's record in Route 53.
+/// Checks what AWS would refuse, if something is to be made.
 pub(super) async fn check(target: &Target, connected: &Connected, plan: &Plan) -> Option<Preflight> {
-    let makes = plan.steps.iter().any(|step| match &step.action {
-        Action::Create { .. } => true,
-        Action::Update { resource, .. } => matches!(&resource.spec, Spec::LoadBalancer(one) if one.alias.is_some()),
-        Action::Delete { .. } | Action::Await { .. } => false,
-    });
-    if makes {
+    if needs_preflight(plan) {
         Some(preflight(connected.cloud.clients(), plan, target.network.draft().account.as_deref()).await)
     } else {
         None
