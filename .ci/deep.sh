@@ -4,13 +4,14 @@
 #
 #   storage     power cuts, kills and flipped bits, many rounds           6   kvnode/src/storage
 #   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
+#   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
 #   ring        every change of nodes under load and kills, damaged stores 48 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   upgrade     a roll from release 0.1.0 to this one and back             6  kvnode, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            25 infra/src/provider/aws
-#   terraform   terraform/ by hand, every way between the two engines       35  terraform, infra/src/terraform
+#   terraform   each module, terraform/ by hand, between the two engines  40  terraform, infra/src/terraform
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  20  infra/src/user_data, playbooks
@@ -58,6 +59,7 @@ run() {
         KVSTORE_DEEP=1 cargo test --workspace --locked --test it durability::
         ;;
     simulation) KVSTORE_SIMULATION_SEEDS=3000 cargo test -p infra --lib --locked apply::simulation ;;
+    repairs) KVSTORE_DEEP=1 cargo test --workspace --lib --locked verify::tests::heal ;;
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
     kvsim) cargo run --locked -p kvsim -- run --seeds 10000 ;;
     ring) KVSTORE_RING_KEYS=${KVSTORE_RING_KEYS:-1000000} listed ring it optimised --test-threads=1 ;;
@@ -73,7 +75,7 @@ run() {
         KVSTORE_DEEP=1 sh .ci/aws.sh drift:: each_fault_alone
         ;;
     terraform)
-        sh .ci/terraform.sh real
+        sh .ci/terraform.sh modules real
         listed terraform aws sh .ci/aws.sh
         ;;
     sweep) KVSTORE_DEEP=1 sh .ci/aws.sh sweep:: ;;
@@ -99,7 +101,7 @@ run() {
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation soak kvsim ring faults upgrade aws terraform sweep mixtures machines clients page dist
+[ "$#" -gt 0 ] || set -- storage simulation repairs soak kvsim ring faults upgrade aws terraform sweep mixtures machines clients page dist
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
     run "$part"

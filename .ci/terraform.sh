@@ -1,6 +1,7 @@
 #!/bin/sh
 # terraform/: formatting, validation, tests with a made-up provider, checkov, and the real thing on the emulated AWS in
-# a network of its own with nothing but loopback. Words name the steps to run: static, mock, checkov, real; none: all.
+# a network of its own with nothing but loopback. Words name the steps to run: static, mock, modules, checkov, real;
+# none: all.
 #
 # The provider comes from TF_PLUGIN_MIRROR, from a folder `tf-plugins` on this machine, or from the registry, in that
 # order (TF_PLUGIN_MIRROR=registry skips the search); the lock file says which one it must be. What cannot run here is LEFT OUT, which is a failure with CI=true.
@@ -8,7 +9,7 @@ set -eu
 cd "$(dirname "$0")/.."
 root=$PWD
 work=$root/target/terraform
-steps=${*:-static mock checkov real}
+steps=${*:-static mock modules checkov real}
 modules="vpc nat security_groups nacls vpc-flow alb nodes"
 wants() { case " $steps " in *" $1 "*) ;; *) return 1 ;; esac; }
 step() { printf '\n-- terraform: %s\n' "$1"; }
@@ -84,29 +85,46 @@ if wants static; then
     for wanted in 'use_lockfile *= true' 'encrypt *= true'; do grep -q "$wanted" terraform/backend.tf; done
 fi
 
-if wants static || wants mock || wants real; then
+if wants static || wants mock || wants modules || wants real; then
     step "provider"
     if ! terraform -chdir="$copy" init -input=false -no-color -backend=false -lockfile=readonly >"$work/init.log" 2>&1; then
         cat "$work/init.log" >&2
         leave_out "validation and tests of terraform/: the provider hashicorp/aws of the lock file cannot be installed (needs registry.terraform.io, or TF_PLUGIN_MIRROR=folder made by \`terraform providers mirror\`)"
-        steps=$(echo " $steps " | sed 's/ mock / /; s/ real / /; s/ static / /')
+        steps=$(echo " $steps " | sed 's/ mock / /; s/ modules / /; s/ real / /; s/ static / /')
     fi
 fi
 
-for module in . bootstrap $modules; do
-    wants static || wants mock || break
-    [ "$module" = . ] || terraform -chdir="$copy/$module" init -input=false -no-color -backend=false >"$work/init.log" 2>&1 ||
+initialise() {
+    terraform -chdir="$copy/$1" init -input=false -no-color -backend=false >"$work/init.log" 2>&1 ||
         { cat "$work/init.log" >&2; exit 1; }
-    if wants static; then
+}
+mocked() {
+    module=$1
+    shift
+    step "test $module $*"
+    terraform -chdir="$copy/$module" test -no-color "$@" >"$work/test.log" 2>&1 || { cat "$work/test.log" >&2; exit 1; }
+    # A filter that matches no file is a success to Terraform.
+    tail -n 1 "$work/test.log" | grep '^Success! [1-9]'
+}
+
+if wants static; then
+    initialise bootstrap
+    # The root calls every module, so they are validated with it.
+    for module in . bootstrap; do
         step "validate $module"
         terraform -chdir="$copy/$module" validate -no-color
-    fi
-    if wants mock; then
-        step "test $module"
-        terraform -chdir="$copy/$module" test -no-color >"$work/test.log" 2>&1 || { cat "$work/test.log" >&2; exit 1; }
-        tail -n 1 "$work/test.log"
-    fi
-done
+    done
+fi
+if wants mock; then
+    mocked . -filter=tests/defaults.tftest.hcl
+fi
+if wants modules; then
+    mocked .
+    for one in bootstrap $modules; do
+        initialise "$one"
+        mocked "$one"
+    done
+fi
 
 # Its packages are a virtual environment of their own; the pins are in the requirements.
 checkov() {

@@ -25,8 +25,12 @@ finish() {
         exit 1
     }
 }
-# Whatever still runs beside a run that failed ends with it.
-trap 'for job in $(jobs -p); do kill "$job" 2>/dev/null || true; done' EXIT
+# Whatever still runs beside a run that failed ends with it, children first.
+end() {
+    for child in $(cat "/proc/$1/task/$1/children" 2>/dev/null); do end "$child"; done
+    [ "$1" = $$ ] || kill "$1" 2>/dev/null || true
+}
+trap 'end $$' EXIT
 
 step "formatting"
 cargo fmt --all --check
