@@ -1,4 +1,4 @@
-//! The typed model between the operator's wish and the world: specification, network, resources, plan, work.
+//! The typed model between the operator's intent and the world: specification, network, resources, plan, work.
 //!
 //! `spec` turns the text of cluster.yaml into a `topology` (daemons of one machine), `hosts` (machines that exist) or a
 //! `network` (a cluster in AWS), or into every reason why it cannot be one. `desired` says what a network is made of, `observed` what was seen,

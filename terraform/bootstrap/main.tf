@@ -31,7 +31,7 @@ resource "aws_s3_bucket" "state" {
   }
 }
 
-# A state that was spoilt is mended by taking up an older version.
+# A state that was spoilt is repaired by taking up an older version.
 resource "aws_s3_bucket_versioning" "state" {
   bucket = aws_s3_bucket.state.bucket
 

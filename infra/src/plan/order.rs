@@ -34,7 +34,7 @@ pub(super) struct Graph<'d, 'a> {
     decisions: &'d Decisions<'a>,
     pub(super) nodes: Vec<Node>,
     after: Vec<BTreeSet<NodeAt>>,
-    /// Wishes: kept unless they close a circle.
+    /// Preferences: kept unless they close a circle.
     softly: Vec<BTreeSet<NodeAt>>,
     makes: Vec<Option<NodeAt>>,
     deletes: Vec<Option<NodeAt>>,

@@ -13,7 +13,8 @@ use super::{Kind, Reference};
 pub struct Certificate {
     /// The host name it is for.
     pub domain: String,
-    /// Whether it is to be imported again because it ends soon. Desired: never; observed: when less than 30 days are left.
+    /// Whether it is to be imported again because it ends soon. Desired: never; observed: when less than 30 days are
+    /// left.
     pub ends_soon: bool,
 }
 

@@ -51,8 +51,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Identity::$identity,)* }
             }
 
-            /// Whether the call that makes one says everything and leaves nothing to wait for, and the call that deletes
-            /// one too. What is made so and is not yet visible everywhere is waited for by those who name it.
+            /// Whether the call that makes one says everything and leaves nothing to wait for, and the call that
+            /// deletes one too. What is made so and is not yet visible everywhere is waited for by those who name it.
             #[must_use]
             pub const fn is_made_at_once(self) -> bool {
                 match self { $(Self::$kind => $at_once,)* }

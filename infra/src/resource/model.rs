@@ -31,8 +31,8 @@ pub(super) trait Model {
     }
 }
 
-/// Replaces references. Ids of different kinds may be equal (a role and an instance profile of one name), so nothing looks
-/// a reference up without its kind.
+/// Replaces references. Ids of different kinds may be equal (a role and an instance profile of one name), so nothing
+/// looks a reference up without its kind.
 pub(super) struct Links<'f>(&'f mut dyn FnMut(Kind, &Reference) -> Reference);
 
 impl Links<'_> {
@@ -96,8 +96,8 @@ impl Spec {
         self.model().parent()
     }
 
-    /// What it goes away with, without a step of its own: a route with its table, a disk's attachment with the instance.
-    /// That need not be its parent: a volume outlives its attachment.
+    /// What it goes away with, without a step of its own: a route with its table, a disk's attachment with the
+    /// instance. That need not be its parent: a volume outlives its attachment.
     pub(crate) fn carrier(&self) -> Option<(Kind, &Reference)> {
         self.model().carrier()
     }

@@ -127,7 +127,7 @@ impl std::fmt::Display for End {
             Self::Refused { reasons } | Self::Unsafe { reasons } => f.write_str(&list(reasons)),
             Self::NoLease { why } | Self::Failed { what: why } => f.write_str(why),
             Self::TimedOut { nodes, gate: Gate::Soak, awaited } => {
-                write!(f, "the cluster did not calm down after {}: {awaited}", join(nodes))
+                write!(f, "the cluster did not settle after {}: {awaited}", join(nodes))
             }
             Self::TimedOut { nodes, gate, awaited } => {
                 write!(f, "{} did not come to \"{}\" in time: {awaited}", join(nodes), gate.word())

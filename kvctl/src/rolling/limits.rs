@@ -1,4 +1,4 @@
-//! Every bound of a roll with its reason: how long each thing is awaited, how often one looks, what counts as calm.
+//! Every bound of a roll with its reason: how long each thing is awaited, how often it observes, what a soak tolerates.
 //!
 //! Two of them are the operator's to set (`back`, `soak`). Nothing is decided here.
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use protocol::ring::epoch::{NodeState, RingEpoch, RingNode};
-use protocol::ring::rebalance::{Wish, begin, hold};
+use protocol::ring::rebalance::{Options, begin, hold};
 
 use crate::executor::{chance, draw, pick};
 use crate::node::Node;
@@ -29,12 +29,12 @@ pub(crate) fn change_ring(world: &World) {
     }
     let (mut join, some) = (operator.spares(), pick(operator.ring.nodes()).id);
     join.truncate(pick(&[1, 1, 2]));
-    let only = |state| Wish { join: Vec::new(), states: vec![(some, state)] };
+    let only = |state| Options { join: Vec::new(), states: vec![(some, state)] };
     match draw(0..5) {
-        0 => operator.begin(&Wish { join, ..only(NodeState::Active) }, Situation::NodeAdded),
+        0 => operator.begin(&Options { join, ..only(NodeState::Active) }, Situation::NodeAdded),
         1 => operator.begin(&only(NodeState::Draining), Situation::NodeDrained),
         2 => operator.begin(&only(NodeState::Leaving), Situation::NodeRemoved),
-        _ => operator.begin(&Wish { join, ..only(NodeState::Leaving) }, Situation::NodeSwapped),
+        _ => operator.begin(&Options { join, ..only(NodeState::Leaving) }, Situation::NodeSwapped),
     }
 }
 
@@ -57,10 +57,10 @@ pub(crate) fn clean_up(world: &World) {
         }
         let state =
             |node: &RingNode| (node.id, if is_destroyed(node) { NodeState::Leaving } else { NodeState::Active });
-        let wish = Wish { join: operator.spares(), states: nodes.iter().map(state).collect() };
-        operator.begin(&wish, Situation::NodeSwapped);
+        let options = Options { join: operator.spares(), states: nodes.iter().map(state).collect() };
+        operator.begin(&options, Situation::NodeSwapped);
     } else if operator.ring.rebalance().is_some_and(|rebalance| rebalance.is_held) {
-        operator.begin(&Wish::default(), Situation::ChangeResumed);
+        operator.begin(&Options::default(), Situation::ChangeResumed);
     }
 }
 
@@ -80,8 +80,8 @@ impl Operator {
         members.filter(|member| self.ring.node_named(&member.name).is_none() && self.node.reaches(member.id)).collect()
     }
 
-    fn begin(self, wish: &Wish, situation: Situation) {
-        if let Ok(next) = begin(&self.ring, wish, self.node.author()) {
+    fn begin(self, options: &Options, situation: Situation) {
+        if let Ok(next) = begin(&self.ring, options, self.node.author()) {
             self.propose(next, situation);
         }
     }

@@ -17,7 +17,7 @@ use protocol::membership::member::{Addresses, Facts, Incarnation, Member, State}
 use protocol::membership::message::{Exchange, Update};
 use protocol::membership::{self, Contact, Input, MonotonicTime, Output};
 use protocol::ring::epoch::{RingEpoch, RingNode};
-use protocol::ring::rebalance::{Wish, begin};
+use protocol::ring::rebalance::{Options, begin};
 use protocol::ring::replacement::{Author, follows};
 use protocol::ring::samples;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -51,11 +51,11 @@ pub(crate) struct Figures {
 pub(crate) fn measure(nodes: u32, partitions: u32, stopwatch: &dyn Fn() -> Duration) -> Result<Figures, Failure> {
     let node = |number: u32| samples::node(number, ["a", "b", "c"][number as usize % 3]);
     let (members, partitioner) = ((0..nodes).map(node).collect(), Partitioner::new([0; 16], partitions)?);
-    let wish = Wish { join: (nodes..nodes + 3).map(node).collect(), states: Vec::new() };
+    let options = Options { join: (nodes..nodes + 3).map(node).collect(), states: Vec::new() };
     let started = stopwatch();
     let ring = RingEpoch::first(ClusterId::from_bits(1), members, 3, partitioner, 1)?;
     let formed = stopwatch();
-    let next = begin(&ring, &wish, Author { name: node(0).name, at_micros: 0 })?;
+    let next = begin(&ring, &options, Author { name: node(0).name, at_micros: 0 })?;
     let planned = stopwatch();
     follows(&ring, &next).then_some(()).ok_or("voters refuse the planned epoch")?;
     let checked = stopwatch();

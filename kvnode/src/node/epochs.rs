@@ -119,7 +119,7 @@ fn decode(stored: Bytes) -> Option<Vec<EpochView>> {
 mod tests {
     use super::*;
     use protocol::id::NodeId;
-    use protocol::ring::rebalance::{self, Wish};
+    use protocol::ring::rebalance::{self, Options};
     use protocol::ring::replacement::{self, Author};
     use protocol::ring::samples::{epoch, node};
 
@@ -131,8 +131,8 @@ mod tests {
     fn each_epoch_says_what_it_changed() {
         let id = NodeId::from_bits;
         let first = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
-        let wish = Wish { join: vec![node(4, "a")], states: vec![(id(1), NodeState::Leaving)] };
-        let moving = rebalance::begin(&first, &wish, author()).expect("possible");
+        let options = Options { join: vec![node(4, "a")], states: vec![(id(1), NodeState::Leaving)] };
+        let moving = rebalance::begin(&first, &options, author()).expect("possible");
         let held = rebalance::hold(&moving, author()).expect("possible");
         let rest = rebalance::arrived(&moving, id(4), author()).expect("possible");
         let newcomer = RingNode { id: id(9), ..node(2, "b") };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol::id::{NodeId, NodeName};
 use protocol::ring::epoch::{NodeState, RingEpoch, RingNode};
-use protocol::ring::rebalance::{self, Plan, Wish};
+use protocol::ring::rebalance::{self, Options, Plan};
 
 use super::operation::MemberState;
 use super::service::{RingChange, RingChangeError, RingChanged};
@@ -28,22 +28,22 @@ pub(super) async fn change(shared: &Arc<Shared>, change: RingChange) -> Result<R
         decide(shared, &ring, next).await?;
         return Ok(unchanged(shared, &ring));
     }
-    let wish = wish(shared, &ring, &change)?;
+    let options = options(shared, &ring, &change)?;
     let is_held = ring.rebalance().is_some_and(|rebalance| rebalance.is_held);
-    if wish == Wish::default() && !is_held {
+    if options == Options::default() && !is_held {
         return Ok(unchanged(shared, &ring));
     }
-    let plan = rebalance::plan(&ring, &wish).map_err(|error| refused(error.to_string()))?;
+    let plan = rebalance::plan(&ring, &options).map_err(|error| refused(error.to_string()))?;
     if let Some(zone) = plan.loses.clone().filter(|_| !change.accept_risk && !change.dry_run) {
         return Err(RingChangeError::Risky { zone });
     }
     if !change.dry_run {
-        let joining: Vec<NodeId> = wish.join.iter().map(|node| node.id).collect();
+        let joining: Vec<NodeId> = options.join.iter().map(|node| node.id).collect();
         agreement::everybody_follows(shared, &ring, None, &joining).await.map_err(refused)?;
-        let next = rebalance::begin(&ring, &wish, author).map_err(|error| refused(error.to_string()))?;
+        let next = rebalance::begin(&ring, &options, author).map_err(|error| refused(error.to_string()))?;
         decide(shared, &ring, next).await?;
     }
-    Ok(changed(shared, &ring, &wish, plan))
+    Ok(changed(shared, &ring, &options, plan))
 }
 
 /// Has the voters decide an epoch. Of two operators who are there at once one wins, and the other hears of it.
@@ -55,33 +55,33 @@ async fn decide(shared: &Arc<Shared>, ring: &Arc<RingEpoch>, next: RingEpoch) ->
     }
 }
 
-/// The nodes that are not yet as they are wished; every name that nobody has is told at once.
-fn wish(shared: &Shared, ring: &RingEpoch, change: &RingChange) -> Result<Wish, RingChangeError> {
+/// The nodes that are not yet as they are desired; every name that nobody has is told at once.
+fn options(shared: &Shared, ring: &RingEpoch, change: &RingChange) -> Result<Options, RingChangeError> {
     let members = shared.gossip.members();
     // One that left may have come back under another id.
     let member = |name: &NodeName| {
         let named = members.iter().filter(|record| record.member.name == *name);
         named.max_by_key(|record| record.member_state() == MemberState::Alive)
     };
-    let (mut wish, mut missing) = (Wish::default(), Vec::new());
+    let (mut options, mut missing) = (Options::default(), Vec::new());
     for (names, state) in
         [(&change.add, NodeState::Active), (&change.drain, NodeState::Draining), (&change.remove, NodeState::Leaving)]
     {
         for name in names {
             match (ring.node_named(name), state) {
                 (Some(node), _) if node.state == state => {}
-                (Some(node), _) => wish.states.push((node.id, state)),
+                (Some(node), _) => options.states.push((node.id, state)),
                 // It left before.
                 (None, NodeState::Leaving) if member(name).is_some() => {}
                 (None, NodeState::Active) => match alive(member(name)) {
-                    Some(node) => wish.join.push(node),
+                    Some(node) => options.join.push(node),
                     None => missing.push(name.clone()),
                 },
                 (None, _) => missing.push(name.clone()),
             }
         }
     }
-    if missing.is_empty() { Ok(wish) } else { Err(RingChangeError::Missing { missing }) }
+    if missing.is_empty() { Ok(options) } else { Err(RingChangeError::Missing { missing }) }
 }
 
 fn alive(record: Option<&super::gossip::MemberRecord>) -> Option<RingNode> {
@@ -95,8 +95,8 @@ fn unchanged(shared: &Shared, ring: &RingEpoch) -> RingChanged {
     RingChanged { epoch: shared.epoch_number(), moves: 0, partitions: partitions.collect(), loses: None }
 }
 
-fn changed(shared: &Shared, ring: &RingEpoch, wish: &Wish, plan: Plan) -> RingChanged {
-    let nodes = ring.nodes().iter().chain(&wish.join);
+fn changed(shared: &Shared, ring: &RingEpoch, options: &Options, plan: Plan) -> RingChanged {
+    let nodes = ring.nodes().iter().chain(&options.join);
     let names: BTreeMap<NodeId, &NodeName> = nodes.map(|node| (node.id, &node.name)).collect();
     let named = |(id, held): (NodeId, (usize, usize))| Some(((*names.get(&id)?).clone(), held));
     let partitions = plan.partitions.into_iter().filter_map(named).collect();

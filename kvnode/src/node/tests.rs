@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::membership::config::Config;
 use protocol::membership::member::{Addresses, Facts, Incarnation, Member};
 use protocol::ring::epoch::{NodeState, RingEpoch, RingNode};
-use protocol::ring::rebalance::{self, Wish};
+use protocol::ring::rebalance::{self, Options};
 use protocol::ring::replacement::Author;
 use protocol::ring::samples::{epoch, node};
 
@@ -29,9 +29,9 @@ pub(super) fn rings() -> [RingEpoch; 2] {
     let closed = |node: RingNode| RingNode { peer: CLOSED.parse().expect("an address"), ..node };
     let nodes = [(1, "a"), (2, "b"), (3, "c"), (4, "c")].map(|(number, zone)| closed(node(number, zone)));
     let first = epoch(1, nodes.to_vec());
-    let wish = Wish { states: vec![(nodes[3].id, NodeState::Draining)], ..Wish::default() };
+    let options = Options { states: vec![(nodes[3].id, NodeState::Draining)], ..Options::default() };
     let author = Author { name: nodes[0].name.clone(), at_micros: 1 };
-    let next = rebalance::begin(&first, &wish, author).expect("possible");
+    let next = rebalance::begin(&first, &options, author).expect("possible");
     [first, next]
 }
 

@@ -34,7 +34,7 @@ use crate::runtime::tasks::Tasks;
 /// Most connections of proven nodes: two from each of a few hundred nodes, and seeds passing by.
 pub const MAX_CONNECTIONS: usize = 1024;
 /// Most connections that have yet to prove themselves: enough for every node to return at once, small enough that
-/// strangers cost little.
+/// unauthenticated clients cost little.
 pub const MAX_UNPROVEN: usize = 256;
 /// TLS and greeting must be done by then.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ const TICK: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Peers that have asked nothing for so long have heard that this node goes, or have nothing to ask.
 const QUIET: Duration = Duration::from_millis(150);
-/// Refused strangers are logged at most this often: anyone who reaches the port can cause such lines.
+/// Refused connections are logged at most this often: anyone who reaches the port can cause such lines.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Figures of the answering side.

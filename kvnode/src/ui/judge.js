@@ -186,7 +186,7 @@ function adviceFor(nodes, ring, without) {
   } else if (without || nodes.some((node) => ["suspect", "not ready"].includes(node.state))) {
     advice.push(["Find the cause", "kvctl doctor"]);
   }
-  if (nodes.some((node) => node.wrongClock)) advice.push(["Mend the clock; see which", "kvctl doctor"]);
+  if (nodes.some((node) => node.wrongClock)) advice.push(["Correct the clock; see which", "kvctl doctor"]);
   if (ring?.change?.held) advice.push(["Moving was broken off; see how far it is", "kvctl ring show"]);
   if (nodes.some((node) => endsSoon(node))) advice.push(["Renew the certificates", "kvctl certs renew"]);
   return advice;

@@ -89,7 +89,7 @@ async fn a_killed_node_is_not_missed_and_catches_up() {
     hints_delivered(&cluster).await;
     // From the returned node's own disk: it missed most of these.
     let wrong = verify(&cluster.client(2), &expected, one()).await;
-    assert!(wrong.is_empty(), "{} of {} are not level: {:?}", wrong.len(), expected.len(), wrong.first());
+    assert!(wrong.is_empty(), "{} of {} are not in sync: {:?}", wrong.len(), expected.len(), wrong.first());
 }
 
 /// A node that is no replica of a key hands reads of it to one that is, which may just have been cut off.

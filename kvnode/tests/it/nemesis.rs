@@ -1,8 +1,8 @@
 //! What goes wrong, one or two things at a time: nodes die, stall, are cut off, lose their clock or their disk.
 //!
 //! Faults come from a shuffled deck, so that a long run meets all of them equally often and a short one never the same
-//! few. A second disk is taken only when the first one's node is level again: two of three lost copies are not survived.
-//! Everything else may meet anything. All is drawn from one seed; when it strikes is up to the machine.
+//! few. A second disk is taken only when the first one's node is in sync again: two of three lost copies are not
+//! survived. Everything else may meet anything. All is drawn from one seed; when it strikes is up to the machine.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

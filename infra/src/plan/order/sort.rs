@@ -1,7 +1,7 @@
 //! An order in which all steps can be carried out, or the steps that wait for each other.
 //!
-//! Wishes are dropped before a circle is reported. Nothing here knows what the steps are about, except to prefer the
-//! order in which people expect to read them.
+//! Preferences are dropped before a circle is reported. Nothing here knows what the steps are about, except to prefer
+//! the order in which people expect to read them.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ impl Graph<'_, '_> {
     /// The nodes in an order that can be carried out, each with what it waits for.
     ///
     /// # Errors
-    /// Steps that wait for each other, after all wishes among them were dropped.
+    /// Steps that wait for each other, after all preferences among them were dropped.
     pub(in crate::plan) fn sort(&mut self) -> Result<Vec<NodeAt>, Circle> {
         let circle = match self.try_sort() {
             Ok(order) => return Ok(order),

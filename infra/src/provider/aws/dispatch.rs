@@ -1,7 +1,7 @@
 //! Makes the module `by_kind` of the table in `mod.rs`: each verb, sent to the file that knows the kind.
 
-/// A row of `kinds`: the kind, its file, in brackets what `create` and `configure` of that file take besides what all take,
-/// and `dry_runs` if it has those. A row of `queries`: a file, and the kinds that its `observe` returns.
+/// A row of `kinds`: the kind, its file, in brackets what `create` and `configure` of that file take besides what all
+/// take, and `dry_runs` if it has those. A row of `queries`: a file, and the kinds that its `observe` returns.
 macro_rules! table {
     (
         kinds($material:ident) { $($kind:ident => $file:ident($($create:ident)?)($($configure:ident)?) $($dry:ident)?,)* }

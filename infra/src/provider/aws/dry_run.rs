@@ -1,7 +1,7 @@
 //! Dry runs of EC2's calls: whether one would be allowed.
 //!
-//! The file of each kind of EC2 says in `may_create` and `may_delete` which calls it needs. They are built like the real
-//! ones, so that a policy's conditions see what they will see later. `preflight` sends them.
+//! The file of each kind of EC2 says in `may_create` and `may_delete` which calls it needs. They are built like the
+//! real ones, so that a policy's conditions see what they will see later. `preflight` sends them.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -232,7 +232,7 @@ pub(super) async fn find(cx: Context<'_>, _spec: &Parameter) -> Result<Vec<Strin
 pub(super) async fn renew(clients: &Clients, name: &str, role: &str, material: &dyn Material) -> Result<(), Failure> {
     let secret = material.parameter(role).map_err(|error| error.into_failure(PUT))?;
     let values = values(name, secret.expose());
-    // The cloud would make one without tags, which nobody could tell from a stranger's.
+    // The cloud would make one without tags, which nobody could tell from an unmanaged one.
     let Some(tags) = tags(clients, name).await? else { return Ok(()) };
     put_further(clients, name, &values, &tags).await?;
     put_over(clients, name, &values[0]).await?;

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::owners::{self, Owner};
-
 use crate::observed::{Condition, Found};
 use crate::plan::{Blocker, Difference, Extra, Kept};
 use crate::resource::{CLUSTER_TAG, Key, Kind, ROLE_TAG, Reference, Resource, Spec, Value};
@@ -183,7 +182,6 @@ fn of_changes(check: &Check, kept: &Kept<'_>, changes: &[&Difference]) -> Findin
 /// A finding about the state of something that exists, for example `instance a1 is not ready yet`.
 pub(super) fn of_kept(check: &Check, kept: &Kept<'_>, what: &str, defect: &ResourceDefect<'_>) -> Finding {
     let key = &kept.resource.key;
-
     let because = vec![kept.found.id.clone()];
     Finding { because, ..check.finding(Subject::kept(kept), &[format!("{key}/{what}")], defect) }
 }

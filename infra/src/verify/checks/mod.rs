@@ -1,7 +1,7 @@
-//! All checks by topic. One more is a row in its topic's table, and a function beside it unless differences tell it.
+//! All checks by topic. One more is a row in its topic's table, and a function beside it unless differences show it.
 //!
-//! `attributes` holds the topics that only have rows. What differs, and who tells it, is worked out in `drift` and
-//! `owners`.
+//! `attributes` holds the topics that only have rows. What differs, and who reports it, is worked out in `drift` and
+//! `owners`. No check makes a sentence: it names a variant of `defects`.
 
 mod attributes;
 mod cluster;

@@ -191,7 +191,6 @@ fn blocks(
     Finding {
         witness: Some(Witness::of(packet, false)),
         because: acl.because(direction, &packet),
-
         ..check.finding(Subject::of(acl.found), &[thing], &defect)
     }
 }
@@ -365,7 +364,6 @@ fn finding(
         severity: if same { Severity::Info } else { check.severity },
         witness: witness.map(|(packet, passes)| Witness::of(packet, passes)),
         because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-
         desired: repairing,
         ..check.finding(resource, &names, &defect)
     }

@@ -204,7 +204,6 @@ fn added(check: &Check, found: &Found) -> Vec<Finding> {
     vec![Finding {
         severity: Severity::Medium,
         because: vec![found.id.clone()],
-
         ..check.finding(Subject::of(found), &["blocks"], &defect)
     }]
 }

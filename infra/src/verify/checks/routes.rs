@@ -178,7 +178,6 @@ fn finding(
         severity,
         witness: evidence.map(|(packet, passes)| Witness::of(packet, passes)),
         because: strays.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
-
         desired: keys,
         ..check.finding(subject, &roles, &defect)
     })

@@ -29,7 +29,7 @@ const MAX_PLACE: u64 = 64 * 1024;
 pub(in crate::commands) struct Home {
     /// What its folder and its context are called: its name, unless an earlier cluster has that.
     pub(in crate::commands) label: String,
-    /// The cluster's wish and secrets; need not exist yet.
+    /// The cluster's specification and secrets; need not exist yet.
     pub(in crate::commands) folder: Folder,
     /// The account and region it was made in, if this machine knows.
     pub(in crate::commands) pinned: Option<AwsPlace>,

@@ -1,8 +1,8 @@
 //! Which AWS cluster a command means and what it shall look like.
 //!
 //! The file given wins over the one remembered in the cluster's folder, that over the default network. What is
-//! remembered is the wish alone (`cluster.yaml`) and the secrets. Nothing here goes to AWS: a build without it can
-//! still judge what a file says.
+//! remembered is the specification alone (`cluster.yaml`) and the secrets. Nothing here goes to AWS: a build without it
+//! can still judge what a file says.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,7 @@ pub(in crate::commands) struct Target {
     pub(in crate::commands) name: ClusterName,
     /// What it shall look like.
     pub(in crate::commands) network: Network,
-    /// Where its wish and secrets are kept.
+    /// Where its specification and secrets are kept.
     pub(in crate::commands) folder: Folder,
     /// The account and region it was made in, if this machine knows.
     pub(in crate::commands) pinned: Option<AwsPlace>,

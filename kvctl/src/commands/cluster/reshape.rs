@@ -18,7 +18,7 @@ use crate::commands::ring::change::{Watch, in_words};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::Clients;
-use crate::provider::nodes::forecast::{Wish, forecast};
+use crate::provider::nodes::forecast::{Options, forecast};
 use crate::session::Session;
 use crate::state::Folder;
 use crate::ui::progress::Progress;
@@ -163,19 +163,19 @@ impl Reshape {
         let stays = |name: &str| ring.nodes.iter().any(|node| node.name == name) && !leaves(name);
         let add = desired.iter().filter(|(name, _)| !stays(name.as_str()));
         let remove = ring.nodes.iter().map(|node| &node.name).filter(|name| stop.contains(name));
-        let wish = Wish {
+        let options = Options {
             add: add.map(|(name, zone)| (name.to_string(), zone.to_string())).collect(),
             remove: remove.cloned().collect(),
         };
         let under_way = ring.change.as_ref().is_some_and(|change| change.held || !change.moving.is_empty());
-        let foreseen = (wish != Wish::default()).then(|| forecast(ring, partitions, &wish)).transpose();
+        let foreseen = (options != Options::default()).then(|| forecast(ring, partitions, &options)).transpose();
         let (change, impossible) = match foreseen {
             Ok(change) => (change, None),
             Err(reason) => (None, Some(reason)),
         };
         Self {
-            add: wish.add.into_iter().map(|(name, _)| name).collect(),
-            remove: wish.remove,
+            add: options.add.into_iter().map(|(name, _)| name).collect(),
+            remove: options.remove,
             stop,
             under_way,
             change,

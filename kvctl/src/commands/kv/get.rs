@@ -1,7 +1,7 @@
 //! `kvctl kv get`: the raw bytes of a value, to standard output or a file.
 //!
 //! Nothing is added to them, not even an end of line, unless a person reads along: a terminal is shown text, and obeys
-//! nothing that a stranger stored.
+//! nothing that somebody else stored.
 
 use std::path::PathBuf;
 

@@ -148,7 +148,7 @@ fn refuse(plan: &Plan) -> Result<(), CommandError> {
     }
 }
 
-/// Beside the wish and the secrets of the cluster, named by the moment.
+/// Beside the specification and the secrets of the cluster, named by the moment.
 fn usual_file(target: &NetworkTarget, taken: &str) -> PathBuf {
     let moment: String = taken.chars().filter(char::is_ascii_alphanumeric).collect();
     target.folder.root().join(format!("undo-{moment}.json"))

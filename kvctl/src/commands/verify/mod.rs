@@ -76,7 +76,7 @@ pub struct Verify {
     /// Take a repair back
     #[arg(long, value_name = "FILE", conflicts_with = "watch")]
     pub undo: Option<PathBuf>,
-    /// Dial the ports of a local cluster as a stranger would
+    /// Dial the ports of a local cluster as an unauthenticated client
     #[arg(long)]
     pub probe: bool,
 }

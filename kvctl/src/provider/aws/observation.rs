@@ -103,7 +103,7 @@ pub(super) fn refusal(answer: &Answer) -> String {
     }
 }
 
-/// The answer to the wish for a lease.
+/// The answer to the request for a lease.
 pub(super) fn vote(reported: Result<Reported, Mute>) -> Vote {
     let answer = match reported {
         Ok(reported) => reported.answers.into_iter().next(),

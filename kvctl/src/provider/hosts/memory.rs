@@ -1,4 +1,5 @@
-//! What this machine remembers of a cluster on hosts: the wish, whether its ring was formed, and the program that it runs.
+//! What this machine remembers of a cluster on hosts: the specification, whether its ring was formed, and the program
+//! that it runs.
 //!
 //! All of it is in the cluster's folder, beside its secrets. The program is kept there too: `up` installs what the
 //! cluster runs, not what was built since.
@@ -72,14 +73,14 @@ pub fn clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
     Ok(names)
 }
 
-/// Where the wish is remembered.
+/// Where the specification is remembered.
 #[must_use]
 pub fn specification_file(folder: &Folder) -> PathBuf {
     folder.root().join("cluster.yaml")
 }
 
-/// Where it is remembered what the cluster is to become, until the machines that are to go are gone. Meanwhile the wish
-/// names them too.
+/// Where it is remembered what the cluster is to become, until the machines that are to go are gone. Meanwhile the
+/// specification names them too.
 #[must_use]
 pub fn next_file(folder: &Folder) -> PathBuf {
     folder.root().join("next.yaml")
@@ -95,7 +96,7 @@ pub fn save_next(folder: &Folder, next: &Hosts) -> Result<(), Error> {
     Ok(write_private(&next_file(folder), text.as_bytes())?)
 }
 
-/// The cluster has become what it was to become, which is the wish now.
+/// The cluster has become what it was to become, which is the specification now.
 ///
 /// # Errors
 /// The file cannot be removed.

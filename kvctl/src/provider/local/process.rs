@@ -1,7 +1,7 @@
 //! Daemons as processes: started so that they outlive the terminal, recognised beyond doubt, stopped by signal.
 //!
 //! A process is ours if its pid, its start time and the boot of the machine are those written down: a pid alone is
-//! given again to strangers. Start times are in clock ticks since boot, from field 22 of `/proc/<pid>/stat`
+//! given again to other processes. Start times are in clock ticks since boot, from field 22 of `/proc/<pid>/stat`
 //! (proc(5)). Nothing here decides who is to be started or stopped.
 
 use std::fs::{self, File, OpenOptions};

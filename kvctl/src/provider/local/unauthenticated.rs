@@ -1,4 +1,4 @@
-//! What the ports of a local cluster answer to a stranger: real dials, for `kvctl verify --probe`.
+//! What the ports of a local cluster answer to an unauthenticated client: real dials, for `kvctl verify --probe`.
 //!
 //! Nothing is written that a node would take for an order; each dial ends by itself within seconds. What an answer
 //! means is judged by `infra::verify::local`.
@@ -128,7 +128,7 @@ async fn without_certificate(address: SocketAddrV4, connector: &TlsConnector) ->
     match within(PATIENCE, stream.read(&mut first)).await {
         Ok(0) => Answer::Refused("it ended the connection".to_owned()),
         Ok(_) => Answer::Served,
-        // Whoever keeps the connection open has let the stranger in and waits for an order.
+        // Whoever keeps the connection open has let it in and waits for an order.
         Err(error) if error.kind() == io::ErrorKind::TimedOut => Answer::Served,
         Err(error) => Answer::Refused(error.to_string()),
     }

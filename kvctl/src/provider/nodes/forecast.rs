@@ -20,29 +20,29 @@ const WEIGHT: u32 = 100;
 
 /// What is to become of a ring.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Wish {
+pub struct Options {
     /// Nodes to take in, with their zones, and nodes of the ring to fill again.
     pub add: Vec<(String, String)>,
     /// Nodes to take out.
     pub remove: Vec<String>,
 }
 
-/// What a wish comes to, once everything that moves now has arrived.
+/// What a change comes to, once everything that moves now has arrived.
 ///
 /// # Errors
 /// Why no such ring can be, in words.
 pub fn forecast(
     ring: &RingDocument,
     partitions: &PartitionsDocument,
-    wish: &Wish,
+    options: &Options,
 ) -> Result<RingChangeResponse, String> {
     let epoch = epoch(ring, partitions)?;
-    let mut asked = rebalance::Wish::default();
+    let mut asked = rebalance::Options::default();
     let mut names: BTreeMap<NodeId, String> =
         epoch.nodes().iter().map(|node| (node.id, node.name.to_string())).collect();
     let leaving = ring.change.iter().flat_map(|change| &change.leaving);
-    let is_added = |name: &String| wish.add.iter().any(|(added, _)| added == name);
-    let removed: Vec<&String> = wish.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
+    let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
+    let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
     for node in epoch.nodes() {
         let name = node.name.to_string();
         if removed.contains(&&name) {
@@ -52,7 +52,7 @@ pub fn forecast(
         }
     }
     // Ids of nodes that do not run yet: any that nobody has.
-    for ((name, zone), number) in wish.add.iter().zip(0_u128..) {
+    for ((name, zone), number) in options.add.iter().zip(0_u128..) {
         if !names.values().any(|known| known == name) {
             let id = NodeId::from_bits(u128::MAX - number);
             asked.join.push(node(id, name, zone, NodeState::Active)?);
@@ -178,8 +178,8 @@ pub(crate) mod tests {
     #[track_caller]
     fn check((ring, partitions): &(RingDocument, PartitionsDocument), add: &[&str], remove: &[&str], expected: &str) {
         let add = add.iter().map(|name| ((*name).to_owned(), name[..1].to_owned())).collect();
-        let wish = Wish { add, remove: remove.iter().map(|name| (*name).to_owned()).collect() };
-        let reported = match forecast(ring, partitions, &wish) {
+        let options = Options { add, remove: remove.iter().map(|name| (*name).to_owned()).collect() };
+        let reported = match forecast(ring, partitions, &options) {
             Ok(reported) => {
                 let shares = reported.nodes.iter().map(|(name, share)| format!("{name} {} {}", share.now, share.then));
                 let loses = reported.loses.map(|zone| format!("; loses {zone}")).unwrap_or_default();
@@ -198,8 +198,8 @@ pub(crate) mod tests {
         check(&six, &[], &["a2", "b2", "c2"], "24 moves: a1 8 16, a2 8 0, b1 8 16, b2 8 0, c1 8 16, c2 8 0");
         check(&three, &["a2"], &["a1"], "16 moves: a1 16 0, a2 0 16, b1 16 16, c1 16 16");
         check(&three, &[], &["c1"], "3 replicas need at least 3 active nodes, there are 2");
-        let wish = Wish { remove: vec!["c1".to_owned(), "c2".to_owned()], ..Wish::default() };
-        assert!(forecast(&six.0, &six.1, &wish).expect("possible").loses.is_some(), "two zones are left");
+        let options = Options { remove: vec!["c1".to_owned(), "c2".to_owned()], ..Options::default() };
+        assert!(forecast(&six.0, &six.1, &options).expect("possible").loses.is_some(), "two zones are left");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use kvnode::protocol::lease::MAX_SECONDS;
 
 use crate::rolling::driver::{Ground, LeaseRefused};
 
-/// What one node said to the wish for a lease.
+/// What one node said to the request for a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Vote {
     /// It is granted, or renewed.

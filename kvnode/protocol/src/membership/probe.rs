@@ -273,7 +273,7 @@ impl Membership {
         let same_cluster = packet.sender.facts.cluster == self.local.facts.cluster;
         self.apply_record(packet.sender, Some(from), turn);
         for update in packet.updates {
-            // News about strangers is only passed on within a cluster: see `merge`.
+            // News about unknown members is only passed on within a cluster: see `merge`.
             if same_cluster || self.roster.contains_key(&update.subject()) || matches!(update, Update::Alive(_)) {
                 self.apply(update, turn);
             }

@@ -37,7 +37,7 @@ pub(super) fn follows(ring: &RingEpoch, next: &RingEpoch) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::rebalance::{self, Wish};
+    use crate::ring::rebalance::{self, Options};
     use crate::ring::replacement::{self, Author};
     use crate::ring::samples::{epoch, node};
 
@@ -70,8 +70,8 @@ mod tests {
     #[test]
     fn changes_of_the_ring_keep_it_and_come_between() {
         let announced = announce(&three(), 50).expect("at rest");
-        let wish = Wish { join: vec![node(4, "a")], ..Wish::default() };
-        let moving = rebalance::begin(&announced, &wish, author()).expect("possible");
+        let options = Options { join: vec![node(4, "a")], ..Options::default() };
+        let moving = rebalance::begin(&announced, &options, author()).expect("possible");
         assert_eq!((moving.floor(), enforce(&moving)), (announced.floor(), None));
         assert_eq!(RingEpoch::from_bytes(&moving.to_bytes()).as_ref(), Ok(&moving));
         let rest = rebalance::arrived(&moving, node(4, "a").id, author()).expect("possible");

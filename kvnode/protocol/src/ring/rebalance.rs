@@ -17,14 +17,14 @@ use crate::quorum::Consistency;
 
 /// What is to become of the ring's nodes; those that are not named stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Wish {
+pub struct Options {
     /// Nodes to take in.
     pub join: Vec<RingNode>,
     /// Nodes to empty, to take out, or to fill again.
     pub states: Vec<(NodeId, NodeState)>,
 }
 
-/// What a wish comes to.
+/// What a change comes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     /// Copies of partitions that move to another node; the least that a balanced ring takes.
@@ -35,9 +35,9 @@ pub struct Plan {
     pub loses: Option<ZoneName>,
 }
 
-/// What a wish would do. Nothing is changed.
-pub fn plan(ring: &RingEpoch, wish: &Wish) -> Result<Plan, Refused> {
-    let draft = wished(ring, wish)?;
+/// What a change would do. Nothing is changed.
+pub fn plan(ring: &RingEpoch, options: &Options) -> Result<Plan, Refused> {
+    let draft = desired(ring, options)?;
     let target = target_of(&draft)?;
     let held = |table: &Table, index: usize| table.rows().flatten().filter(|cell| usize::from(**cell) == index).count();
     let partitions = draft.nodes.iter().enumerate();
@@ -50,9 +50,9 @@ pub fn plan(ring: &RingEpoch, wish: &Wish) -> Result<Plan, Refused> {
     })
 }
 
-/// The epoch that takes up a wish, with the first moves.
-pub fn begin(ring: &RingEpoch, wish: &Wish, author: Author) -> Result<RingEpoch, Refused> {
-    let mut next = wished(ring, wish)?;
+/// The epoch that takes up a change, with the first moves.
+pub fn begin(ring: &RingEpoch, options: &Options, author: Author) -> Result<RingEpoch, Refused> {
+    let mut next = desired(ring, options)?;
     advance(&mut next, author)?;
     Ok(RingEpoch::new(next)?)
 }
@@ -99,15 +99,15 @@ pub(super) fn follows(ring: &RingEpoch, next: &RingEpoch, author: &Author) -> bo
         || is_next(begin(ring, &difference(ring, next), author.clone()))
 }
 
-/// The wish that leads from one ring's nodes to another's.
-fn difference(ring: &RingEpoch, next: &RingEpoch) -> Wish {
+/// The options that lead from one ring's nodes to another's.
+fn difference(ring: &RingEpoch, next: &RingEpoch) -> Options {
     let states = ring.nodes().iter().filter_map(|node| {
         // Whoever held nothing is taken out at once.
         let state = next.node(node.id).map_or(NodeState::Leaving, |node| node.state);
         (state != node.state).then_some((node.id, state))
     });
     let join = next.nodes().iter().filter(|node| ring.node(node.id).is_none());
-    Wish { join: join.cloned().collect(), states: states.collect() }
+    Options { join: join.cloned().collect(), states: states.collect() }
 }
 
 fn moves_of(ring: &RingEpoch) -> &[Move] {
@@ -119,23 +119,23 @@ fn changing(rebalance: Rebalance, author: Author) -> Option<Change> {
     Some(Change { author, at_micros, rebuilding: Vec::new(), rebalance: Some(rebalance) })
 }
 
-/// The next epoch's draft with the nodes as they are wished, and everything still where it is.
-fn wished(ring: &RingEpoch, wish: &Wish) -> Result<Draft, Refused> {
+/// The next epoch's draft with the nodes as they are desired, and everything still where it is.
+fn desired(ring: &RingEpoch, options: &Options) -> Result<Draft, Refused> {
     let is_busy = |change: &Change| change.rebalance.as_ref().is_none_or(|rebalance| !rebalance.is_held);
     if ring.change().is_some_and(|change| !change.rebuilding.is_empty() || is_busy(change)) {
         return Err(Refused::UnderWay);
     }
     let mut next = successor(ring);
     next.change = None;
-    for &(id, state) in &wish.states {
+    for &(id, state) in &options.states {
         let node = next.nodes.iter_mut().find(|node| node.id == id);
         node.ok_or(Refused::NotInRing { id })?.state = state;
     }
-    if let Some(node) = wish.join.iter().find(|node| ring.node(node.id).is_some()) {
+    if let Some(node) = options.join.iter().find(|node| ring.node(node.id).is_some()) {
         return Err(Refused::InRing { id: node.id });
     }
     let order: Vec<NodeId> = next.nodes.iter().map(|node| node.id).collect();
-    next.nodes.extend(wish.join.iter().cloned());
+    next.nodes.extend(options.join.iter().cloned());
     next.nodes.sort_by_key(|node| node.id);
     next.table = reindexed(&next.table, &order, &next.nodes);
     Ok(next)

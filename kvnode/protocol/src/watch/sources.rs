@@ -4,7 +4,7 @@
 //! its process ended before its feed was read, or its feed was read too late. One node's gap hides nothing as long as the
 //! others are heard; but a write may be on its way for a while, so a gap counts for [`SETTLED_AFTER`] longer.
 //!
-//! What it finds doubtful its owner mends by having every watcher told anew what there is.
+//! What it finds doubtful its owner repairs by having every watcher told anew what there is.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;

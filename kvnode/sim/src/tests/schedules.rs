@@ -6,7 +6,7 @@ use protocol::id::PartitionId;
 use protocol::record::{Content, Record};
 use protocol::register::acceptor::{Ballot, OperationId, Proposal, REMEMBERED};
 use protocol::ring::epoch::NodeState;
-use protocol::ring::rebalance::{Wish, begin};
+use protocol::ring::rebalance::{Options, begin};
 use protocol::stamp::Stamp;
 
 use crate::disk::Key;
@@ -75,8 +75,8 @@ fn refuted_old_hints_of_a_removed_node() {
     check_refuted(Rule::HintsOfReplicasOnly, Invariant::DeletedStaysDeleted, async |[a, b, c]| {
         c.world.network.cut(Cut { from: c.host.index, to: a.host.index, noticed_at: 0, until: 20 * SECOND });
         write(&c, value(0, None)).await;
-        let (ring, wish) = (b.world.ring(), Wish { join: Vec::new(), states: vec![(c.id, NodeState::Leaving)] });
-        b.propose(&ring, begin(&ring, &wish, b.author()).unwrap(), Situation::NodeRemoved).await;
+        let (ring, options) = (b.world.ring(), Options { join: Vec::new(), states: vec![(c.id, NodeState::Leaving)] });
+        b.propose(&ring, begin(&ring, &options, b.author()).unwrap(), Situation::NodeRemoved).await;
         sleep(5 * SECOND).await;
         delete_and_forget(&b).await;
     });

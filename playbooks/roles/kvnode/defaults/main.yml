@@ -38,7 +38,7 @@ kvnode_program: "/usr/local/lib/kvstore/{{ kvnode_program_sha256 }}/kvnode"
 kvnode_restart: "{{ kvstore_restart | default(false) }}"
 # Refuse to start without a volume mounted at /var/lib/kvnode.
 kvnode_own_volume: "{{ kvstore_own_volume | default(false) }}"
-# Longest wait for a started node to listen, and for the cluster to be level again, in seconds.
+# Longest wait for a started node to listen, and for the cluster to be in sync again, in seconds.
 kvnode_start_patience: "{{ kvstore_start_patience | default(120) }}"
 kvnode_level_patience: "{{ kvstore_level_patience | default(600) }}"
 

@@ -29,13 +29,13 @@ def ask(address, token):
         return f"does not answer: {error}"
 
 
-def missing(view, wanted):
+def missing(view, desired):
     """Why a node's view does not allow that one more goes; nothing if it does."""
     if isinstance(view, str):
         return view
     own = view["this_node"]
     members = {node["name"]: node for node in view["nodes"]}
-    absent = [name for name in wanted["nodes"] if members.get(name, {}).get("state") != "alive"]
+    absent = [name for name in desired["nodes"] if members.get(name, {}).get("state") != "alive"]
     lacking = view["partitions"] - view["partition_status"]["ok"]
     waiting = sorted(name for name, hints in own["hints"].items() if hints) + sorted(own["dirty"])
     if not view["epoch"]:
@@ -48,29 +48,30 @@ def missing(view, wanted):
         return f"{lacking} partitions lack a copy"
     if waiting:
         return f"keeps writes for {', '.join(waiting)}"
-    if members[wanted["node"]]["incarnation"] <= wanted["incarnation"]:
-        return f"has not seen the restart of {wanted['node']}"
+    if members[desired["node"]]["incarnation"] <= desired["incarnation"]:
+        return f"has not seen the restart of {desired['node']}"
     return None
 
 
-def look(wanted):
+def observe(desired):
     """What is missing by node, and the incarnation of the node in question."""
-    with ThreadPoolExecutor(len(wanted["nodes"])) as pool:
-        views = dict(zip(wanted["nodes"], pool.map(lambda address: ask(address, wanted["token"]), wanted["nodes"].values())))
-    reasons = {name: reason for name, view in views.items() if (reason := missing(view, wanted))}
+    with ThreadPoolExecutor(len(desired["nodes"])) as pool:
+        answers = pool.map(lambda address: ask(address, desired["token"]), desired["nodes"].values())
+        views = dict(zip(desired["nodes"], answers))
+    reasons = {name: reason for name, view in views.items() if (reason := missing(view, desired))}
     epochs = {view["epoch_hash"] for view in views.values() if not isinstance(view, str)}
     if not reasons and len(epochs) > 1:
         reasons["the ring"] = "is not the same on all nodes"
     seen = [node["incarnation"] for view in views.values() if not isinstance(view, str)
-            for node in view["nodes"] if node["name"] == wanted["node"]]
+            for node in view["nodes"] if node["name"] == desired["node"]]
     return reasons, min(seen, default=0)
 
 
 def main():
-    wanted = json.load(sys.stdin)
-    deadline = time.monotonic() + wanted["patience"]
+    desired = json.load(sys.stdin)
+    deadline = time.monotonic() + desired["patience"]
     while True:
-        reasons, incarnation = look(wanted)
+        reasons, incarnation = observe(desired)
         if not reasons:
             print(incarnation)
             return 0

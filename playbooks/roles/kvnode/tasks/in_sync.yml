@@ -1,6 +1,6 @@
 ---
 # Whether the cluster can spare a node. kvctl knows best, and of other operators too (kvnode_gate). Where it is not asked,
-# every node has to say that all is well: level.py.
+# every node has to say that all is well: in_sync.py.
 - name: Check that somebody can be asked
   ansible.builtin.assert:
     that: kvnode_gate | length > 0 or kvnode_read_token_file | length > 0
@@ -25,7 +25,7 @@
 # Nothing of it is shown or logged, because of the token.
 - name: Ask every node
   ansible.builtin.command:
-    argv: [python3, -c, "{{ lookup('ansible.builtin.file', 'level.py') }}"]
+    argv: [python3, -c, "{{ lookup('ansible.builtin.file', 'in_sync.py') }}"]
     stdin: "{{ kvnode_question | to_json }}"
   vars:
     kvnode_question:
@@ -43,5 +43,5 @@
 - name: Check that all is well
   ansible.builtin.assert:
     that: kvnode_answer is skipped or kvnode_answer.rc == 0
-    fail_msg: "{{ ['The cluster is not level:'] + (kvnode_answer.stdout_lines or kvnode_answer.stderr_lines) }}"
+    fail_msg: "{{ ['The cluster is not in sync:'] + (kvnode_answer.stdout_lines or kvnode_answer.stderr_lines) }}"
     quiet: true

@@ -11,7 +11,7 @@
     port: "{{ kvnode_api_port }}"
     timeout: "{{ kvnode_start_patience }}"
 
-- name: Wait until the cluster is level again
-  ansible.builtin.import_tasks: level.yml
+- name: Wait until the cluster is in sync again
+  ansible.builtin.import_tasks: in_sync.yml
   vars:
     kvnode_incarnation: "{{ kvnode_answer.stdout | default(0, true) }}"

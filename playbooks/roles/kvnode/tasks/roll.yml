@@ -1,7 +1,7 @@
 ---
 # One node of a roll: it goes when the cluster can spare it.
 - name: Wait until the cluster can spare the node
-  ansible.builtin.import_tasks: level.yml
+  ansible.builtin.import_tasks: in_sync.yml
 
 - name: Restart the node
   ansible.builtin.import_tasks: restart.yml

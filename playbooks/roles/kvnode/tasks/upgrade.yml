@@ -15,7 +15,7 @@
       changed_when: false
 
     - name: Wait until the cluster can spare the node
-      ansible.builtin.import_tasks: level.yml
+      ansible.builtin.import_tasks: in_sync.yml
 
     - name: Restart it with the new program
       block:

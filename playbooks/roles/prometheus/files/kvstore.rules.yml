@@ -131,7 +131,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} gets gossip that is not sealed with its keys: another keyring, or strangers"
+          summary: "{{ $labels.node }} gets gossip that is not sealed with its keys: another keyring, or unauthenticated senders"
 
       - alert: KvstoreDrainForgotten
         expr: kvnode_draining == 1

@@ -26,7 +26,6 @@ pub(super) fn default_group(check: &Check, context: &Context<'_>) -> Vec<Finding
     let is_default = |spec: &Spec| matches!(spec, Spec::SecurityGroup(group) if group.default);
     let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
     let id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
-
     let Some(id) = id else {
         // A file may leave it out; the cloud makes it nevertheless, with rules.
         let steps = &context.drift.steps;

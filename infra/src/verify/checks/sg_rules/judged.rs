@@ -126,7 +126,7 @@ impl<'a> Judged<'a> {
     }
 }
 
-/// The other side of a rule, for people and without ids of the cloud's.
+/// The other side of a rule as fingerprints name it: without ids of the cloud's.
 pub(super) fn peer_words(rule: &GroupRule<'_>) -> String {
     match (&rule.peer, &rule.rule.peer) {
         (PeerIs::Own(group), _) => group.role().to_owned(),

@@ -93,7 +93,6 @@ fn each(
     let carriers = all(context).into_iter().filter(|carrier| !groups(carrier).is_empty());
     let finding = |carrier: Carrier| {
         let named: Vec<String> = groups(&carrier).iter().map(|id| name_of(context, id)).collect();
-
         let thing = format!("{}/{}", carrier.key.role, named.join(","));
         let finding = check.finding(carrier.resource.clone(), &[thing], &defect(&carrier.resource.name, &named));
         Finding { because: vec![carrier.at], desired: vec![carrier.key], ..finding }

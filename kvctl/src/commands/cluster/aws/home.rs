@@ -1,4 +1,5 @@
-//! What `up` writes into a cluster's folder beside its wish: whose it is, and secrets that it was made with elsewhere.
+//! What `up` writes into a cluster's folder beside its specification: whose it is, and secrets that it was made with
+//! elsewhere.
 //!
 //! Which folder that is was found out by `network_folder`.
 

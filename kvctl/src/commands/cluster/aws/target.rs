@@ -138,7 +138,8 @@ impl Target {
         format!("https://{host}:{}", self.network.draft().listener_port())
     }
 
-    /// Writes the wish and the context down, so that later commands need no file. `endpoint` is the load balancer's.
+    /// Writes the specification and the context down, so that later commands need no file. `endpoint` is the load
+    /// balancer's.
     ///
     /// # Errors
     /// The state folder cannot be written.

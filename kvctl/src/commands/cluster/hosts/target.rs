@@ -21,7 +21,7 @@ use crate::state::{Folder, secrets};
 /// A cluster as meant.
 #[derive(Debug, Clone)]
 pub(in crate::commands) struct Target {
-    /// Its wish, its secrets, and what Ansible needs.
+    /// Its specification, its secrets, and what Ansible needs.
     pub(in crate::commands) folder: Folder,
     /// What is remembered of it.
     pub(in crate::commands) memory: Memory,

@@ -58,8 +58,8 @@ fn complete(mut ring: RingEpoch, mut pick: impl FnMut(usize) -> usize) -> (RingE
     (ring, moved)
 }
 
-fn change(ring: &RingEpoch, wish: &Wish) -> (RingEpoch, usize) {
-    let next = begin(ring, wish, author()).expect("possible");
+fn change(ring: &RingEpoch, options: &Options) -> (RingEpoch, usize) {
+    let next = begin(ring, options, author()).expect("possible");
     check_step(ring, &next);
     complete(next, |_| 0)
 }
@@ -71,15 +71,15 @@ fn counts(ring: &RingEpoch) -> Vec<usize> {
 #[test]
 fn a_ring_grows_and_shrinks_by_the_least_moves() {
     let three = ring_of(1..=3);
-    let wish = Wish { join: (4..=6).map(in_turn).collect(), states: Vec::new() };
-    let planned = plan(&three, &wish).expect("possible");
-    let (six, moved) = change(&three, &wish);
+    let options = Options { join: (4..=6).map(in_turn).collect(), states: Vec::new() };
+    let planned = plan(&three, &options).expect("possible");
+    let (six, moved) = change(&three, &options);
     assert_eq!((counts(&six), moved, planned.moves, planned.loses), (vec![32; 6], 96, 96, None));
     assert_eq!(planned.partitions[&id(1)], (64, 32));
     assert_eq!(six.voters().len(), 5);
 
-    let wish = Wish { join: Vec::new(), states: states(&[1, 2, 3], NodeState::Leaving) };
-    let (others, moved) = change(&six, &wish);
+    let options = Options { join: Vec::new(), states: states(&[1, 2, 3], NodeState::Leaving) };
+    let (others, moved) = change(&six, &options);
     assert_eq!((counts(&others), moved), (vec![64; 3], 96));
     assert!(others.nodes().iter().all(|node| node.id > id(3)) && others.voters().len() == 3);
 }
@@ -87,34 +87,34 @@ fn a_ring_grows_and_shrinks_by_the_least_moves() {
 #[test]
 fn a_drained_node_stays_without_partitions_and_is_filled_again() {
     let six = ring_of(1..=6);
-    let (drained, _) = change(&six, &Wish { join: Vec::new(), states: states(&[4], NodeState::Draining) });
+    let (drained, _) = change(&six, &Options { join: Vec::new(), states: states(&[4], NodeState::Draining) });
     assert_eq!(counts(&drained), [64, 32, 32, 0, 32, 32]);
-    let (filled, moved) = change(&drained, &Wish { join: Vec::new(), states: states(&[4], NodeState::Active) });
+    let (filled, moved) = change(&drained, &Options { join: Vec::new(), states: states(&[4], NodeState::Active) });
     assert_eq!((counts(&filled), moved), (vec![32; 6], 32));
     // Whoever holds nothing leaves without a move.
-    let (five, moved) = change(&drained, &Wish { join: Vec::new(), states: states(&[4], NodeState::Leaving) });
+    let (five, moved) = change(&drained, &Options { join: Vec::new(), states: states(&[4], NodeState::Leaving) });
     assert_eq!((five.nodes().len(), moved), (5, 0));
 }
 
 #[test]
 fn what_is_broken_off_stays_where_it_is() {
     let three = ring_of(1..=3);
-    let wish = Wish { join: vec![in_turn(4)], states: Vec::new() };
-    let moving = begin(&three, &wish, author()).expect("possible");
-    assert_eq!(begin(&moving, &wish, author()), Err(Refused::UnderWay));
+    let options = Options { join: vec![in_turn(4)], states: Vec::new() };
+    let moving = begin(&three, &options, author()).expect("possible");
+    assert_eq!(begin(&moving, &options, author()), Err(Refused::UnderWay));
     let held = hold(&moving, author()).expect("something moves");
     check_step(&moving, &held);
     assert_eq!((hold(&held, author()), counts(&held)), (Err(Refused::NothingMoves), vec![64, 64, 64, 0]));
-    // An empty wish goes on; another one goes elsewhere.
-    assert_eq!(counts(&change(&held, &Wish::default()).0), [32, 64, 64, 32]);
-    let back = Wish { join: Vec::new(), states: states(&[4], NodeState::Leaving) };
+    // Without options it goes on; with others it goes elsewhere.
+    assert_eq!(counts(&change(&held, &Options::default()).0), [32, 64, 64, 32]);
+    let back = Options { join: Vec::new(), states: states(&[4], NodeState::Leaving) };
     assert_eq!(counts(&change(&held, &back).0), [64; 3]);
 }
 
 #[test]
 fn a_node_lost_in_the_middle_is_replaced_first() {
     let three = ring_of(1..=3);
-    let moving = begin(&three, &Wish { join: vec![in_turn(4)], states: Vec::new() }, author()).expect("possible");
+    let moving = begin(&three, &Options { join: vec![in_turn(4)], states: Vec::new() }, author()).expect("possible");
     let newcomer = RingNode { id: id(99), ..in_turn(2) };
     let rebuilding = replace(&moving, id(2), newcomer, author()).expect("possible");
     assert!(
@@ -132,30 +132,30 @@ fn a_node_lost_in_the_middle_is_replaced_first() {
 #[test]
 fn refusals_read_well() {
     let three = ring_of(1..=3);
-    let refused = |wish: Wish| plan(&three, &wish).expect_err("impossible").to_string();
-    let leaves = |number| Wish { join: Vec::new(), states: states(&[number], NodeState::Leaving) };
+    let refused = |options: Options| plan(&three, &options).expect_err("impossible").to_string();
+    let leaves = |number| Options { join: Vec::new(), states: states(&[number], NodeState::Leaving) };
     insta::assert_snapshot!(refused(leaves(1)), @"3 replicas need at least 3 active nodes, there are 2");
     insta::assert_snapshot!(refused(leaves(9)), @"node 00000000000000000000000000000009 is not in the ring");
-    insta::assert_snapshot!(refused(Wish { join: vec![in_turn(1)], states: Vec::new() }), @"node 00000000000000000000000000000001 is in the ring already");
+    insta::assert_snapshot!(refused(Options { join: vec![in_turn(1)], states: Vec::new() }), @"node 00000000000000000000000000000001 is in the ring already");
 }
 
 #[test]
 fn a_plan_names_the_zone_that_could_no_longer_be_lost() {
     let six = ring_of(1..=6);
     let plan_without = |numbers: &[u32]| {
-        plan(&six, &Wish { join: Vec::new(), states: states(numbers, NodeState::Leaving) }).expect("possible").loses
+        plan(&six, &Options { join: Vec::new(), states: states(numbers, NodeState::Leaving) }).expect("possible").loses
     };
     assert_eq!(plan_without(&[4, 5]), None);
     assert!(plan_without(&[3, 6]).is_some(), "two zones are left for three copies");
     let one_zone = epoch(1, (1..=4).map(|number| node(number, "a")).collect());
-    let wish = Wish { join: Vec::new(), states: states(&[1], NodeState::Leaving) };
-    assert_eq!(plan(&one_zone, &wish).expect("possible").loses, None, "it never survived that");
+    let options = Options { join: Vec::new(), states: states(&[1], NodeState::Leaving) };
+    assert_eq!(plan(&one_zone, &options).expect("possible").loses, None, "it never survived that");
 }
 
 #[test]
 fn golden_bytes_of_moves() {
     let three = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
-    let next = begin(&three, &Wish { join: vec![node(4, "a")], states: Vec::new() }, author()).expect("possible");
+    let next = begin(&three, &Options { join: vec![node(4, "a")], states: Vec::new() }, author()).expect("possible");
     let hex: String = next.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     let tail = hex.len() - 2 * (1 + 8 + 2 + 2 * 5);
     insta::assert_snapshot!(hex[tail..], @"010000000000000002000200000000030002010003");
@@ -181,9 +181,9 @@ proptest! {
             1 => Some((node.id, NodeState::Draining)),
             _ => None,
         });
-        let wish = Wish { join: made(100, &after), states: states.collect() };
-        let Ok(planned) = plan(&first, &wish) else { return Ok(()) };
-        let next = begin(&first, &wish, author()).expect("what can be planned can begin");
+        let options = Options { join: made(100, &after), states: states.collect() };
+        let Ok(planned) = plan(&first, &options) else { return Ok(()) };
+        let next = begin(&first, &options, author()).expect("what can be planned can begin");
         check_step(&first, &next);
         let mut turns = order.iter().cycle();
         let (last, moved) = complete(next, |count| turns.next().map_or(0, |index| index.index(count)));
@@ -193,14 +193,14 @@ proptest! {
             let active = ring.nodes().iter().filter(|node| node.state == NodeState::Active);
             active.map(|node| node.zone.clone()).collect::<BTreeSet<_>>().len()
         };
-        if zones(&first) == 3 && zones(&last) == 3 && wish.join.iter().all(|node| node.zone.as_str() != "d") {
+        if zones(&first) == 3 && zones(&last) == 3 && options.join.iter().all(|node| node.zone.as_str() != "d") {
             prop_assert_eq!(moved, planned.moves);
             for (node, (_, planned)) in &planned.partitions {
                 prop_assert_eq!(last.partitions_of(*node).count(), *planned);
             }
         }
         prop_assert!(moved <= planned.moves + planned.moves / 4 + 2, "{} planned, {} made", planned.moves, moved);
-        let leaves = |node: &RingNode| wish.states.contains(&(node.id, NodeState::Leaving));
+        let leaves = |node: &RingNode| options.states.contains(&(node.id, NodeState::Leaving));
         prop_assert!(!last.nodes().iter().any(leaves));
     }
 }

@@ -20,7 +20,7 @@ use crate::register::get::{self, Get};
 use crate::register::put::{self, Put};
 use crate::register::replicas::{Ask, Asked, Event, Moving, ReplicaIndex, Send};
 use crate::ring::epoch::{NodeState, RingNode};
-use crate::ring::rebalance::{self, Wish};
+use crate::ring::rebalance::{self, Options};
 use crate::ring::replacement::{self, Author, replace};
 use crate::ring::samples::{epoch, node};
 use crate::stamp::Stamp;
@@ -131,10 +131,10 @@ fn epochs(story: Story) -> Vec<Arc<RingEpoch>> {
     let first = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
     let author = || Author { name: "b2".parse().expect("a name"), at_micros: 7 };
     let newcomer = |number| RingNode { id: id(NEWCOMER), ..node(number, "a") };
-    let wish = || Wish { join: vec![newcomer(4)], states: vec![(id(LOST), NodeState::Leaving)] };
+    let options = || Options { join: vec![newcomer(4)], states: vec![(id(LOST), NodeState::Leaving)] };
     let second = match story {
         Story::Replaced => replace(&first, id(LOST), newcomer(1), author()),
-        Story::Moved | Story::BrokenOff => rebalance::begin(&first, &wish(), author()),
+        Story::Moved | Story::BrokenOff => rebalance::begin(&first, &options(), author()),
     };
     let second = second.expect("possible");
     let third = match story {

@@ -69,10 +69,10 @@ fn progress_round_trips() {
 #[test]
 fn what_is_left_of_a_partition_goes_before_it_comes_back() {
     use crate::ring::epoch::NodeState;
-    use crate::ring::rebalance::{Wish, arrived, begin, hold};
+    use crate::ring::rebalance::{Options, arrived, begin, hold};
     let author = || Author { name: "b2".parse().expect("a name"), at_micros: 7 };
     let first = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
-    let joining = Wish { join: vec![node(4, "a")], ..Wish::default() };
+    let joining = Options { join: vec![node(4, "a")], ..Options::default() };
     let moving = begin(&first, &joining, author()).expect("possible");
     let all: Vec<PartitionId> = moving.moving_to(id(4)).collect();
     assert!(!all.is_empty());
@@ -87,10 +87,10 @@ fn what_is_left_of_a_partition_goes_before_it_comes_back() {
     check(Some(&moving), &rest, 4, &[]);
     // Broken off and begun again: others answered for these partitions in between.
     let held = hold(&moving, author()).expect("possible");
-    let again = begin(&held, &Wish::default(), author()).expect("possible");
+    let again = begin(&held, &Options::default(), author()).expect("possible");
     check(Some(&moving), &again, 4, &all);
     // A node that was away while its partitions were elsewhere.
-    let leaving = Wish { states: vec![(id(1), NodeState::Draining)], ..Wish::default() };
+    let leaving = Options { states: vec![(id(1), NodeState::Draining)], ..Options::default() };
     let emptying = begin(&rest, &leaving, author()).expect("possible");
     check(Some(&rest), &emptying, 1, &[]);
 }

@@ -23,7 +23,7 @@ use crate::id::NodeId;
 use crate::key::Key;
 use crate::membership::MonotonicTime;
 use crate::ring::epoch::{NodeState, RingEpoch};
-use crate::ring::rebalance::{self, Wish};
+use crate::ring::rebalance::{self, Options};
 use crate::ring::replacement::Author;
 use crate::ring::samples::{epoch, node};
 use crate::stamp::Stamp;
@@ -119,8 +119,8 @@ fn key(name: &str) -> Key {
 fn epochs() -> Vec<Arc<RingEpoch>> {
     let first = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
     let author = || Author { name: "b2".parse().expect("a name"), at_micros: 7 };
-    let wish = Wish { join: vec![node(4, "a")], states: vec![(id(0), NodeState::Leaving)] };
-    let second = rebalance::begin(&first, &wish, author()).expect("possible");
+    let options = Options { join: vec![node(4, "a")], states: vec![(id(0), NodeState::Leaving)] };
+    let second = rebalance::begin(&first, &options, author()).expect("possible");
     let third = rebalance::arrived(&second, id(3), author()).expect("possible");
     [first, second, third].map(Arc::new).into()
 }

@@ -57,14 +57,14 @@ impl Engine<'_> {
     pub(super) const fn timeout(&self) -> Duration {
         match self {
             Self::Sdk { timeout, .. } => *timeout,
-            Self::Terraform(wish) => wish.timeout,
+            Self::Terraform(options) => options.timeout,
         }
     }
 
     /// Makes the network of `target`; instances outside the scope keep their type and image.
     pub(super) async fn apply(&self, session: &Session, target: &Target, scope: Scope<'_>) -> Result<(), CommandError> {
         let program = match self {
-            Self::Terraform(wish) => return Box::pin(terraform::stage(session, target, wish, scope)).await,
+            Self::Terraform(options) => return Box::pin(terraform::stage(session, target, options, scope)).await,
             Self::Sdk { program, .. } => *program,
         };
         let connected = target.connect(session, program).await?;
