@@ -1,4 +1,6 @@
 //! The load balancer with its certificate, listeners and targets.
+//!
+//! Listeners, rules and targets are recognised by what they say. The health of a target is not part of it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! What filters packets: security groups and network ACLs.
+//!
+//! Rules and entries are rows here, as the cloud writes them. Which packets they let pass is judged in `verify`.
 
 use std::fmt;
 

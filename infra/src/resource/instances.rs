@@ -1,4 +1,6 @@
 //! Instances and their disks.
+//!
+//! A volume holds data, so no difference replaces one. What an instance does at its start is written in `user_data`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,4 +1,6 @@
 //! The network itself: addresses, subnets, gateways and routes.
+//!
+//! Routes and associations are recognised by what they say. Which addresses a cluster gets is decided in `network`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! What serves the cluster beside its network: flow logs, identities, artifacts and secrets.
+//!
+//! No specification holds the bytes of a secret or of an artifact: the provider is given those apart from a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,6 @@
 //! Makes the module `by_kind` of the table in `mod.rs`: each verb, sent to the file that knows the kind.
+//!
+//! The matches are exhaustive, so a kind without a row does not compile. Nothing here calls AWS itself.
 
 /// A row of `kinds`: the kind, its file, in brackets what `create` and `configure` of that file take besides what all
 /// take, and `dry_runs` if it has those. A row of `queries`: a file, and the kinds that its `observe` returns.

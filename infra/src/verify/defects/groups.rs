@@ -1,4 +1,6 @@
 //! What can be wrong with security groups.
+//!
+//! A variant carries the rules that its advice names. Whether packets pass is decided in `checks::sg_rules`.
 
 use super::{Defect, list};
 use crate::network::{Group, Network, Other, Packets, Rule};

@@ -1,4 +1,6 @@
 //! What can be wrong with a cluster of one machine.
+//!
+//! Some variants only say that an answer is missing. Sockets and probes are judged in `local`.
 
 use std::net::SocketAddrV4;
 

@@ -1,4 +1,6 @@
 //! What can be wrong with the network's places and routes, with its ACLs, and with whole paths.
+//!
+//! Each of the three has a type of its own. Severity and witness are left to the checks.
 
 use ipnet::{IpNet, Ipv4Net};
 use packets::Packet;

@@ -1,4 +1,6 @@
 //! What can be wrong with a resource of any kind: short enough for a line, without the texts of whole policies.
+//!
+//! What is reported, and what is left out as the effect of something else, is decided in `checks::drift`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
