@@ -85,8 +85,7 @@ fn now(drift: &Plan, group: &str, desired: &SecurityGroupRule) -> Vec<String> {
 fn packets(rule: &SecurityGroupRule) -> String {
     let protocol = if rule.protocol == "-1" { "everything" } else { &rule.protocol };
     match rule.ports {
-        Some(ports) if ports.from == ports.to => format!("{protocol} {}", ports.from),
-        Some(ports) => format!("{protocol} {}-{}", ports.from, ports.to),
+        Some(ports) => format!("{protocol} {ports}"),
         None => protocol.to_owned(),
     }
 }

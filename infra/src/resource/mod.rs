@@ -89,7 +89,7 @@ impl Reference {
     }
 
     /// Its role, or the id of what is not the cluster's.
-    pub(crate) fn role_or_id(&self) -> &str {
+    fn role_or_id(&self) -> &str {
         match self {
             Self::Key(key) => &key.role,
             Self::Id(id) => id,

@@ -49,7 +49,7 @@ impl Explanation {
         Finding {
             id: self.id.to_owned(),
             severity: self.severity,
-            status: Status::Fail,
+            status: if defect.is_unknown() { Status::Unknown } else { Status::Fail },
             summary: defect.to_string(),
             resource,
             witness: None,

@@ -136,7 +136,7 @@ fn unseen(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let finding = |(action, reason, refused): (&str, &str, bool)| {
         let unknown = if refused { Unknown::Refused { action, reason } } else { Unknown::NotYet { reason } };
         let resource = Subject { kind: None, id: action.to_owned(), name: String::new() };
-        Finding { status: Status::Unknown, ..check.finding(resource, &[format!("unseen/{action}")], &unknown) }
+        check.finding(resource, &[format!("unseen/{action}")], &unknown)
     };
     kinds.chain(queries).map(finding).collect()
 }

@@ -52,14 +52,12 @@ fn dangling(found: &[Found]) -> BTreeSet<Hidden> {
     let there: BTreeSet<(Kind, &str)> = found.iter().map(|one| (one.kind(), one.id.as_str())).collect();
     let mut dangling = BTreeSet::new();
     for one in found.iter().filter(|one| holds(one)) {
-        // The copy is not needed; the references are.
-        let _same = one.spec.translated(&mut |kind, reference| {
+        for (kind, reference) in one.spec.links() {
             let id = reference.to_string();
             if is_held(kind) && !id.is_empty() && !there.contains(&(kind, id.as_str())) {
                 dangling.insert((kind, id));
             }
-            reference.clone()
-        });
+        }
     }
     dangling
 }

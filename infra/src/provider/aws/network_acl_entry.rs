@@ -79,8 +79,7 @@ fn protocol(reported: &str) -> &str {
 }
 
 fn id_of(acl: &str, spec: &NetworkAclEntry) -> String {
-    let direction = if spec.direction == Direction::Out { "out" } else { "in" };
-    format!("{acl}/{direction}/{}", spec.number)
+    format!("{acl}/{}/{}", spec.direction, spec.number)
 }
 
 /// List, whether outgoing, and number of an id; none if it is not one.

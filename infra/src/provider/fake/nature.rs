@@ -40,10 +40,7 @@ pub(super) const fn remembers_tokens(kind: Kind) -> bool {
 pub(super) fn id(name: &str, spec: &Spec, count: u64) -> String {
     match spec {
         Spec::Route(route) => format!("{}/{}", route.table, route.destination),
-        Spec::NetworkAclEntry(entry) => {
-            let direction = if entry.direction == Direction::In { "in" } else { "out" };
-            format!("{}/{direction}/{}", entry.acl, entry.number)
-        }
+        Spec::NetworkAclEntry(entry) => format!("{}/{}/{}", entry.acl, entry.direction, entry.number),
         Spec::Object(object) => format!("{}/{}", object.bucket, object.path),
         Spec::TargetRegistration(one) => format!("{}/{}/{}", one.target_group, one.instance, one.port),
         Spec::VolumeAttachment(one) => format!("{}/{}", one.volume, one.instance),

@@ -73,6 +73,10 @@ pub(in crate::verify) struct Revoke<'a> {
 }
 
 impl Defect for GroupDefect<'_> {
+    fn is_unknown(&self) -> bool {
+        matches!(self, Self::Unreadable { .. })
+    }
+
     fn intended(&self) -> Option<String> {
         match self {
             Self::OpenToInternet { ports, intent, .. } | Self::OpenFrom { ports, intent, .. } => {

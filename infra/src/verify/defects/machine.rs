@@ -35,9 +35,8 @@ pub(in crate::verify) enum MachineDefect<'a> {
     StateUnknown { node: &'a str, why: &'a str },
 }
 
-impl MachineDefect<'_> {
-    /// Whether it is only the want of an answer.
-    pub(in crate::verify) const fn is_unknown(&self) -> bool {
+impl Defect for MachineDefect<'_> {
+    fn is_unknown(&self) -> bool {
         matches!(
             self,
             Self::SocketsUnknown { .. }
@@ -47,9 +46,7 @@ impl MachineDefect<'_> {
                 | Self::StateUnknown { .. }
         )
     }
-}
 
-impl Defect for MachineDefect<'_> {
     fn fix(&self) -> Option<String> {
         let fix = "run it on Linux, with /proc, in the network namespace of the nodes";
         matches!(self, Self::SocketsUnknown { .. }).then(|| fix.to_owned())

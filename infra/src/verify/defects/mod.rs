@@ -17,6 +17,11 @@ pub(super) use resources::ResourceDefect;
 
 /// Something that is not as intended. It displays as the summary of its finding.
 pub(super) trait Defect: fmt::Display {
+    /// Whether it is only the want of an answer.
+    fn is_unknown(&self) -> bool {
+        false
+    }
+
     /// What was intended, where the title of its check says too little.
     fn intended(&self) -> Option<String> {
         None
@@ -38,6 +43,10 @@ pub(super) enum Unknown<'a> {
 }
 
 impl Defect for Unknown<'_> {
+    fn is_unknown(&self) -> bool {
+        true
+    }
+
     fn fix(&self) -> Option<String> {
         Some(match self {
             Self::Refused { action, .. } => format!("allow {action}, then verify again"),

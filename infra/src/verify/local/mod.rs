@@ -206,8 +206,7 @@ fn run(check: &LocalCheck, machine: &Machine) -> (Outcome, Vec<Finding>) {
 /// A finding about a node or an address.
 fn finding(reported: &Explanation, subject: &str, defect: &MachineDefect<'_>) -> Finding {
     let resource = Subject { kind: None, id: subject.to_owned(), name: String::new() };
-    let status = if defect.is_unknown() { Status::Unknown } else { Status::Fail };
-    Finding { status, ..reported.finding(resource, &[subject], defect) }
+    reported.finding(resource, &[subject], defect)
 }
 
 impl Socket {

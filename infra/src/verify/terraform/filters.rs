@@ -230,8 +230,7 @@ fn entry<'a>(
         },
         cidr: cidr.to_owned(),
     };
-    let way = direction;
-    reader.add_content(format!("{acl}/{way}/{place}"), Spec::NetworkAclEntry(spec), inline);
+    reader.add_content(format!("{acl}/{direction}/{place}"), Spec::NetworkAclEntry(spec), inline);
 }
 
 fn list_protocol(reported: &str) -> &str {

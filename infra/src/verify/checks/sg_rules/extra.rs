@@ -12,7 +12,7 @@ use crate::network::Group;
 use crate::resource::{Direction, Key, Peer};
 use crate::verify::check::{Check, Context, Memo};
 use crate::verify::defects::{GroupDefect, Intent, Revoke};
-use crate::verify::finding::{Finding, Severity, Status};
+use crate::verify::finding::{Finding, Severity};
 use crate::verify::layers::groups::{Form, GroupRule, PeerIs, Unit};
 use packets::{Block, ICMP, ICMP_V6, PacketSet, TCP, UDP, everywhere};
 
@@ -248,7 +248,7 @@ fn unreadable(check: &Check, context: &Context<'_>) -> Vec<Finding> {
                     &[thing],
                     &GroupDefect::Unreadable { group, direction, reason },
                 );
-                findings.push(Finding { status: Status::Unknown, because: vec![rule.id.to_owned()], ..finding });
+                findings.push(Finding { because: vec![rule.id.to_owned()], ..finding });
             }
         }
     }
