@@ -168,13 +168,13 @@ fn serve(mut config: Config) -> ExitCode {
 
 /// Leaves file descriptors to peers and store, whatever clients do, and says how many connections that allows.
 fn provide_descriptors(config: &mut Config) {
-    let wanted = config.limits.max_connections;
-    let found = descriptors::provide(wanted);
+    let desired = config.limits.max_connections;
+    let found = descriptors::provide(desired);
     config.limits.max_connections = found.clients;
-    if found.clients < wanted {
+    if found.clients < desired {
         tracing::warn!(
             limit = found.limit,
-            wanted,
+            desired,
             allowed = found.clients,
             "this process may open few files, so fewer clients may connect at once; raise its limit (ulimit -Hn, LimitNOFILE)"
         );
@@ -233,7 +233,7 @@ fn log_filter(text: &str) -> Result<Targets, ParseError> {
     if directives.is_empty() { Ok(Targets::new().with_default(LevelFilter::ERROR)) } else { directives.parse() }
 }
 
-/// A panic is told like all else: the usual way would wait for whoever reads standard error.
+/// A panic is reported like all else: the usual way would wait for whoever reads standard error.
 fn log_panics(log: &Log) {
     let log = log.clone();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,8 +1,8 @@
 //! Wires a node together: what is opened in which order, what runs, and how it all ends.
 //!
 //! Start: signals, store, identity, credentials, addresses, then gossip, node, peer server; so that a port that is taken or a
-//! file that is wrong is told before anyone hears of this node. The API's port opens last, once the node can carry out
-//! what it is asked. How it ends is told in `stop`; then the store is flushed and closed.
+//! file that is wrong is reported before anyone hears of this node. The API's port opens last, once the node can carry
+//! out what it is asked. How it ends is described in `stop`; then the store is flushed and closed.
 
 use std::io;
 use std::net::SocketAddr;
@@ -91,7 +91,7 @@ pub enum Error {
     #[error(transparent)]
     Gossip(OutOfRange),
     /// The version of this program.
-    #[error("the version of this program cannot be told to others")]
+    #[error("the version of this program cannot be advertised to others")]
     Release(#[source] ReleaseError),
     /// The ring in the store.
     #[error(transparent)]

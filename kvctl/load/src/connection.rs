@@ -1,6 +1,6 @@
 //! One keep-alive HTTP/1.1 connection over TLS: one request at a time, as cheap as hyper makes it.
 //!
-//! No pool, no redirects, no retries: what fails is told, and the caller decides. The connection's own work is done
+//! No pool, no redirects, no retries: what fails is reported, and the caller decides. The connection's own work is done
 //! by whoever waits for an answer, so that no task is spawned.
 
 use std::net::{SocketAddr, ToSocketAddrs};

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn two_looks_give_what_happened_between_them() {
+    fn two_observations_give_what_happened_between_them() {
         let check = |before: &Counted, after: &Counted, requests: u64, failed: u64, millis: u64| {
             let traffic = after.since(before);
             let shown = Traffic { p99: (traffic.p99 * 1000.0).round(), ..traffic };

@@ -52,7 +52,7 @@ pub(crate) struct Run {
 
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The plan and what went well fill pages; what matters is told at the end.
+        // The plan and what went well fill pages; what matters is reported at the end.
         let reported =
             |line: &&str| !line.starts_with("  create") && !line.starts_with("  delete") && !line.contains('✔');
         let stderr: Vec<&str> = self.stderr.lines().filter(reported).collect();

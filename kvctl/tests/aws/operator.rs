@@ -177,7 +177,7 @@ fn tokens_certificates_and_logs_of_nodes_in_aws() {
     // The parts are no resources of their own: nothing differs.
     bed.kvctl("cluster plan").exits(0);
 
-    // What could not be brought is told, and brought by the next `up`.
+    // What could not be brought is reported, and brought by the next `up`.
     bed.client().set(&json!({ "denied": ["ssm:SendCommand"] }));
     let run = bed.kvctl("token revoke app999");
     run.exits(14);

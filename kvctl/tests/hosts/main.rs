@@ -38,7 +38,7 @@ fn the_playbooks_from_bare_machines_and_back() {
     steps::bootstrap(&cluster);
     steps::files_are_as_in_aws(&cluster);
     steps::a_second_run_changes_nothing(&cluster);
-    steps::the_firewall_keeps_strangers_out(&cluster);
+    steps::the_firewall_keeps_others_out(&cluster);
     steps::prometheus_sees_the_nodes(&cluster);
     steps::a_power_cut_is_survived(&mut cluster);
     steps::a_new_certificate_needs_no_restart(&cluster);

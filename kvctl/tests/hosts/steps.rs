@@ -87,7 +87,7 @@ pub(crate) fn a_second_run_changes_nothing(cluster: &Cluster) {
     assert_eq!(processes(), before);
 }
 
-pub(crate) fn the_firewall_keeps_strangers_out(cluster: &Cluster) {
+pub(crate) fn the_firewall_keeps_others_out(cluster: &Cluster) {
     let dial = |port: u16| format!("timeout 3 bash -c 'exec 3<>/dev/tcp/{}/{port}'", NODES[0][2]);
     let from_outside = |port: u16| cluster.lab.attempt_inside(&["sh", "-c", &dial(port)]);
     // The operator's side is a client here: the API and ssh are open to it, and nothing else.

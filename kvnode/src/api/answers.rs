@@ -155,9 +155,9 @@ mod tests {
         assert_eq!((all.count(), outbox.unsent(), &*first), (60, 60, &[b'v'; 10][..]));
         assert_eq!(outbox.admit(answer(41)).err(), Some(NoRoom::Anywhere));
         assert_eq!((all.count(), outbox.unsent()), (60, 60));
-        let told = outbox.pass(answer(41));
+        let reported = outbox.pass(answer(41));
         assert!(!outbox.is_open());
-        drop((first, told));
+        drop((first, reported));
         assert_eq!((all.count(), outbox.unsent(), outbox.is_open()), (0, 0, true));
     }
 

@@ -1,8 +1,8 @@
 //! `GET /v1/kv?watch`: what changes under a prefix, as server-sent events.
 //!
 //! Each change is an event `put` or `delete` with the form of a listed key, made once for all watchers. Its `id` is where a
-//! client can go on, at any node: it comes back as `Last-Event-ID`, or as `cursor`. What is told, and in which order, is
-//! decided behind [`NodeService`]; how it leaves this node, in `outgoing`.
+//! client can go on, at any node: it comes back as `Last-Event-ID`, or as `cursor`. What is reported, and in which
+//! order, is decided behind [`NodeService`]; how it leaves this node, in `outgoing`.
 
 use std::sync::Arc;
 

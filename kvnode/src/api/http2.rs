@@ -62,7 +62,7 @@ where
                 let (request, reply) = accepted?;
                 let waits = request.headers().contains_key(header::EXPECT).then(Arc::<AtomicBool>::default);
                 let left = length_of(request.headers());
-                let answering = call(request.map(|stream| Sent { stream, left, wanted: waits.clone() }));
+                let answering = call(request.map(|stream| Sent { stream, left, desired: waits.clone() }));
                 tasks.spawn_to_end("api stream", async move {
                     if let Err(error) = answer(answering, waits, reply).await {
                         tracing::debug!(%error, "an answer was not taken");
@@ -105,7 +105,7 @@ where
         if let Poll::Ready(answer) = answering.as_mut().poll(cx) {
             return Poll::Ready(Ok(answer));
         }
-        if waits.as_ref().is_some_and(|wanted| wanted.swap(false, Ordering::Relaxed)) {
+        if waits.as_ref().is_some_and(|desired| desired.swap(false, Ordering::Relaxed)) {
             let mut go_on = Response::new(());
             *go_on.status_mut() = StatusCode::CONTINUE;
             reply.send_informational(go_on)?;
@@ -171,7 +171,7 @@ pub(super) struct Sent {
     /// Announced bytes that are still to come.
     left: Option<u64>,
     /// Set once somebody waits for a body that its client holds back until then.
-    wanted: Option<Arc<AtomicBool>>,
+    desired: Option<Arc<AtomicBool>>,
 }
 
 fn length_of(headers: &HeaderMap) -> Option<u64> {
@@ -183,12 +183,12 @@ impl Body for Sent {
     type Error = h2::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        let Self { stream, left, wanted } = self.get_mut();
+        let Self { stream, left, desired } = self.get_mut();
         let polled = stream.poll_data(cx);
         if polled.is_pending()
-            && let Some(wanted) = wanted.take()
+            && let Some(desired) = desired.take()
         {
-            wanted.store(true, Ordering::Relaxed);
+            desired.store(true, Ordering::Relaxed);
         }
         polled.map(|data| {
             let taken = data?.and_then(|bytes| {

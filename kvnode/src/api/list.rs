@@ -25,7 +25,7 @@ use crate::metrics::Operation;
 use crate::node::operation::{ListQuery, Listed};
 use crate::node::service::NodeService;
 
-/// The parameter that says what is told of each key.
+/// The parameter that says what is reported of each key.
 const FORM: &str = "form";
 /// Longest part of a wrong value that is repeated in an error, in characters.
 const MAX_ECHO: usize = 64;
@@ -37,23 +37,23 @@ const MAX_ECHO: usize = 64;
      headers(("kv-epoch" = u64, description = "Ring epoch"))),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn list<S: NodeService>(api: &Api<S>, parts: &Parts, started: Instant) -> Result<Answer, Refused> {
-    let (told, wanted) = parameters(parts.uri.query())?;
-    if wanted.is_empty() {
+    let (reported, desired) = parameters(parts.uri.query())?;
+    if desired.is_empty() {
         return Ok(json(StatusCode::OK, &ListDocument { items: Vec::new(), next: None, hint: None }));
     }
     let _place = api.shared.enter_operation()?;
     let query = ListQuery {
-        start: wanted.start.into(),
-        end: wanted.end.into(),
-        limit: wanted.limit,
+        start: desired.start.into(),
+        end: desired.end.into(),
+        limit: desired.limit,
         // How long a value is, only the value tells.
-        with_values: told.values || told.details,
-        deadline: started + wanted.timeout,
+        with_values: reported.values || reported.details,
+        deadline: started + desired.timeout,
     };
     let listed = api.node.list(query).await.map_err(|failed| kv::failed_as(api, Operation::List, &failed))?;
     let epoch = listed.epoch.0;
-    let mut page = page(listed, told);
-    if page.items.is_empty() && page.next.is_none() && wanted.plus {
+    let mut page = page(listed, reported);
+    if page.items.is_empty() && page.next.is_none() && desired.plus {
         page.hint = Some("a + in the query is a plus sign; a space is %20".to_owned());
     }
     let mut answer = json(StatusCode::OK, &page);
@@ -61,26 +61,26 @@ pub(super) async fn list<S: NodeService>(api: &Api<S>, parts: &Parts, started: I
     Ok(answer)
 }
 
-/// Reads the query of a listing: what is told of each key, and which keys.
-pub(super) fn parameters(query: Option<&str>) -> Result<(Told, ListParameters), QueryError> {
-    let (form, query) = Told::by_form(query.unwrap_or_default())?;
-    let wanted = ListParameters::parse(Some(&query))?;
-    Ok((Told { values: form.values || wanted.values, ..form }, wanted))
+/// Reads the query of a listing: what is reported of each key, and which keys.
+pub(super) fn parameters(query: Option<&str>) -> Result<(Reported, ListParameters), QueryError> {
+    let (form, query) = Reported::by_form(query.unwrap_or_default())?;
+    let desired = ListParameters::parse(Some(&query))?;
+    Ok((Reported { values: form.values || desired.values, ..form }, desired))
 }
 
-/// What is told of a key besides its ETag and when it ends.
+/// What is reported of a key besides its ETag and when it ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Told {
+pub(super) struct Reported {
     /// Size, type and coding of the value.
     details: bool,
     /// The value, with type and coding.
     values: bool,
 }
 
-impl Told {
+impl Reported {
     /// Reads the parameter `form` and gives the others back, which `query` knows.
     fn by_form(query: &str) -> Result<(Self, String), QueryError> {
-        let (mut told, mut others) = (None, Vec::new());
+        let (mut reported, mut others) = (None, Vec::new());
         for pair in query.split('&') {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if name != FORM {
@@ -95,41 +95,41 @@ impl Told {
                     return Err(QueryError::Value { name: FORM, value, expected: "details or records" });
                 }
             };
-            if told.replace(read).is_some() {
+            if reported.replace(read).is_some() {
                 return Err(QueryError::Duplicate { name: FORM });
             }
         }
-        Ok((told.unwrap_or_default(), others.join("&")))
+        Ok((reported.unwrap_or_default(), others.join("&")))
     }
 }
 
-fn page(listed: Listed, told: Told) -> ListDocument {
+fn page(listed: Listed, reported: Reported) -> ListDocument {
     let (mut items, mut next, mut value_bytes) = (Vec::with_capacity(listed.items.len()), listed.next, 0);
     for (key, record) in listed.items {
-        let length = if told.values { record.value_bytes() } else { 0 };
+        let length = if reported.values { record.value_bytes() } else { 0 };
         if !items.is_empty() && value_bytes + length > MAX_ANSWER_VALUE_BYTES {
             next = Some(key.to_bytes());
             break;
         }
         value_bytes += length;
-        items.extend(item(&key, record, told));
+        items.extend(item(&key, record, reported));
     }
     ListDocument { items, next: next.map(|key: Bytes| encode_cursor(&key)), hint: None }
 }
 
-fn item(key: &Key, record: Record, told: Told) -> Option<ListItem> {
+fn item(key: &Key, record: Record, reported: Reported) -> Option<ListItem> {
     let Content::Value(value) = record.content else {
         return None;
     };
-    let kind = value.content_type.as_deref().filter(|_| told.details || told.values).map(media::split);
+    let kind = value.content_type.as_deref().filter(|_| reported.details || reported.values).map(media::split);
     Some(ListItem {
         key: key_text::encode(key.as_bytes()),
         text: std::str::from_utf8(key.as_bytes()).ok().map(str::to_owned),
         etag: kv::etag_of(record.stamp),
-        value: told.values.then(|| STANDARD.encode(&value.bytes)),
+        value: reported.values.then(|| STANDARD.encode(&value.bytes)),
         content_type: kind.map(|(content_type, _)| content_type.to_owned()),
         content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
-        size: told.details.then_some(value.bytes.len() as u64),
+        size: reported.details.then_some(value.bytes.len() as u64),
         expires_at: value.expires_at.and_then(times::moment),
     })
 }
@@ -144,8 +144,8 @@ mod tests {
     #[test]
     fn the_form_is_read_and_the_rest_left_to_others() {
         fn check(query: &str, expected: Result<(bool, bool, &str), &str>) {
-            let read = Told::by_form(query);
-            let read = read.as_ref().map(|(told, others)| (told.details, told.values, others.as_str()));
+            let read = Reported::by_form(query);
+            let read = read.as_ref().map(|(reported, others)| (reported.details, reported.values, others.as_str()));
             assert_eq!(read.map_err(ToString::to_string), expected.map_err(str::to_owned), "{query}");
         }
         check("", Ok((false, false, "")));
@@ -158,23 +158,23 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_told_with_all_that_is_stored() {
-        fn check(told: Told, expected: &str) {
+    fn a_record_is_reported_with_all_that_is_stored() {
+        fn check(reported: Reported, expected: &str) {
             let content_type = Some("t/x; kv-content-encoding=\"gzip\"".into());
             let value =
                 Value { bytes: Bytes::from_static(b"zip"), content_type, expires_at: Some(1_700_000_000_000_042) };
             let record = Record { stamp: Stamp { time: 1, writer: 10, rmw: 0 }, content: Content::Value(value) };
             let items = vec![(Key::parse(b"\xff".to_vec()).expect("a key"), record)];
-            let page = page(Listed { items, next: None, epoch: EpochNumber(1) }, told);
+            let page = page(Listed { items, next: None, epoch: EpochNumber(1) }, reported);
             let start = r#"{"key":"%FF","etag":"\"1-a-0\"""#;
             let end = r#","expires_at":"2023-11-14T22:13:20.000042Z"}"#;
             let text = serde_json::to_string(&page.items[0]).expect("JSON");
             assert_eq!(text, format!("{start}{expected}{end}"));
         }
         let kind = r#""content_type":"t/x","content_encoding":"gzip""#;
-        check(Told::default(), "");
-        check(Told { details: true, values: false }, &format!(r#",{kind},"size":3"#));
-        check(Told { details: false, values: true }, &format!(r#","value":"emlw",{kind}"#));
-        check(Told { details: true, values: true }, &format!(r#","value":"emlw",{kind},"size":3"#));
+        check(Reported::default(), "");
+        check(Reported { details: true, values: false }, &format!(r#",{kind},"size":3"#));
+        check(Reported { details: false, values: true }, &format!(r#","value":"emlw",{kind}"#));
+        check(Reported { details: true, values: true }, &format!(r#","value":"emlw",{kind},"size":3"#));
     }
 }

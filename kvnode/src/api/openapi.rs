@@ -60,7 +60,7 @@ enum Level {
     All,
 }
 
-/// What is told of each listed key besides its ETag and when it ends.
+/// What is reported of each listed key besides its ETag and when it ends.
 #[derive(ToSchema)]
 #[schema(rename_all = "lowercase")]
 #[expect(dead_code, reason = "only its derived description is used")]
@@ -141,7 +141,7 @@ pub(super) struct ListKeys {
     watch: Option<bool>,
     /// `false`: with `watch`, no values that there are already
     present: Option<bool>,
-    /// What else is told of each key; `records` comes with up to 1000 values
+    /// What else is reported of each key; `records` comes with up to 1000 values
     #[param(inline)]
     form: Option<Form>,
     /// Longest time, `100ms` to `30s`; 2 s if absent. Less is taken, down to `1ms`, and mostly too little

@@ -195,7 +195,7 @@ impl<S: NodeService> Api<S> {
             Action::Page => ui::file(parts.uri.path(), ui::Server::Node).ok_or_else(Refused::no_such_resource),
             Action::Get | Action::List | Action::Put | Action::Delete => Err(Refused::no_such_resource()),
         }?;
-        // Views may be refused for want of room. What was done has to be told, and probes are a few bytes.
+        // Views may be refused for want of room. What was done has to be reported, and probes are a few bytes.
         if matches!(action.operation(), Operation::View) {
             return outbox.admit(answer).map_err(|_| self.shared.unread());
         }

@@ -1,6 +1,6 @@
 //! Says which requests were slow: one line a second at most, with the number of those that got none.
 //!
-//! A node in trouble is slow for everyone; a line for each would bury the cause. Keys and values are not told.
+//! A node in trouble is slow for everyone; a line for each would bury the cause. Keys and values are not reported.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ impl SlowLog {
         tracing::warn!(operation, status, milliseconds, client, request_id, traceparent, others, "slow request");
     }
 
-    /// How many were not told since the last line; none if it is too early for another.
+    /// How many were not reported since the last line; none if it is too early for another.
     fn may_say(&self, now: Instant) -> Option<u64> {
         let now = u64::try_from(now.saturating_duration_since(self.begun).as_millis()).unwrap_or(u64::MAX);
         let quiet_until = self.quiet_until.load(Ordering::Relaxed);

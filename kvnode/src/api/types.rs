@@ -98,7 +98,7 @@ pub struct ThisNode {
     /// Clients' requests on keys in hand: gets, puts, deletes, listings and batches; not views or probes.
     #[serde(default)]
     pub requests_in_flight: u64,
-    /// Wall clocks of this node and of the peers that told theirs, by the name (or id) of the node.
+    /// Wall clocks of this node and of the peers that reported theirs, by the name (or id) of the node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clocks: BTreeMap<String, ClockDocument>,
     /// What became of its earlier store, if that was put aside: the node is alive, holds no data and has no vote.

@@ -1,8 +1,8 @@
 //! Watches one connection for signs of life, without a clock on the path of a request.
 //!
 //! Requests and reads leave marks in [`Activity`]; every few seconds [`Watch::look`] compares them with the marks of
-//! the look before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_LOOKS`] looks, no
-//! request at all ends it after [`IDLE_LOOKS`]. hyper's own header timeout is not used: it counts idle time
+//! the look before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_CHECKS`] looks, no
+//! request at all ends it after [`IDLE_CHECKS`]. hyper's own header timeout is not used: it counts idle time
 //! between requests too, and makes a timer for each.
 
 use std::io;
@@ -14,11 +14,11 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Looks that a head may take to arrive: 10 to 15 s at a look every 5 s.
-pub(super) const HEAD_LOOKS: u32 = 2;
+pub(super) const HEAD_CHECKS: u32 = 2;
 /// Looks without a request after which a connection ends: 5 minutes at a look every 5 s.
-pub(super) const IDLE_LOOKS: u32 = 60;
+pub(super) const IDLE_CHECKS: u32 = 60;
 /// Looks during which a client that has answers to read takes next to nothing: 1 minute at a look every 5 s.
-pub(super) const UNREAD_LOOKS: u32 = 12;
+pub(super) const UNREAD_CHECKS: u32 = 12;
 /// Bytes between two looks that are next to nothing: pings, not answers.
 const NEXT_TO_NOTHING: u64 = 1024;
 
@@ -118,7 +118,7 @@ impl Watch {
         let stalls = unsent > 0 && written - self.written < NEXT_TO_NOTHING;
         self.unread = if stalls { self.unread + 1 } else { 0 };
         self.written = written;
-        self.unread >= UNREAD_LOOKS
+        self.unread >= UNREAD_CHECKS
     }
 
     /// Judges a connection by its marks now.
@@ -129,9 +129,9 @@ impl Watch {
         match self.unchanged {
             // An operation ends by its own deadline.
             _ if busy => Verdict::Keep,
-            HEAD_LOOKS.. if now.partial => Verdict::Close("the head of a request took too long"),
-            IDLE_LOOKS => Verdict::Finish,
-            looks if looks > IDLE_LOOKS => Verdict::Close("it was idle and did not end when asked"),
+            HEAD_CHECKS.. if now.partial => Verdict::Close("the head of a request took too long"),
+            IDLE_CHECKS => Verdict::Finish,
+            looks if looks > IDLE_CHECKS => Verdict::Close("it was idle and did not end when asked"),
             _ => Verdict::Keep,
         }
     }
@@ -205,25 +205,25 @@ mod tests {
     use super::*;
 
     /// Looks at the same marks until the verdict is not to keep it.
-    fn check(marks: Marks, expected_looks: Option<u32>, expected: &str) {
+    fn check(marks: Marks, expected_observations: Option<u32>, expected: &str) {
         let mut watch = Watch::default();
         watch.look(Marks { begun: 99, ended: 99, partial: false });
         let verdicts = (0..200).map(|look| (look, watch.look(marks)));
         let first =
             verdicts.filter(|(_, verdict)| *verdict != Verdict::Keep).map(|(look, v)| (look, format!("{v:?}"))).next();
-        assert_eq!(first, expected_looks.map(|looks| (looks, expected.to_owned())));
+        assert_eq!(first, expected_observations.map(|looks| (looks, expected.to_owned())));
     }
 
     #[test]
     fn connections_end_when_they_stall() {
         let idle = Marks { begun: 7, ended: 7, partial: false };
-        check(idle, Some(IDLE_LOOKS), "Finish");
-        check(Marks { partial: true, ..idle }, Some(HEAD_LOOKS), "Close(\"the head of a request took too long\")");
+        check(idle, Some(IDLE_CHECKS), "Finish");
+        check(Marks { partial: true, ..idle }, Some(HEAD_CHECKS), "Close(\"the head of a request took too long\")");
         check(Marks { begun: 8, ..idle }, None, "");
     }
 
     #[test]
-    fn a_connection_is_idle_once_two_looks_saw_the_same() {
+    fn a_connection_is_idle_once_two_checks_saw_the_same() {
         let (mut watch, marks) = (Watch::default(), Marks { begun: 7, ended: 7, partial: false });
         let seen = [(); 3].map(|()| {
             watch.look(marks);
@@ -236,19 +236,19 @@ mod tests {
     #[test]
     fn a_stalled_connection_that_ignores_the_request_to_end_is_dropped() {
         let mut watch = Watch::default();
-        let verdicts: Vec<_> = (0..=IDLE_LOOKS).map(|_| watch.look(Marks::default())).collect();
-        assert_eq!(verdicts[IDLE_LOOKS as usize - 1], Verdict::Finish);
-        assert!(matches!(verdicts[IDLE_LOOKS as usize], Verdict::Close(_)));
+        let verdicts: Vec<_> = (0..=IDLE_CHECKS).map(|_| watch.look(Marks::default())).collect();
+        assert_eq!(verdicts[IDLE_CHECKS as usize - 1], Verdict::Finish);
+        assert!(matches!(verdicts[IDLE_CHECKS as usize], Verdict::Close(_)));
     }
 
     #[test]
     fn a_client_that_reads_slowly_is_kept_and_one_that_does_not_is_not() {
-        fn check(unsent: usize, each_look: u64, expected: Option<u64>) {
+        fn check(unsent: usize, each_observation: u64, expected: Option<u64>) {
             let mut watch = Watch::default();
-            let looks = 0..u64::from(UNREAD_LOOKS) * 3;
-            assert_eq!(looks.clone().find(|look| watch.is_unread(unsent, look * each_look)), expected);
+            let looks = 0..u64::from(UNREAD_CHECKS) * 3;
+            assert_eq!(looks.clone().find(|look| watch.is_unread(unsent, look * each_observation)), expected);
         }
-        check(1, 17, Some(u64::from(UNREAD_LOOKS) - 1));
+        check(1, 17, Some(u64::from(UNREAD_CHECKS) - 1));
         check(1, NEXT_TO_NOTHING, None);
         check(0, 0, None);
     }

@@ -1,7 +1,7 @@
 //! Keys as lines of JSON, each with all that is stored under it: what exports and backups are made of.
 //!
 //! The texts are those of the API, so that they go into a request as they are: keys percent-encoded, values base64. A
-//! line is ASCII whatever somebody stored. Fields that a later release adds are skipped, and told. Nothing here is
+//! line is ASCII whatever somebody stored. Fields that a later release adds are skipped, and reported. Nothing here is
 //! generic or asynchronous, so that it is optimised with this crate, for millions of lines.
 
 use std::collections::BTreeMap;

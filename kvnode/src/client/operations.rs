@@ -75,7 +75,7 @@ pub struct Receipt {
     pub epoch: u64,
 }
 
-/// What is told of listed keys besides their ETags and when they end. Release 0.1.0 knows none of these.
+/// What is reported of listed keys besides their ETags and when they end. Release 0.1.0 knows none of these.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// Size, type and coding of the value.
@@ -99,7 +99,7 @@ pub struct ListQuery {
     pub cursor: Option<String>,
     /// Whether values come along.
     pub values: bool,
-    /// What else is told of each key.
+    /// What else is reported of each key.
     pub form: Option<Form>,
     /// The server's time limit.
     pub timeout: Option<Duration>,

@@ -32,7 +32,7 @@ pub enum Event {
     Delete(ListItem),
     /// Something may have been missed: all values follow, and a key that is not among them has none.
     Reset,
-    /// All values have been told that there were.
+    /// All values that there were have been reported.
     Complete,
 }
 
@@ -191,12 +191,12 @@ mod tests {
         let mut read = Vec::new();
         while let Some(text) = take_event(&mut buffer) {
             let (id, event) = parse(&text);
-            let told = event.map(|event| match event {
+            let reported = event.map(|event| match event {
                 Ok(Event::Delete(item)) => format!("delete {} {}", item.key, item.etag),
                 Ok(event) => format!("{event:?}"),
                 Err(_) => "nonsense".to_owned(),
             });
-            read.push(format!("{} {}", id.unwrap_or_default(), told.unwrap_or_default()));
+            read.push(format!("{} {}", id.unwrap_or_default(), reported.unwrap_or_default()));
         }
         assert_eq!(read, [" ", "AQ ", " Reset", "Ag delete a \"1-2-0\"", " nonsense"]);
         assert_eq!(&buffer[..], b"event: pu");

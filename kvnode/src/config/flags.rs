@@ -75,13 +75,13 @@ pub struct RunFlags {
     /// Listen here for gossip, UDP [default: 127.0.0.1:7947]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     listen_gossip: Option<String>,
-    /// REST address told to others [default: --listen-api]
+    /// REST address advertised to others [default: --listen-api]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     advertise_api: Option<String>,
-    /// Peer address told to others [default: --listen-peer]
+    /// Peer address advertised to others [default: --listen-peer]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     advertise_peer: Option<String>,
-    /// Gossip address told to others [default: --listen-gossip]
+    /// Gossip address advertised to others [default: --listen-gossip]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     advertise_gossip: Option<String>,
     /// Peer address (TCP 7946) of a node to meet the cluster at; may be repeated; none: a node on its own

@@ -64,11 +64,11 @@ pub struct Addresses {
     pub listen_peer: SocketAddr,
     /// Gossip over UDP.
     pub listen_gossip: SocketAddr,
-    /// REST address told to others.
+    /// REST address advertised to others.
     pub advertise_api: SocketAddr,
-    /// Peer address told to others.
+    /// Peer address advertised to others.
     pub advertise_peer: SocketAddr,
-    /// Gossip address told to others.
+    /// Gossip address advertised to others.
     pub advertise_gossip: SocketAddr,
 }
 

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_thirty_days_are_told() {
+    fn the_last_thirty_days_are_reported() {
         let days =
             [-5, 0, 86_399, 86_400, NOTICE - 1, NOTICE].map(|left| days_to_tell(1_000_000_000 + left, 1_000_000_000));
         assert_eq!(days, [Some(0), Some(0), Some(0), Some(1), Some(29), None]);

@@ -108,11 +108,11 @@ pub(super) async fn propose(shared: &Arc<Shared>, act: Bootstrap) -> Result<Boot
 
 /// The ring stands: the same act again is fine, another is refused.
 fn standing(ring: &RingEpoch, act: &Bootstrap) -> Result<Bootstrapped, BootstrapError> {
-    let mut wanted = act.nodes.clone();
+    let mut desired = act.nodes.clone();
     let mut nodes: Vec<NodeName> = ring.nodes().iter().map(|node| node.name.clone()).collect();
-    wanted.sort();
+    desired.sort();
     nodes.sort();
-    if wanted == nodes {
+    if desired == nodes {
         return Ok(Bootstrapped { cluster: ring.cluster(), epoch: ring.number(), already: true });
     }
     Err(BootstrapError::OtherRing { cluster: ring.cluster(), nodes })
@@ -204,7 +204,7 @@ mod tests {
     use protocol::ring::commit::Ballot;
 
     /// An act in which `answers` of two nodes accept the ring and nobody stores it: what its client is told.
-    fn told(answers: usize) -> BootstrapError {
+    fn reported(answers: usize) -> BootstrapError {
         let ids = [1, 2].map(NodeId::from_bits);
         let nodes = ids.map(|id| RingNode {
             id,
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_ring_that_was_proposed_is_never_called_not_formed() {
-        assert!(matches!(told(2), BootstrapError::Unconfirmed { .. }), "decided and not stored");
-        assert!(matches!(told(1), BootstrapError::NotAgreed { .. }), "never proposed");
+        assert!(matches!(reported(2), BootstrapError::Unconfirmed { .. }), "decided and not stored");
+        assert!(matches!(reported(1), BootstrapError::NotAgreed { .. }), "never proposed");
     }
 }

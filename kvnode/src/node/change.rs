@@ -252,8 +252,8 @@ pub(super) async fn tell(shared: &Arc<Shared>, ring: &RingEpoch, epoch: &Arc<Rin
     let deadline = clock::monotonic_now() + ROUND;
     let request = &Request::Adopt { epoch: Arc::clone(epoch) };
     let old = ring.nodes().iter().filter(|node| epoch.node(node.id).is_none());
-    let told = epoch.nodes().iter().chain(old).filter(|node| shared.is_usable(node.id));
-    let telling: FuturesUnordered<_> = told.map(|node| ask(shared, node.id, request, deadline)).collect();
+    let reported = epoch.nodes().iter().chain(old).filter(|node| shared.is_usable(node.id));
+    let telling: FuturesUnordered<_> = reported.map(|node| ask(shared, node.id, request, deadline)).collect();
     telling.for_each(|_| std::future::ready(())).await;
 }
 

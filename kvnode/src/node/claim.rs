@@ -101,7 +101,7 @@ pub struct Displaced(Contest);
 
 impl fmt::Display for Displaced {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Contest { behind, other, told_by } = &self.0;
+        let Contest { behind, other, reported_by } = &self.0;
         let seconds = i64::try_from(other.began_micros / 1_000_000).unwrap_or(0);
         let since = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let since = since.format(&Rfc3339).unwrap_or_default();
@@ -109,13 +109,13 @@ impl fmt::Display for Displaced {
         if *behind {
             write!(
                 f,
-                "this data folder is an older copy: {told_by} knows what a process of this node at {address}, started \
+                "this data folder is an older copy: {reported_by} knows what a process of this node at {address}, started \
                  {since}, acknowledged later and this folder lacks"
             )
         } else {
             write!(
                 f,
-                "another process has run as this node at {address} since {since}, as {told_by} knows: one data folder is a \
+                "another process has run as this node at {address} since {since}, as {reported_by} knows: one data folder is a \
                  copy of the other, and the later process stops; a further node needs a name and an empty folder of its own"
             )
         }

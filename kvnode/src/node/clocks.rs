@@ -59,7 +59,7 @@ fn compare(own: Reading, all: &[(NodeId, Reading)]) -> BTreeMap<NodeId, ClockVie
 
 /// Tells the log when a clock becomes wrong, and when it is right again.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         clock::sleep(PERIOD).await;
         let found = view(&shared);
@@ -68,14 +68,14 @@ pub(super) async fn watch(shared: Arc<Shared>) {
             let name =
                 members.iter().find(|record| record.member.id == *id).map(|record| record.member.name.to_string());
             let node = name.unwrap_or_else(|| id.to_string());
-            if clock.wrong && told.insert(*id) {
+            if clock.wrong && reported.insert(*id) {
                 let ahead_ms = clock.ahead_micros / 1000;
                 tracing::warn!(%node, ahead_ms, "the clock of a node is wrong: it refuses writes with a ttl until it is set");
-            } else if !clock.wrong && told.remove(id) {
+            } else if !clock.wrong && reported.remove(id) {
                 tracing::info!(%node, "the clock of a node is right again");
             }
         }
-        told.retain(|id| found.contains_key(id));
+        reported.retain(|id| found.contains_key(id));
     }
 }
 

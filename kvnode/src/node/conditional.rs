@@ -43,7 +43,7 @@ pub(super) fn change_of(shared: &Shared, write: ConditionalWrite) -> Result<Chan
 }
 
 /// What became of handing an operation to one node.
-enum Told {
+enum Reported {
     /// It is over.
     Final(Result<Changed, Failed>),
     /// Certainly not carried out there; perhaps with what the node said.
@@ -63,19 +63,19 @@ pub(super) async fn change(
     shared.knows_conditions(&route)?;
     let (mut refused, mut is_open) = (None, false);
     for node in shared.in_turn(&route) {
-        let told = if node == shared.identity.id {
-            Told::Final(coordinate(shared, route.clone(), key.clone(), change.clone(), options).await)
+        let reported = if node == shared.identity.id {
+            Reported::Final(coordinate(shared, route.clone(), key.clone(), change.clone(), options).await)
         } else {
             hand_over(shared, &route, node, key, change, options).await
         };
-        match told {
-            Told::Final(Err(mut failed)) => {
+        match reported {
+            Reported::Final(Err(mut failed)) => {
                 failed.failure.may_be_applied |= is_open;
                 return Err(failed);
             }
-            Told::Final(done) => return done,
-            Told::Next(failed) => refused = failed.or(refused),
-            Told::Lost => {
+            Reported::Final(done) => return done,
+            Reported::Next(failed) => refused = failed.or(refused),
+            Reported::Lost => {
                 is_open = true;
                 change.earlier = Earlier::Unanswered;
             }
@@ -93,30 +93,30 @@ async fn hand_over(
     key: &Key,
     change: &Change,
     options: Options,
-) -> Told {
+) -> Reported {
     let operation = Operation::Change { key: key.clone(), consistency: options.consistency, change: change.clone() };
     let request = forward::request_to(shared, route, node, operation, options.deadline);
     let reply = match shared.peers.request(node, &request, Class::Client, options.deadline).await {
         Ok(PeerReply::Forward(reply)) => reply,
-        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => return Told::Next(None),
+        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => return Reported::Next(None),
         Ok(PeerReply::Refused(refusal)) => {
             shared.was_refused(refusal);
-            return Told::Next(None);
+            return Reported::Next(None);
         }
-        Err(CallError::TimedOut) => return Told::Final(Err(forward::too_late(route, true))),
-        Err(CallError::Broken) | Ok(_) => return Told::Lost,
+        Err(CallError::TimedOut) => return Reported::Final(Err(forward::too_late(route, true))),
+        Err(CallError::Broken) | Ok(_) => return Reported::Lost,
     };
     match reply {
         ForwardReply::Wrote { stamp, replaced, acked } => {
-            Told::Final(Ok(Changed::Wrote(forward::receipt(route, stamp, replaced, acked))))
+            Reported::Final(Ok(Changed::Wrote(forward::receipt(route, stamp, replaced, acked))))
         }
-        ForwardReply::NotMet(version) => Told::Final(Ok(not_met(route, version))),
+        ForwardReply::NotMet(version) => Reported::Final(Ok(not_met(route, version))),
         ForwardReply::Failed(failure) => {
             let another = failure.kind == FailureKind::NotReplica || forward::another_may_reach_more(&failure);
             let failed = forward::with_context(route, failure);
-            if another { Told::Next(Some(failed)) } else { Told::Final(Err(failed)) }
+            if another { Reported::Next(Some(failed)) } else { Reported::Final(Err(failed)) }
         }
-        ForwardReply::Got(_) => Told::Lost,
+        ForwardReply::Got(_) => Reported::Lost,
     }
 }
 

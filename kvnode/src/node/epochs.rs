@@ -138,7 +138,7 @@ mod tests {
         let newcomer = RingNode { id: id(9), ..node(2, "b") };
         let rebuilding = replacement::replace(&first, id(2), newcomer, author()).expect("possible");
         let whole = replacement::finish(&rebuilding, id(9), author()).expect("possible");
-        let told: Vec<String> = [
+        let reported: Vec<String> = [
             (None, &first),
             (Some(&first), &moving),
             (Some(&moving), &held),
@@ -148,7 +148,7 @@ mod tests {
         ]
         .map(|(before, ring)| describe(before, ring))
         .into();
-        insta::assert_snapshot!(told.join("\n"), @r"
+        insta::assert_snapshot!(reported.join("\n"), @r"
         this node knows the ring of 3 nodes
         took in a4; empties and takes out a1; 4 partitions begin to move
         moving was broken off
@@ -157,7 +157,7 @@ mod tests {
         has its data again: b2; everything is in its place
         ");
         let kept: Vec<EpochView> =
-            told.into_iter().map(|text| EpochView { number: EpochNumber(3), at_micros: 5, text }).collect();
+            reported.into_iter().map(|text| EpochView { number: EpochNumber(3), at_micros: 5, text }).collect();
         assert_eq!(decode(encode(&kept)), Some(kept));
     }
 }

@@ -1,4 +1,4 @@
-//! Brings a returned node level: delivers its hints, then pushes the partitions whose hints were capped.
+//! Brings a returned node in sync: delivers its hints, then pushes the partitions whose hints were capped.
 //!
 //! One batch in flight per target, in the class below client and repair traffic. A hint is removed only after the
 //! target said that it is durable there; the target's merge makes repetition harmless. What a target refuses on its own
@@ -284,7 +284,7 @@ impl Delivery {
         Self { parts, in_a_row: 0, outcome: Outcome { goes_on: true, ..Outcome::default() } }
     }
 
-    /// The next message to send; none once all is told or the target takes nothing.
+    /// The next message to send; none once all is reported or the target takes nothing.
     fn next(&self) -> Option<Vec<Owed>> {
         self.parts.last().filter(|_| self.outcome.goes_on).cloned()
     }

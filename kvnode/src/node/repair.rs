@@ -81,13 +81,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let Some(ring) = shared.ring.load_full().filter(at_rest) else { continue };
         let floor = ring.floor();
         due = due.under(ring.number(), floor.is_pending(), clock::monotonic_now());
-        let wanted = *asked.borrow();
-        if wanted == answered && clock::monotonic_now() < due.at {
+        let desired = *asked.borrow();
+        if desired == answered && clock::monotonic_now() < due.at {
             continue;
         }
-        let hurry = wanted != answered || forgetting::is_urgent(floor, clocks::now_micros(&shared));
-        if compare(&shared, &ring, wanted, hurry).await {
-            answered = wanted;
+        let hurry = desired != answered || forgetting::is_urgent(floor, clocks::now_micros(&shared));
+        if compare(&shared, &ring, desired, hurry).await {
+            answered = desired;
             let is_awaited = floor.is_pending() && shared.repair.view().unread > 0;
             due.at = clock::monotonic_now() + if is_awaited { AGAIN } else { EVERY };
         }
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_ring_puts_the_next_look_off_and_a_known_one_does_not() {
+    fn a_new_ring_puts_the_next_check_off_and_a_known_one_does_not() {
         let now = clock::monotonic_now();
         let due = Due { epoch: EpochNumber(3), at: now };
         assert_eq!(due.under(EpochNumber(3), false, now + EVERY), due);

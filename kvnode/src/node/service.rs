@@ -356,7 +356,7 @@ pub struct LocalView {
     pub pid: u32,
     /// Lifeguard health score, 0 is healthy.
     pub health_score: u32,
-    /// Wall clocks of this node and of the peers that told theirs.
+    /// Wall clocks of this node and of the peers that reported theirs.
     pub clocks: BTreeMap<NodeId, ClockView>,
     /// What became of this node's earlier store, if it was put aside: the node is alive, and no part of the ring.
     pub put_aside: Option<String>,

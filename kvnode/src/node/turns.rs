@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_many_are_told_at_once() {
+    async fn too_many_are_reported_at_once() {
         let (turns, key) = (Turns::default(), Key::parse("k").expect("a key"));
         let _first = turns.take(&key).await;
         let mut waiting: Vec<_> = (0..2 * MAX_WAITING).map(|_| Box::pin(turns.take(&key))).collect();

@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_replica_is_told_with_what_it_means() {
+    fn a_lost_replica_is_reported_with_what_it_means() {
         for (replicas, left, expected) in [
             (3, 2, "2 of 3 replicas are left for 8 partitions, and one more failure stops them"),
             (3, 1, "1 of 3 replicas are left for 8 partitions, and reads and writes there are refused"),

@@ -36,8 +36,8 @@ pub struct Contest {
     pub behind: bool,
     /// The other process.
     pub other: Process,
-    /// Who told of it.
-    pub told_by: NodeName,
+    /// Who reported it.
+    pub reported_by: NodeName,
 }
 
 /// The claim of one process to its node's id.
@@ -119,7 +119,7 @@ impl Claim {
     }
 
     /// Judges what a peer answered.
-    pub(super) fn told(&self, by: &PeerIdentity, others: &[Other]) {
+    pub(super) fn reported(&self, by: &PeerIdentity, others: &[Other]) {
         let (serving, patient) = (self.is_serving(), self.began.elapsed() < PATIENCE);
         let judged = others.iter().map(|other| (self.lineage.judge(other, serving, patient), other));
         let worst = judged.max_by_key(|(verdict, _)| *verdict);
@@ -131,7 +131,7 @@ impl Claim {
         }
         let Some(other) = other.filter(|_| verdict > Verdict::Doubt) else { return };
         let behind = verdict == Verdict::Behind;
-        let contest = Contest { behind, other: other.process, told_by: by.name.clone() };
+        let contest = Contest { behind, other: other.process, reported_by: by.name.clone() };
         self.contest.send_if_modified(|first| first.is_none() && first.replace(contest).is_none());
     }
 

@@ -44,7 +44,7 @@ impl LocalIdentity {
         Self { claim: Some(claim), ..self }
     }
 
-    /// Its claim to its id; none where nobody is to be told, as in release 0.1.0.
+    /// Its claim to its id; none where nobody is to be notified, as in release 0.1.0.
     #[must_use]
     pub fn claim(&self) -> Option<&Claim> {
         self.claim.as_ref()
@@ -147,7 +147,7 @@ pub(super) async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
     match wire::decode_welcome(receive(stream).await?)? {
         Welcome::Refused(refusal) => {
             if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim) {
-                claim.told(&local.identity, std::slice::from_ref(holder));
+                claim.reported(&local.identity, std::slice::from_ref(holder));
             }
             Err(GreetingError::Refused { refusal })
         }
@@ -156,7 +156,7 @@ pub(super) async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
                 return Err(GreetingError::Objected { theirs: hello.identity, refusal });
             }
             if let Some(claim) = local.claim.as_ref().filter(|_| hello.process.is_some()) {
-                claim.told(&hello.identity, &others);
+                claim.reported(&hello.identity, &others);
             }
             local.spoken.lock().insert(hello.identity.id, version);
             Ok(hello.identity)

@@ -62,11 +62,11 @@ impl Recorder {
     }
 
     fn estimate(&mut self) {
-        let wanted = self.total - self.total / 20;
+        let desired = self.total - self.total / 20;
         let mut seen = 0;
         let reached = self.buckets.iter().position(|count| {
             seen += count;
-            seen >= wanted
+            seen >= desired
         });
         self.p95_micros = reached.map(upper_bound);
         self.since_estimate = 0;

@@ -246,7 +246,7 @@ pub enum FailureKind {
     WrongClock,
 }
 
-/// Who is at the other end: proven by its certificate (name) and told in its hello (id).
+/// Who is at the other end: proven by its certificate (name) and given in its hello (id).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// Name, as in the certificate.

@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outcome_of_a_write_is_told_however_much_waits() {
+    fn an_outcome_of_a_write_is_reported_however_much_waits() {
         let failure = OperationFailure { kind: FailureKind::Deadline, may_be_applied: true, required: 2, received: 1 };
         for outcome in [
             PeerReply::Register(Reply::Written),

@@ -31,9 +31,9 @@ pub fn provide(clients: usize) -> Descriptors {
 }
 
 /// Of a small limit at least half stays with peers and store.
-fn share(wanted: usize, limit: u64) -> usize {
+fn share(desired: usize, limit: u64) -> usize {
     let free = limit - RESERVED.min(limit / 2);
-    wanted.min(usize::try_from(free).unwrap_or(usize::MAX)).max(1)
+    desired.min(usize::try_from(free).unwrap_or(usize::MAX)).max(1)
 }
 
 #[cfg(test)]

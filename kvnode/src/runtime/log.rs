@@ -45,13 +45,13 @@ struct State {
     waiting: Vec<u8>,
     /// The thread holds lines that are not written yet.
     writing: bool,
-    /// Dropped lines that the log has not told of.
-    untold: u64,
+    /// Dropped lines that the log has not reported.
+    unreported: u64,
 }
 
 impl State {
     fn drop_lines(&mut self, count: u64) {
-        self.untold += count;
+        self.unreported += count;
         DROPPED.fetch_add(count, Ordering::Relaxed);
     }
 }
@@ -129,10 +129,10 @@ fn write_on(shared: &Shared, mut target: impl Write, tell: &impl Fn(u64)) {
         torn = torn || lines[..written].last().is_some_and(|last| *last != b'\n');
         let mut state = shared.state.lock();
         state.drop_lines(count_lines(&lines[written..]));
-        let untold = if written == lines.len() { std::mem::take(&mut state.untold) } else { 0 };
+        let unreported = if written == lines.len() { std::mem::take(&mut state.unreported) } else { 0 };
         drop(state);
-        if untold > 0 {
-            tell(untold);
+        if unreported > 0 {
+            tell(unreported);
         }
     }
 }
@@ -180,23 +180,23 @@ mod tests {
         log: Log,
         seen: Receiver<Vec<u8>>,
         answers: Sender<io::Result<usize>>,
-        told: Receiver<u64>,
+        reported: Receiver<u64>,
     }
 
     fn start() -> Started {
-        let ((saw, seen), (answers, answered), (tell, told)) = (channel(), channel(), channel());
+        let ((saw, seen), (answers, answered), (tell, reported)) = (channel(), channel(), channel());
         let target = Target { seen: saw, answers: answered };
         let log = Log::start(target, move |dropped| {
             // A test that has ended no longer listens.
             let _ended = tell.send(dropped);
         })
         .expect("a thread");
-        Started { log, seen, answers, told }
+        Started { log, seen, answers, reported }
     }
 
     #[test]
     fn a_stalled_reader_stops_nobody_and_is_told_what_it_missed() {
-        let Started { log, seen, answers, told } = start();
+        let Started { log, seen, answers, reported } = start();
         log.add(b"first\n");
         assert_eq!(seen.recv().expect("written"), b"first\n");
         // Nobody answers: the thread hangs in its write, and these lines outgrow the buffer.
@@ -205,14 +205,14 @@ mod tests {
             log.add(&line);
         }
         answers.send(Ok(6)).expect("it waits for this");
-        assert_eq!(told.recv(), Ok(7));
+        assert_eq!(reported.recv(), Ok(7));
         assert_eq!(seen.recv().expect("the rest").len(), MOST_WAITING);
         assert!(dropped_lines() >= 7);
     }
 
     #[test]
     fn a_full_disk_costs_lines_and_nothing_else() {
-        let Started { log, seen, answers, told } = start();
+        let Started { log, seen, answers, reported } = start();
         log.add(b"one\ntwo\n");
         seen.recv().expect("tried");
         answers.send(Ok(2)).expect("a part is taken");
@@ -223,19 +223,19 @@ mod tests {
         answers.send(Ok(1)).expect("taken");
         assert_eq!(seen.recv().expect("tried"), b"three\n");
         answers.send(Ok(6)).expect("taken");
-        assert_eq!(told.recv(), Ok(2));
+        assert_eq!(reported.recv(), Ok(2));
         log.flush(Duration::from_secs(60));
     }
 
     #[test]
     fn a_reader_that_is_gone_is_tried_again_with_the_next_line_only() {
-        let Started { log, seen, answers, told } = start();
+        let Started { log, seen, answers, reported } = start();
         for number in 0..3 {
             log.add(b"lost\n");
             assert_eq!(seen.recv().expect("tried"), b"lost\n", "{number}");
             answers.send(Err(io::ErrorKind::BrokenPipe.into())).expect("nobody reads");
             log.flush(Duration::from_secs(60));
         }
-        assert!(seen.try_recv().is_err() && told.try_recv().is_err());
+        assert!(seen.try_recv().is_err() && reported.try_recv().is_err());
     }
 }

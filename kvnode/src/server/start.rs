@@ -116,8 +116,8 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
     let tasks = start.tasks.clone();
     let peers = PeerPool::new(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), client::Limits::default());
     let gossip = start_gossip(&start, &peers)?;
-    let (told, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
-    peers.on_state_change(Arc::new(move |event| on_peer_event(&told, &replaced, event)));
+    let (reported, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
+    peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
     let node = Node::start(Parts {
         id: start.kept.node,
         name: start.config.name.clone(),
@@ -134,7 +134,7 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
 }
 
 /// A broken data connection is the earliest sign of a dead peer: gossip probes it at once. `replaced` has who was found
-/// in the place of whom, so that each is told once and not at every attempt to connect.
+/// in the place of whom, so that each is reported once and not at every attempt to connect.
 fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>>, event: PeerEvent) {
     match event {
         PeerEvent::Connected(node) => gossip.evidence(node),

@@ -55,8 +55,8 @@ pub(super) fn join(store: &dyn Store, head: &[u8], stamp: Stamp, chunked_bytes: 
     for row in rows(head, stamp, chunked_bytes) {
         let stored = store.get(&row).map_err(JoinError::Engine)?.ok_or(JoinError::Damaged)?;
         let data = decode(&row, &stored).ok_or(JoinError::Damaged)?;
-        let wanted = CHUNK_BYTES.min(chunked_bytes - value.len());
-        if data.len() != wanted {
+        let desired = CHUNK_BYTES.min(chunked_bytes - value.len());
+        if data.len() != desired {
             return Err(JoinError::Damaged);
         }
         value.extend_from_slice(data);

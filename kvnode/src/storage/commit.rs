@@ -35,7 +35,7 @@ const GATHER_AT_MOST: Duration = Duration::from_millis(1);
 /// How often a store that ran full is opened again while the disk stays full.
 const REOPEN_EVERY: Duration = Duration::from_secs(1);
 
-/// An operation and its outcome, to be told when the batch has ended.
+/// An operation and its outcome, to be answered when the batch has ended.
 type Answers = Vec<(Operation, Result<(), WriteError>)>;
 
 /// Runs until the queue has ended and is empty.
@@ -269,8 +269,8 @@ impl Committer {
             for write in operation.mutation.writes() {
                 self.shared.in_flight.finish(&write.row, write.version.stamp, &mut waiters);
             }
-            let told = |error: &WriteError| Arc::from(error.to_string());
-            woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(told))));
+            let reported = |error: &WriteError| Arc::from(error.to_string());
+            woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(reported))));
         }
         self.shared.queue.release(writes, bytes);
         for (operation, outcome) in answers {

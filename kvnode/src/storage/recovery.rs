@@ -19,8 +19,8 @@ use crate::runtime::clock;
 const BELIEVED_WITH: Floor = Floor { percent: 100, most_bytes: 64 << 20 };
 
 /// How often, and for how long between, a damaged store is tried again while its files are in use: five seconds in all.
-const UNUSED_LOOKS: u32 = 20;
-const UNUSED_LOOK_EVERY: Duration = Duration::from_millis(250);
+const UNUSED_CHECKS: u32 = 20;
+const UNUSED_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 impl Storage {
     /// [`Storage::open`]; but a store that is damaged, or was [distrusted](Storage::distrust), is put aside, and a new
@@ -70,9 +70,9 @@ impl Storage {
 
 /// Opens again what did not open: the engine's own threads may still hold its files.
 fn open_once_unused(config: &Config) -> Result<Storage, OpenError> {
-    for _ in 1..UNUSED_LOOKS {
+    for _ in 1..UNUSED_CHECKS {
         match Storage::open(config.clone()) {
-            Err(OpenError::Failed { .. }) => clock::pause_thread(UNUSED_LOOK_EVERY),
+            Err(OpenError::Failed { .. }) => clock::pause_thread(UNUSED_CHECK_EVERY),
             opened => return opened,
         }
     }

@@ -164,7 +164,7 @@ impl Shared {
     }
 
     /// An error once the store has failed: the engine goes on showing what never reached the disk. To be asked after
-    /// reading, because a failure is told before the writes that it concerns leave the table of those in flight.
+    /// reading, because a failure is reported before the writes that it concerns leave the table of those in flight.
     pub(super) fn unless_failed(&self) -> Result<(), ReadError> {
         self.failure.get().map_or(Ok(()), |reason| Err(ReadError::Failed { reason: Arc::clone(reason) }))
     }

@@ -27,8 +27,8 @@ const SEGMENT_BYTES: usize = 16 << 20;
 
 /// How often, and for how long between, an open looks whether sled's own threads have let go of the files: a tenth of
 /// a second in all, for which reads wait while a store that ran full opens again.
-const UNUSED_LOOKS: u32 = 20;
-const UNUSED_LOOK_EVERY: Duration = Duration::from_millis(5);
+const UNUSED_CHECKS: u32 = 20;
+const UNUSED_CHECK_EVERY: Duration = Duration::from_millis(5);
 
 /// sled in one folder.
 pub(super) struct Sled {
@@ -83,10 +83,10 @@ impl Database for Sled {
     /// Waits a little until nobody holds what was open here before. sled gives its lock back with the last scan and the
     /// last of its own threads that still writes, which is some time after it was dropped.
     fn wait_until_unused(folder: &Path) -> Result<(), Error> {
-        for _ in 0..UNUSED_LOOKS {
+        for _ in 0..UNUSED_CHECKS {
             let tried = File::open(folder.join("db")).map(|file| file.try_lock());
             match tried {
-                Ok(Err(TryLockError::WouldBlock)) => clock::pause_thread(UNUSED_LOOK_EVERY),
+                Ok(Err(TryLockError::WouldBlock)) => clock::pause_thread(UNUSED_CHECK_EVERY),
                 Ok(Err(TryLockError::Error(error))) => return Err(from_io(&error)),
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(from_io(&error)),
                 Ok(Ok(())) | Err(_) => return Ok(()),

@@ -1,4 +1,4 @@
-//! What the store holds, told by a row that every batch carries: so that lost rows are missed.
+//! What the store holds, stated by a row that every batch carries: so that lost rows are missed.
 //!
 //! The row has the number of its batch, how many heads (records, hints, documents) the store holds, and the XOR of
 //! their fingerprints. An engine may keep only the first changes of a batch that a crash cut off; so the row goes first

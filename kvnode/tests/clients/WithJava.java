@@ -16,7 +16,7 @@ import javax.net.ssl.TrustManagerFactory;
 
 /**
  * Java's own HttpClient as a client, over HTTP_1_1 or HTTP_2 as its first argument says. With `ask` as the second one it
- * asks before it sends a body. What it reads and writes is told in `kvnode/tests/it/clients.rs`.
+ * asks before it sends a body. What it reads and writes is described in `kvnode/tests/it/clients.rs`.
  */
 class WithJava {
     public static void main(String[] arguments) throws Exception {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# curl as a client; its arguments are options of curl, for example `--http2`. What it reads and writes is told in
+# curl as a client; its arguments are options of curl, for example `--http2`. What it reads and writes is described in
 # `kvnode/tests/it/clients.rs`.
 options=$*
 while read -r method path body answer; do

@@ -1,5 +1,5 @@
 """The client that openapi-python-client generates from `docs/openapi.json`, by its typed calls. What it reads and writes
-is told in `kvnode/tests/it/clients.rs`."""
+is described in `kvnode/tests/it/clients.rs`."""
 
 import io
 import json

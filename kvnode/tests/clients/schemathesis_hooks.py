@@ -63,7 +63,7 @@ def filter_case(context, case):
     meta = case.meta
     if meta is None or not meta.generation.mode.is_positive:
         return not any(is_short((case.query or {}).get(flag, True)) for flag in ("verbose", "values", "explain"))
-    # Why a key reads as it does is told of deleted keys too; the check for those expects 404 of every read.
+    # Why a key reads as it does is reported of deleted keys too; the check for those expects 404 of every read.
     if meta.phase.name == TestPhase.STATEFUL and "explain" in (case.query or {}):
         return False
     # A named write that was made before is answered again and not made again; the same check expects the key to be gone.

@@ -1,4 +1,4 @@
-// Node's own fetch as a client. What it reads and writes is told in `kvnode/tests/it/clients.rs`.
+// Node's own fetch as a client. What it reads and writes is described in `kvnode/tests/it/clients.rs`.
 import { readFile, writeFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 

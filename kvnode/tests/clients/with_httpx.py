@@ -1,4 +1,4 @@
-"""Python's httpx as a client, over HTTP/2 if its argument is `2`. What it reads and writes is told in
+"""Python's httpx as a client, over HTTP/2 if its argument is `2`. What it reads and writes is described in
 `kvnode/tests/it/clients.rs`."""
 
 import os

@@ -1,4 +1,4 @@
-"""Python's requests as a client. What it reads and writes is told in `kvnode/tests/it/clients.rs`."""
+"""Python's requests as a client. What it reads and writes is described in `kvnode/tests/it/clients.rs`."""
 
 import os
 import sys

@@ -266,10 +266,11 @@ fn the_pure_modules_touch_nothing() {
 #[test]
 fn the_sdk_repeats_nothing_by_itself() {
     let sources = all(&["infra"]);
-    let told: Vec<&Source> = sources.iter().filter(|source| source.shipped_code().contains("RetryConfig::")).collect();
-    assert_eq!(told.len(), 1, "one place configures retries");
-    assert_eq!(told[0].shipped_code().matches("RetryConfig::").count(), 1, "{}", told[0].path);
-    assert!(told[0].shipped_code().contains("RetryConfig::disabled()"), "{}", told[0].path);
+    let reported: Vec<&Source> =
+        sources.iter().filter(|source| source.shipped_code().contains("RetryConfig::")).collect();
+    assert_eq!(reported.len(), 1, "one place configures retries");
+    assert_eq!(reported[0].shipped_code().matches("RetryConfig::").count(), 1, "{}", reported[0].path);
+    assert!(reported[0].shipped_code().contains("RetryConfig::disabled()"), "{}", reported[0].path);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use super::clients::{check, curl};
 use super::cluster::{Cluster, PATIENCE, eventually, next_address};
 use super::keep_alive::KeepAlive;
-use super::roll::{level, restart};
+use super::roll::{in_sync, restart};
 use super::watch::mirror_at;
 use super::workload::Stop;
 
@@ -92,7 +92,7 @@ fn start(cluster: &Cluster, program: &str) -> Balancer {
 async fn use_it(mut client: KeepAlive, number: usize, stop: Stop, failures: Arc<Mutex<Vec<String>>>) {
     let path = format!("/v1/kv/balanced%2F{number}?timeout=30s");
     for round in 0_u64.. {
-        if stop.told() {
+        if stop.reported() {
             return;
         }
         let value = Bytes::from(round.to_string());
@@ -115,7 +115,7 @@ async fn use_it(mut client: KeepAlive, number: usize, stop: Stop, failures: Arc<
 
 async fn nobody_notices_restarts_behind(program: &str) {
     let mut cluster = Cluster::start().await;
-    level(&cluster).await;
+    in_sync(&cluster).await;
     let balancer = start(&cluster, program);
     let url = format!("https://{}", balancer.address);
     eventually(&format!("{program} to answer"), PATIENCE, async || {

@@ -86,14 +86,14 @@ impl Visit<'_> {
             lines += &format!("{method} {path} {} {}\n", sent.as_deref().unwrap_or("-"), answer.display());
         }
         let printed = self.run(&lines);
-        let told: Vec<Vec<&str>> = printed.lines().map(|line| line.split(' ').collect()).collect();
-        assert_eq!(told.len(), requests.len(), "{:?}: {printed}", self.kind.command);
-        let read = |(index, told): (usize, Vec<&str>)| {
-            assert_eq!(told[1], self.kind.protocol, "{:?}: {printed}", self.kind.command);
+        let reported: Vec<Vec<&str>> = printed.lines().map(|line| line.split(' ').collect()).collect();
+        assert_eq!(reported.len(), requests.len(), "{:?}: {printed}", self.kind.command);
+        let read = |(index, reported): (usize, Vec<&str>)| {
+            assert_eq!(reported[1], self.kind.protocol, "{:?}: {printed}", self.kind.command);
             let body = std::fs::read(file(format!("{index}.got"))).expect("read");
-            Answer { status: told[0].to_owned(), etag: told[2].to_owned(), body }
+            Answer { status: reported[0].to_owned(), etag: reported[2].to_owned(), body }
         };
-        told.into_iter().enumerate().map(read).collect()
+        reported.into_iter().enumerate().map(read).collect()
     }
 
     fn run(&self, lines: &str) -> String {

@@ -47,7 +47,7 @@ async fn put(cluster: &Cluster, through: usize, key: &str, ttl: Option<Duration>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_was_wrong_is_told_and_spoils_no_ttl() {
+async fn a_clock_that_was_wrong_is_reported_and_spoils_no_ttl() {
     let Some(library) = library() else { return };
     let mut cluster = Cluster::prepare(3).await;
     let offset = cluster.directory().join("offset");

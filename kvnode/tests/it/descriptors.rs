@@ -63,6 +63,6 @@ async fn a_low_soft_limit_is_raised_to_what_clients_and_peers_need() {
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", node.child.id())).expect("it runs");
     let line = limits.lines().find(|line| line.starts_with("Max open files")).expect("the limit");
     let numbers: Vec<u64> = line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-    let wanted = 6400.min(numbers[1]);
-    assert!(numbers[0] >= wanted, "{line}");
+    let desired = 6400.min(numbers[1]);
+    assert!(numbers[0] >= desired, "{line}");
 }

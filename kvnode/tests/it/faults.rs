@@ -27,7 +27,7 @@ use super::clocks;
 use super::cluster::{Cluster, PATIENCE, eventually, turn};
 use super::conditional::count_under;
 use super::mixture::{Mixed, Shared};
-use super::nemesis::{Fault, Nemesis, all_level, offset_file};
+use super::nemesis::{Fault, Nemesis, all_in_sync, offset_file};
 use super::network::{self, Network};
 
 const NAME: &str = "faults::histories_under_every_fault_are_linearizable";
@@ -41,8 +41,8 @@ const KEYS: &str = "KVSTORE_FAULTS_KEYS";
 const EQUAL_AFTER: Duration = Duration::from_secs(60);
 const CLIENTS: u32 = 8;
 /// How many strikes there are between two calms, and how long a calm lasts: deletes are forgotten only while all is well.
-const STRIKES_TO_CALM: usize = 4;
-const CALM: Duration = Duration::from_secs(8);
+const STRIKES_TO_PAUSE: usize = 4;
+const PAUSE: Duration = Duration::from_secs(8);
 /// Faults go on so long unless said otherwise.
 const DEFAULT_SECONDS: u64 = 15;
 /// From then on a run must have met every fault.
@@ -126,7 +126,7 @@ async fn run(library: &Path, places: &str) -> String {
     shared.stop.now();
     eventually("all nodes to have their data", PATIENCE, async || {
         cluster.restart_distrusted();
-        all_level(&cluster).await.then_some(()).ok_or_else(|| nemesis.diary.join("\n"))
+        all_in_sync(&cluster).await.then_some(()).ok_or_else(|| nemesis.diary.join("\n"))
     })
     .await;
     cluster.settled().await;
@@ -160,9 +160,9 @@ async fn strike_for(length: Duration, cluster: &mut Cluster, nemesis: &mut Nemes
         if begun.elapsed() >= length {
             break;
         }
-        if strike % STRIKES_TO_CALM == 0 {
+        if strike % STRIKES_TO_PAUSE == 0 {
             drop(cluster.client(strike % cluster.nodes.len()).compact().await);
-            clock::sleep(CALM).await;
+            clock::sleep(PAUSE).await;
         }
     }
     begun.elapsed()

@@ -116,12 +116,12 @@ async fn a_store_rolled_back_to_an_older_copy_is_recognised_by_its_peers() {
     eventually("the node to say what is missing", PATIENCE, async || {
         let probe = client.readyz().await.map_err(|error| error.to_string())?;
         let expected = "1 of 3 replicas are left for 256 partitions, and reads and writes there are refused";
-        let told = probe.text.contains("[-]store failed") && probe.text.contains(expected);
-        if told && !probe.ok { Ok(()) } else { Err(probe.text) }
+        let reported = probe.text.contains("[-]store failed") && probe.text.contains(expected);
+        if reported && !probe.ok { Ok(()) } else { Err(probe.text) }
     })
     .await;
-    let told = client.cluster().await.expect("its view").this_node.put_aside.expect("told");
-    assert!(told.contains("older copy"), "{told}");
+    let reported = client.cluster().await.expect("its view").this_node.put_aside.expect("told");
+    assert!(reported.contains("older copy"), "{reported}");
 
     cluster.start_node(1);
     eventually("the node to be rebuilt", PATIENCE, async || {

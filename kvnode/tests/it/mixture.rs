@@ -35,12 +35,12 @@ const BOUND: u64 = CLOCK_BOUND * 1000;
 pub(crate) struct Misled(Mutex<Vec<(usize, u64, u64)>>);
 
 impl Misled {
-    /// To be told before it is so.
+    /// To be called before it is so.
     pub(crate) fn begin(&self, node: usize, at: u64) {
         self.0.lock().push((node, at, u64::MAX));
     }
 
-    /// To be told after all clocks are right again.
+    /// To be called after all clocks are right again.
     pub(crate) fn end(&self, at: u64) {
         self.0.lock().iter_mut().filter(|(.., end)| *end == u64::MAX).for_each(|(.., end)| *end = at);
     }
@@ -115,7 +115,7 @@ impl Mixed {
 
     /// Until told to stop.
     pub(crate) async fn run(mut self) {
-        while !self.shared.stop.told() {
+        while !self.shared.stop.reported() {
             let (own, other) = (self.id, self.random.random_range(0..self.clients));
             let (plain, brief) = (self.random.random_range(0..PLAIN_KEYS), self.random.random_range(0..BRIEF_KEYS));
             let is_done = match self.random.random_range(0..20) {

@@ -108,9 +108,9 @@ impl Nemesis {
 
     /// The next fault of the deck. One that takes a disk waits in it until it can be survived.
     async fn draw(&mut self, cluster: &Cluster, may_take_disk: bool) -> Fault {
-        let is_level = may_take_disk && all_level(cluster).await;
+        let is_in_sync = may_take_disk && all_in_sync(cluster).await;
         loop {
-            if let Some(place) = self.deck.iter().rposition(|fault| is_level || !fault.takes_disk()) {
+            if let Some(place) = self.deck.iter().rposition(|fault| is_in_sync || !fault.takes_disk()) {
                 return self.deck.remove(place);
             }
             let mut fresh = [&DECK, self.extra].concat();
@@ -178,7 +178,7 @@ impl Nemesis {
             }
         }
         self.shared.misled.end(self.shared.now());
-        self.switch.mend();
+        self.switch.restore();
         cluster.restart_distrusted();
         cluster.heal();
         self.note("healed", "");
@@ -203,7 +203,7 @@ async fn change_ring(cluster: &Cluster, victim: usize) -> Result<String, kvnode:
 }
 
 /// Whether every node holds all that it should: one that is rebuilt is not ready.
-pub(super) async fn all_level(cluster: &Cluster) -> bool {
+pub(super) async fn all_in_sync(cluster: &Cluster) -> bool {
     let mut epochs = Vec::new();
     for index in 0..cluster.nodes.len() {
         let client = cluster.client(index);

@@ -82,8 +82,8 @@ fn enter(namespace: &str) -> Vec<String> {
 }
 
 /// What [`Network::places`] told, in the process that runs where the clients belong.
-pub(crate) fn places(told: &str) -> Vec<(Ipv4Addr, Vec<String>)> {
-    told.split(' ').enumerate().map(|(index, namespace)| (address(10 + index), enter(namespace))).collect()
+pub(crate) fn places(reported: &str) -> Vec<(Ipv4Addr, Vec<String>)> {
+    reported.split(' ').enumerate().map(|(index, namespace)| (address(10 + index), enter(namespace))).collect()
 }
 
 impl Drop for Network {
@@ -136,7 +136,7 @@ impl Switch {
     }
 
     /// Everything gets through again.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn restore(&self) {
         Self::tell("flush set bridge cuts pairs");
     }
 

@@ -75,7 +75,7 @@ async fn a_lost_disk_is_rebuilt_under_load_and_the_next_loss_is_survived() {
         longest_gap = longest_gap.max(written.longest_gap);
         expected.extend(written.acknowledged);
     }
-    println!("level after {took:?}; {} keys; longest silence {longest_gap:?}", expected.len());
+    println!("in sync after {took:?}; {} keys; longest silence {longest_gap:?}", expected.len());
     assert!(longest_gap < LONGEST_GAP, "silence of {longest_gap:?}");
     assert_eq!(tasks.shutdown(clock::monotonic_now() + PATIENCE).await, 0, "clients stop");
     check(&recorder.operations()).expect("linearizable");
@@ -115,10 +115,10 @@ async fn a_store_that_was_put_aside_is_rebuilt_also_when_it_is_interrupted() {
     assert!(wrong.is_empty(), "{} of {} are not in the new store: {:?}", wrong.len(), expected.len(), wrong.first());
 
     let log = cluster.nodes[1].log();
-    let told = || std::fs::read_to_string(&log).expect("a log").matches("store was put aside").count();
-    let before = told();
+    let reported = || std::fs::read_to_string(&log).expect("a log").matches("store was put aside").count();
+    let before = reported();
     cluster.kill(1);
     cluster.start_node(1);
     cluster.settled().await;
-    assert_eq!(told(), before, "what was rebuilt is no longer told as missing");
+    assert_eq!(reported(), before, "what was rebuilt is no longer told as missing");
 }

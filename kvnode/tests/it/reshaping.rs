@@ -68,7 +68,7 @@ struct Seen {
 async fn work(client: Client, id: usize, seen: Arc<Mutex<Seen>>, stop: Stop) {
     let (mut random, own) = (StdRng::seed_from_u64(id as u64), seen.lock().generations.len() / CLIENTS);
     let put = PutOptions { options: patient(), ..PutOptions::default() };
-    while !stop.told() {
+    while !stop.reported() {
         let number = id * own + random.random_range(0..own);
         let Some(generation) = seen.lock().generations[number] else {
             clock::sleep(Duration::from_millis(1)).await;

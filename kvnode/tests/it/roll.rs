@@ -63,7 +63,7 @@ impl Client {
     async fn run(mut self, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut written = 0;
-        while !self.stop.told() {
+        while !self.stop.reported() {
             let key = format!("key-{}", random.random_range(0..KEYS));
             let began = clock::monotonic_now();
             let result = match random.random_range(0..100) {
@@ -126,7 +126,7 @@ impl Client {
 }
 
 /// What keeps a node's neighbours from being restarted, as this node sees it.
-fn not_level(document: &ClusterDocument, nodes: usize) -> Option<String> {
+fn not_in_sync(document: &ClusterDocument, nodes: usize) -> Option<String> {
     let this = &document.this_node;
     let gone = document.nodes.iter().find(|node| node.state != NodeState::Alive || !node.connected);
     if document.nodes.len() != nodes {
@@ -140,12 +140,12 @@ fn not_level(document: &ClusterDocument, nodes: usize) -> Option<String> {
 }
 
 /// Waits until every node sees every other connected and owes it nothing.
-pub(crate) async fn level(cluster: &Cluster) {
+pub(crate) async fn in_sync(cluster: &Cluster) {
     for (index, node) in cluster.nodes.iter().enumerate() {
         let client = cluster.client(index);
-        eventually(&format!("{} to be level with all others", node.name), STEP, async || {
+        eventually(&format!("{} to be in sync with all others", node.name), STEP, async || {
             let document = client.cluster().await.map_err(|error| error.to_string())?;
-            not_level(&document, cluster.nodes.len()).map_or(Ok(()), Err)
+            not_in_sync(&document, cluster.nodes.len()).map_or(Ok(()), Err)
         })
         .await;
     }
@@ -189,7 +189,7 @@ pub(crate) async fn restart(cluster: &mut Cluster, index: usize) {
     let status = process.ended_within(STEP).await.expect("it ends");
     assert_eq!(status.code(), Some(0), "{}", tail(&cluster.nodes[index].log()));
     cluster.start_node(index);
-    level(cluster).await;
+    in_sync(cluster).await;
     let after = started(cluster, index).await;
     assert!(before < after, "{name} started at {before} and then at {after}");
 }
@@ -198,7 +198,7 @@ pub(crate) async fn restart(cluster: &mut Cluster, index: usize) {
 async fn a_roll_of_all_nodes_fails_no_request_and_loses_no_write() {
     let seed: u64 = rand::random();
     let mut cluster = Cluster::start_six().await;
-    level(&cluster).await;
+    in_sync(&cluster).await;
     for index in 0..cluster.nodes.len() {
         assert_eq!(lease(&cluster, index, "roll").await, (true, "roll".to_owned()));
     }

@@ -11,7 +11,7 @@ use kvnode::client::{Client, Config, Event, PutOptions, Watching, When};
 use kvnode::runtime::clock;
 
 use super::cluster::{Cluster, PATIENCE, eventually};
-use super::roll::{level, restart};
+use super::roll::{in_sync, restart};
 use super::workload::{Stop, options};
 
 /// How long a change may take to arrive on a machine that is shared with builds.
@@ -63,7 +63,7 @@ impl Mirror {
 
     /// Watches until it is told to stop.
     pub(crate) async fn follow(&mut self, stop: &Stop) {
-        while !stop.told() {
+        while !stop.reported() {
             match clock::until(clock::monotonic_now() + Duration::from_secs(5), self.watching.next_event()).await {
                 Some(Ok(event)) => self.take(event),
                 Some(Err(_)) => clock::sleep(Duration::from_millis(50)).await,
@@ -146,7 +146,7 @@ async fn a_watcher_outlives_the_nodes_that_serve_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_in_good_order_hides_nothing() {
     let mut cluster = Cluster::start().await;
-    level(&cluster).await;
+    in_sync(&cluster).await;
     let mut mirror = mirror(&cluster, &[0], "w/");
     for (index, value) in [(1, "1"), (2, "2")] {
         put(&cluster.client(index), "w/a", value).await;

@@ -41,7 +41,7 @@ impl Stop {
     }
 
     /// Whether it was told.
-    pub(crate) fn told(&self) -> bool {
+    pub(crate) fn reported(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 }
@@ -63,7 +63,7 @@ impl Mix {
     pub(crate) async fn run(self, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut written = 0;
-        while !self.stop.told() {
+        while !self.stop.reported() {
             let key = format!("key-{}", random.random_range(0..self.keys));
             let node = &self.nodes[random.random_range(0..self.nodes.len())];
             let applied = match random.random_range(0..10) {
@@ -154,7 +154,7 @@ impl Writer {
         let mut written = Written::default();
         let mut last = clock::monotonic_now();
         for number in 0u64.. {
-            if self.stop.told() {
+            if self.stop.reported() {
                 break;
             }
             let key = format!("{}-{number}", self.prefix);
@@ -193,7 +193,7 @@ impl Writer {
                 None => self.client.delete(key.as_bytes(), options()).await,
             };
             let Err(error) = result else { return true };
-            if !self.stop.told() {
+            if !self.stop.reported() {
                 written.errors.push(error.to_string());
                 written.failed_twice += turn;
             }

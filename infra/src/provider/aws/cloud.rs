@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_look_is_unseen_and_any_other_failure_ends_it() {
+    fn a_refused_query_is_unseen_and_any_other_failure_ends_it() {
         let unseen = query(&ROUTING, Class::Denied).unwrap().unwrap_err();
         assert_eq!(unseen.kinds, ROUTING);
         assert_eq!(

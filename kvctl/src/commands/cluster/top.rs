@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_those_between_two_looks() {
+    fn rates_are_those_between_two_observations() {
         let first = clock::monotonic_now();
         let before = sample(first, 0, &[("a1", "x", 1000, 0), ("b1", "x", 500, 5), ("c1", "x", 100, 0)]);
         // b1 was started anew and counts from zero; c1 does not answer; d1 is seen for the first time.

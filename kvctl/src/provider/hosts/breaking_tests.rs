@@ -12,7 +12,7 @@ const PROGRAM: &str = r#"#!/bin/sh
 name=${0##*/}
 said=$name
 for word; do
-    case $word in *systemctl*) word=MEND ;; esac
+    case $word in *systemctl*) word=REPAIR ;; esac
     said="$said $word"
 done
 echo "$said" >>"$TOLD"
@@ -47,7 +47,7 @@ fn a_crash_has_its_timer_first_and_stays() {
     assert!(well, "{reported}");
     insta::assert_snapshot!(reported, @r"
     systemctl stop kvstore-drill.timer
-    systemd-run --quiet --collect --unit=kvstore-drill --on-active=100s --timer-property=AccuracySec=1s sh -c MEND
+    systemd-run --quiet --collect --unit=kvstore-drill --on-active=100s --timer-property=AccuracySec=1s sh -c REPAIR
     systemctl kill --signal=KILL kvnode.service
     systemctl stop kvnode.service
     systemctl is-active --quiet kvstore-drill.timer

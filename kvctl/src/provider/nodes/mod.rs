@@ -104,7 +104,7 @@ impl Nodes {
         lease::take(duration, async |seconds| self.ask_for_lease(lease, seconds).await).await
     }
 
-    /// Gives the lease back. A node that cannot be told forgets it when its time is over.
+    /// Gives the lease back. A node that cannot be reached forgets it when its time is over.
     pub async fn release(&self, lease: &Lease) {
         self.ask_for_lease(lease, 0).await;
     }

@@ -35,7 +35,7 @@ fn check(seed: u64) -> Result<(), String> {
     let journal = journal(&mut world, change, budget);
     let mut operator = Operator::new(&world, journal, limits());
     let end = operator.run(&mut world, kill);
-    world.calm_down();
+    world.stop_faults();
     let last = match end {
         Some(end @ (End::Done | End::TakenBack { .. })) => end,
         _ => {

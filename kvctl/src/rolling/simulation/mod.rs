@@ -134,10 +134,10 @@ impl Operator {
 
 /// A roll of a whole world.
 fn journal(world: &mut World, change: Change, budget: Budget) -> Journal {
-    let calm = std::mem::take(&mut world.faults);
+    let faults = std::mem::take(&mut world.faults);
     let names = world.names();
     let nodes = arrange(&world.observe(), names);
-    world.faults = calm;
+    world.faults = faults;
     let options = Options { budget, start_stopped: change != Change::default(), ..Options::default() };
     Journal::new("roll".to_owned(), String::new(), change, options, nodes)
 }

@@ -372,7 +372,7 @@ impl World {
     }
 
     /// Nothing goes wrong any more, and what is down comes back.
-    pub(super) fn calm_down(&mut self) {
+    pub(super) fn stop_faults(&mut self) {
         self.faults = Faults { gossip: 500, start: 2000, ..Faults::default() };
     }
 }

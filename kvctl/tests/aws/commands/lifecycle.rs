@@ -48,7 +48,7 @@ fn data_and_secrets_outlive_the_cluster_and_are_taken_up_again() {
     let status = bed.kvctl_with("cluster status kvstore-dev --provider aws", Vec::new(), 0);
     status.exits(10);
     assert!(status.stdout.starts_with("ABSENT") && status.stdout.contains("only its data is there (12"), "{status}");
-    // What is kept is told again, and nothing is done.
+    // What is kept is reported again, and nothing is done.
     let again = bed.kvctl_with(KEEP, Vec::new(), 0);
     again.exits(0);
     unchanged(&bed, &again);

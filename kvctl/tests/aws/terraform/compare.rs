@@ -77,7 +77,7 @@ fn both_engines_build_the_same() {
     std::fs::write(lab.bed.file("state.json"), show(&lab, &folder)).expect("written");
     assert_eq!(compare(&lab, "--from state.json", 0), "The two engines make the same 114 resources.");
     assert_eq!(compare(&lab, "--from state.json --with sdk.json", 0), built);
-    // What is not the same is told.
+    // What is not the same is reported.
     let census = lab.bed.census();
     lab.bed.client().ec2("DeleteFlowLogs", &[("FlowLogId.1", census.id("kvstore-dev-fl-vpc"))]).xml();
     save("without.json").exits(10);

@@ -80,7 +80,7 @@ fn watching_tells_what_comes_and_goes_and_ends_with_the_last_verdict() {
         .spawn()
         .expect("kvctl starts");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines();
-    // What other tests do is told as well.
+    // What other tests do is reported as well.
     let mut next = |event: &str, about: Option<String>| loop {
         let line = lines.next().expect("a line").expect("text");
         let reported: Value = serde_json::from_str(&line).expect("a document");

@@ -1,8 +1,8 @@
 //! Whose wall clock is wrong, judged from comparisons of all of them.
 //!
 //! Nobody here knows the true time: a clock is wrong if it is surely further than [`CLOCK_BOUND`] from most others. Of
-//! two clocks that differ neither is, and all that can be told is that they do. How the comparisons are made, and what a
-//! node with a wrong clock may still do, is decided elsewhere.
+//! two clocks that differ neither is, and all that can be said is that they do. How the comparisons are made, and what
+//! a node with a wrong clock may still do, is decided elsewhere.
 
 use crate::stamp::CLOCK_BOUND;
 

@@ -1,11 +1,11 @@
-//! News on its way: each update rides on packets a bounded number of times, the least told first (SWIM, section 4.1).
+//! News on its way: each update rides on packets a bounded number of times, the least sent first (SWIM, section 4.1).
 //!
 //! The number is `factor * ceil(log10(members + 1))`. Whether news is true is decided in `merge`; this file only
 //! keeps what is still worth telling.
 
 use super::message::Update;
 
-/// Most updates waiting; beyond it the most often told goes. Full state still travels by push/pull.
+/// Most updates waiting; beyond it the most often sent goes. Full state still travels by push/pull.
 const MAX_WAITING: usize = 1024;
 
 #[derive(Debug, Clone, Default)]
@@ -16,7 +16,7 @@ pub(super) struct News {
 #[derive(Debug, Clone)]
 struct Waiting {
     update: Update,
-    told: u32,
+    reported: u32,
 }
 
 impl News {
@@ -26,26 +26,26 @@ impl News {
         if self.waiting.len() >= MAX_WAITING {
             self.waiting.pop();
         }
-        self.waiting.insert(0, Waiting { update, told: 0 });
+        self.waiting.insert(0, Waiting { update, reported: 0 });
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// The least told updates that fit into `budget` bytes; each is told at most `limit` times in all.
+    /// The least sent updates that fit into `budget` bytes; each is sent at most `limit` times in all.
     pub(super) fn take(&mut self, mut budget: usize, limit: u32) -> Vec<Update> {
         let mut taken = Vec::new();
         for waiting in &mut self.waiting {
             let size = waiting.update.bytes_at_most();
             if size <= budget {
                 budget -= size;
-                waiting.told += 1;
+                waiting.reported += 1;
                 taken.push(waiting.update.clone());
             }
         }
-        self.waiting.retain(|waiting| waiting.told < limit);
-        self.waiting.sort_by_key(|waiting| waiting.told);
+        self.waiting.retain(|waiting| waiting.reported < limit);
+        self.waiting.sort_by_key(|waiting| waiting.reported);
         taken
     }
 
@@ -55,7 +55,7 @@ impl News {
     }
 }
 
-/// How often one update is told in a cluster of this many members.
+/// How often one update is sent in a cluster of this many members.
 pub(super) fn retransmits(factor: u32, members: usize) -> u32 {
     let (mut log, mut reach) = (1, 10_usize);
     while reach < members + 1 {

@@ -23,7 +23,7 @@ use super::suspicion::{Suspicion, Witness};
 use super::{Contact, Event, Input, KnownPeer, MonotonicTime, Output};
 use crate::id::NodeId;
 
-/// Most members told directly at start, at leaving and after a stall; the others hear it from these.
+/// Most members notified directly at start, at leaving and after a stall; the others hear it from these.
 pub(super) const MAX_ANNOUNCED: usize = 32;
 
 /// What happened so far, for metrics; all only rise.
@@ -59,7 +59,7 @@ pub(super) struct Entry {
     /// Last answer to something this node sent.
     pub(super) heard: Option<MonotonicTime>,
     /// Last time the accusation was sent to the accused.
-    pub(super) told: Option<MonotonicTime>,
+    pub(super) reported: Option<MonotonicTime>,
     /// Incarnation of the last conflict reported.
     pub(super) conflict: Option<Incarnation>,
 }

@@ -135,8 +135,8 @@ impl Membership {
         }
         let (id, incarnation, since) = (member.id, member.incarnation, turn.now);
         let known = Known { member, state, incarnation, since };
-        let (suspicion, heard, told, conflict) = (None, None, None, None);
-        let entry = Entry { known: known.clone(), accuser: self.local.id, suspicion, heard, told, conflict };
+        let (suspicion, heard, reported, conflict) = (None, None, None, None);
+        let entry = Entry { known: known.clone(), accuser: self.local.id, suspicion, heard, reported, conflict };
         if state.is_present() {
             self.report_name_conflict(&known.member, turn);
             self.tell(Update::Alive(Arc::clone(&known.member)), turn.now);
@@ -297,11 +297,11 @@ impl Membership {
     fn tell_accused(&mut self, id: NodeId, from: Option<SocketAddr>, turn: &mut Turn<'_>) {
         let interval = self.config.gossip_interval;
         let Some(entry) = self.roster.get_mut(&id) else { return };
-        let early = entry.told.is_some_and(|told| turn.now.since(told) < interval);
+        let early = entry.reported.is_some_and(|reported| turn.now.since(reported) < interval);
         if early || !self.config.mechanisms.accuse_the_accused {
             return;
         }
-        entry.told = Some(turn.now);
+        entry.reported = Some(turn.now);
         let to = from.unwrap_or(entry.known.member.addresses.gossip);
         let Some(accusation) = self.accusation(id) else { return };
         if from.is_none() {

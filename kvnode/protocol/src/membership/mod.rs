@@ -2,7 +2,7 @@
 //!
 //! [`machine::Membership`] turns one [`Input`] at one moment into [`Output`]s; the shell in `node::gossip` and the
 //! simulator in `tests` both drive it. Besides the papers it has: confirmations that count only from different
-//! zones, data-plane replies as acks, accusations told to the accused (so that it can refute), push/pull over the
+//! zones, data-plane replies as acks, accusations reported to the accused (so that it can refute), push/pull over the
 //! peer protocol, and stall detection (a node that was paused blames itself first).
 //!
 //! It deliberately does not decide who owns data: a member that is dead keeps its partitions, the ring says so.
@@ -131,7 +131,7 @@ pub enum Input {
         /// Who.
         node: NodeId,
     },
-    /// What this node says of itself has changed; told to all under a new incarnation.
+    /// What this node says of itself has changed; reported to all under a new incarnation.
     SetFacts(Facts),
     /// How busy this node is, 0 to 255; goes along with packets, not worth an incarnation.
     SetLoad(u8),

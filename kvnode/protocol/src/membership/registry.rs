@@ -12,7 +12,7 @@ use crate::id::NodeId;
 
 /// Most ids remembered; as many as gossip knows members. Past it, one without a connection is forgotten.
 pub const MAX_NODES: usize = 4096;
-/// Most processes told of and kept for one id: more than two at once need several copies of one folder.
+/// Most processes reported and kept for one id: more than two at once need several copies of one folder.
 pub const MAX_PROCESSES: usize = 4;
 /// What arrives this soon after a process greeted may have been sent by a predecessor before it ended.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
@@ -119,7 +119,7 @@ impl Registry {
 
 fn others(all: &[Met], writer: u64, since: MonotonicTime) -> Vec<Other> {
     let others = all.iter().filter(|met| met.process.writer != writer);
-    let told = others.map(|met| {
+    let reported = others.map(|met| {
         let spoke = met.heard.is_some_and(|heard| heard >= since + IN_FLIGHT);
         let sign = match met.connections {
             0 => Sign::Gone,
@@ -128,7 +128,7 @@ fn others(all: &[Met], writer: u64, since: MonotonicTime) -> Vec<Other> {
         };
         Other { process: met.process, sign, served: met.served.is_some() }
     });
-    told.collect()
+    reported.collect()
 }
 
 /// Who is gone is remembered only if nobody served after it.

@@ -48,14 +48,20 @@ impl Suspicion {
     }
 
     /// Time from start to death, given all who could testify now (this node included, the accused not).
-    pub(super) fn lasts(&self, witnesses: &BTreeSet<Witness>, wanted: usize, min: Duration, max: Duration) -> Duration {
+    pub(super) fn lasts(
+        &self,
+        witnesses: &BTreeSet<Witness>,
+        desired: usize,
+        min: Duration,
+        max: Duration,
+    ) -> Duration {
         let all: BTreeSet<&Witness> = witnesses.union(&self.accusers).collect();
         let zones = all.iter().map(|witness| &witness.zone).collect::<BTreeSet<_>>().len();
         let independent = |set: &mut dyn Iterator<Item = &Witness>| match zones {
             0 | 1 => set.count(),
             _ => set.map(|witness| &witness.zone).collect::<BTreeSet<_>>().len(),
         };
-        let possible = independent(&mut all.iter().copied()).saturating_sub(1).min(wanted);
+        let possible = independent(&mut all.iter().copied()).saturating_sub(1).min(desired);
         let confirmed = independent(&mut self.accusers.iter()).saturating_sub(1);
         shrink(min, max, confirmed, possible)
     }
@@ -93,7 +99,7 @@ mod tests {
     }
 
     /// Members are written zone then number, as `a1`.
-    fn check(witnesses: &str, accusers: &str, wanted: usize, expected_ms: u128) {
+    fn check(witnesses: &str, accusers: &str, desired: usize, expected_ms: u128) {
         let witnesses: BTreeSet<Witness> = witnesses.split_whitespace().map(witness).collect();
         let mut accusers = accusers.split_whitespace().map(witness);
         let first = accusers.next().unwrap();
@@ -101,7 +107,7 @@ mod tests {
         for accuser in accusers {
             suspicion.confirm(accuser);
         }
-        let lasts = suspicion.lasts(&witnesses, wanted, MIN, MAX).as_millis();
+        let lasts = suspicion.lasts(&witnesses, desired, MIN, MAX).as_millis();
         assert_eq!(lasts, expected_ms, "{witnesses:?} {suspicion:?}");
     }
 

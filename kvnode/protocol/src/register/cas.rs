@@ -4,7 +4,7 @@
 //! there are: a [read](super::get), a [vote](super::vote), a [write](super::put) of what was chosen. A condition that is not
 //! met is answered from a read alone. What others left half done is finished first. Once something was proposed, "not
 //! applied" is answered only after the vote was won by something else; until then, and when time runs out, it is unknown.
-//! It knows no time but what it is told, and draws no random number.
+//! It knows no time but what it is given, and draws no random number.
 
 use super::super::id::EpochNumber;
 use super::super::record::{Content, Record, Version};

@@ -3,7 +3,7 @@
 //! The ABD read. One replica is asked for the record, the others for its version only; if all versions agree that
 //! is one round. Otherwise the highest record is fetched (if its version came without it) and written back to a
 //! quorum before the answer: without that, a later read could see an older value. Replies are durable states, so
-//! what was read once cannot vanish in a crash. It knows no time: `Hedge` and `Deadline` are told to it.
+//! what was read once cannot vanish in a crash. It knows no time: `Hedge` and `Deadline` are events.
 
 use super::super::quorum::Consistency;
 use super::super::record::{Record, version_of};

@@ -93,8 +93,8 @@ impl Put {
         Self { phase: Phase::Stamping, ..put }
     }
 
-    /// Starts round 2 with a record whose stamp was issued above the told version. Those that cannot be sent to now count
-    /// as failed at once; if too few are left nothing is sent, and the write has certainly not been applied.
+    /// Starts round 2 with a record whose stamp was issued above the reported version. Those that cannot be sent to now
+    /// count as failed at once; if too few are left nothing is sent, and the write has certainly not been applied.
     pub fn write(
         &mut self,
         record: Record,

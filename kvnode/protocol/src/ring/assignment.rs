@@ -80,12 +80,12 @@ pub enum Error {
     #[error("a ring needs at least 1 replica and 1 partition")]
     Nothing,
     /// The number of partitions is fixed for the life of a cluster.
-    #[error("the cluster has {previous} partitions, this asks for {wanted}")]
+    #[error("the cluster has {previous} partitions, this asks for {desired}")]
     PartitionsChanged {
         /// Partitions of the previous table.
         previous: usize,
         /// Partitions asked for.
-        wanted: usize,
+        desired: usize,
     },
     /// The quotas contradict each other.
     #[error("no node can be found for partition {partition}; this is a defect of the assignment, not of the request")]
@@ -155,7 +155,7 @@ fn previous_rows(
 ) -> Result<Vec<Vec<usize>>, Error> {
     let Some(previous) = previous else { return Ok(vec![Vec::new(); partitions]) };
     if previous.table.partitions() != partitions {
-        return Err(Error::PartitionsChanged { previous: previous.table.partitions(), wanted: partitions });
+        return Err(Error::PartitionsChanged { previous: previous.table.partitions(), desired: partitions });
     }
     let today: BTreeMap<NodeId, usize> = nodes.iter().enumerate().map(|(index, node)| (node.id, index)).collect();
     let today_of = |cell: &u16| previous.nodes.get(usize::from(*cell)).and_then(|node| today.get(&node.id)).copied();

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictory_bounds_are_told() {
+    fn contradictory_bounds_are_reported() {
         let ask = |room: Vec<usize>| {
             distribute(Distribution {
                 demand: &[1, 1],

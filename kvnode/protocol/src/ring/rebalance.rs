@@ -42,7 +42,7 @@ pub fn plan(ring: &RingEpoch, options: &Options) -> Result<Plan, Refused> {
     let held = |table: &Table, index: usize| table.rows().flatten().filter(|cell| usize::from(**cell) == index).count();
     let partitions = draft.nodes.iter().enumerate();
     let partitions = partitions.map(|(index, node)| (node.id, (held(&draft.table, index), held(&target, index))));
-    let arriving = |(row, wanted): (&[u16], &[u16])| wanted.iter().filter(|cell| !row.contains(cell)).count();
+    let arriving = |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
     Ok(Plan {
         moves: draft.table.rows().zip(target.rows()).map(arriving).sum(),
         partitions: partitions.collect(),
@@ -155,8 +155,8 @@ pub(super) fn advance(next: &mut Draft, author: Author) -> Result<(), Refused> {
     let target = target_of(next)?;
     let rows = (0..=u16::MAX).map(PartitionId).zip(next.table.rows().zip(target.rows()));
     let moves: Vec<Move> = rows
-        .filter_map(|(partition, (row, wanted))| {
-            let (position, to) = next_move(&next.nodes, row, wanted)?;
+        .filter_map(|(partition, (row, desired))| {
+            let (position, to) = next_move(&next.nodes, row, desired)?;
             Some(Move { partition, position, to })
         })
         .collect();
@@ -173,10 +173,10 @@ pub(super) fn advance(next: &mut Draft, author: Author) -> Result<(), Refused> {
 }
 
 /// Which replica of a row moves first, and where to: such that the copies stay in as many zones as they can.
-fn next_move(nodes: &[RingNode], row: &[u16], wanted: &[u16]) -> Option<(u8, u16)> {
+fn next_move(nodes: &[RingNode], row: &[u16], desired: &[u16]) -> Option<(u8, u16)> {
     let zone = |index: u16| nodes.get(usize::from(index)).map(|node| &node.zone);
-    let leaving = || row.iter().enumerate().filter(|(_, from)| !wanted.contains(from));
-    let arriving = wanted.iter().copied().filter(|to| !row.contains(to));
+    let leaving = || row.iter().enumerate().filter(|(_, from)| !desired.contains(from));
+    let arriving = desired.iter().copied().filter(|to| !row.contains(to));
     let pairs = arriving.flat_map(|to| leaving().map(move |(position, _)| (position, to)));
     let crowded = |&(position, to): &(usize, u16)| {
         let others = row.iter().enumerate().filter(|(other, _)| *other != position);

@@ -1,7 +1,7 @@
 //! Follows the feeds of all nodes for all watchers of this one, and says which keys to read and what is news.
 //!
-//! Its owner asks the nodes for pages, reads keys, and hands both over; the passing of time is told. When it cannot be sure
-//! to have heard of every write it says so, and watchers are told anew what there is.
+//! Its owner asks the nodes for pages, reads keys, and hands both over; the passing of time is an argument. When it
+//! cannot be sure to have heard of every write it says so, and watchers are told anew what there is.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::ring::epoch::RingEpoch;
 const MAX_OPEN: usize = 16 * 1024;
 /// Values whose end is awaited at once. Of more, the ones that end last are looked for anew when the others are over.
 pub const MAX_ENDS: usize = 256 * 1024;
-/// How much earlier than it may be the end is said to have been told: reads take a while, and clocks differ.
+/// How much earlier than it may be the end is said to have been reported: reads take a while, and clocks differ.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
 /// What this node knows of the changes everywhere.
@@ -59,7 +59,7 @@ impl Follower {
         let quorum = Consistency::Quorum.required(copies);
         let mut open = 0;
         for hint in &page.hints {
-            if !self.keys.is_told(&hint.key, hint.stamp) && is_watched(&hint.key) {
+            if !self.keys.is_reported(&hint.key, hint.stamp) && is_watched(&hint.key) {
                 let report = (&hint.key, hint.stamp);
                 open += usize::from(self.keys.report(report, (node, page.first), quorum, now));
             }
@@ -78,7 +78,7 @@ impl Follower {
         self.keys.next_at()
     }
 
-    /// A key was read, or could not be; true if watchers have to be told.
+    /// A key was read, or could not be; true if watchers have to be notified.
     pub fn read(&mut self, read: &Read, found: Option<Seen>, now: MonotonicTime) -> bool {
         let settled = self.keys.read(read, found, now);
         for (node, page) in settled.pages {
@@ -132,11 +132,11 @@ impl Follower {
         looks_anew
     }
 
-    /// Somebody who watches from now on does not know what these nodes told, perhaps since a place: what others tell of
-    /// it is news.
+    /// Somebody who watches from now on does not know what these nodes reported, perhaps since a place: what others
+    /// tell of it is news.
     pub fn missed(&mut self, nodes: &[(NodeId, Option<Position>)], now: MonotonicTime) {
         if !nodes.is_empty() {
-            self.keys.forget_told();
+            self.keys.forget_reported();
         }
         nodes.iter().for_each(|(node, since)| self.sources.missed(*node, *since, now));
     }

@@ -17,7 +17,7 @@ use crate::stamp::Stamp;
 const REPORTS_WITHIN: Duration = Duration::from_millis(30);
 /// Longest pause between two reads of a key that shows less than was reported.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Keys remembered as told, so that the other replicas' reports of a write cost no read.
+/// Keys remembered as reported, so that the other replicas' reports of a write cost no read.
 const REMEMBERED: usize = 32 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub struct Keys {
     open: HashMap<Key, Open>,
     ready: VecDeque<Key>,
     later: BTreeSet<(MonotonicTime, Key)>,
-    told: [HashMap<Key, Seen>; 2],
+    reported: [HashMap<Key, Seen>; 2],
     /// Reads that have begun, and those of them that have not ended.
     begun: u64,
     reading: BTreeMap<u64, Key>,
@@ -96,12 +96,12 @@ impl Keys {
 
     /// Whether watchers were told at least that of a key, as far as is remembered.
     #[must_use]
-    pub fn is_told(&self, key: &Key, stamp: Stamp) -> bool {
+    pub fn is_reported(&self, key: &Key, stamp: Stamp) -> bool {
         self.seen(key).is_some_and(|seen| seen.stamp >= stamp)
     }
 
     fn seen(&self, key: &Key) -> Option<Seen> {
-        self.told.iter().find_map(|told| told.get(key)).copied()
+        self.reported.iter().find_map(|reported| reported.get(key)).copied()
     }
 
     /// A node reported a key; true if the page waits for the key now and did not before.
@@ -209,8 +209,8 @@ impl Keys {
     pub fn read(&mut self, read: &Read, found: Option<Seen>, now: MonotonicTime) -> Settled {
         let Read { number, key, of_all } = read;
         self.reading.remove(number);
-        let told = self.seen(key);
-        let is_news = found.is_some_and(|found| told.is_none_or(|told| found > told));
+        let reported = self.seen(key);
+        let is_news = found.is_some_and(|found| reported.is_none_or(|reported| found > reported));
         if let Some(found) = found.filter(|_| is_news) {
             self.remember(key, found);
         }
@@ -237,14 +237,14 @@ impl Keys {
     }
 
     /// Forgets what watchers were told: some new one may not have been.
-    pub fn forget_told(&mut self) {
-        self.told = Default::default();
+    pub fn forget_reported(&mut self) {
+        self.reported = Default::default();
     }
 
     fn remember(&mut self, key: &Key, seen: Seen) {
-        if self.told[0].len() >= REMEMBERED {
-            self.told[1] = std::mem::take(&mut self.told[0]);
+        if self.reported[0].len() >= REMEMBERED {
+            self.reported[1] = std::mem::take(&mut self.reported[0]);
         }
-        self.told[0].insert(key.clone(), seen);
+        self.reported[0].insert(key.clone(), seen);
     }
 }

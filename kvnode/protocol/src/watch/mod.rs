@@ -1,4 +1,5 @@
-//! Watching keys: which of them changed, learned from the replicas, and told to each watcher without missing a last value.
+//! Watching keys: which of them changed, learned from the replicas, and reported to each watcher without missing a last
+//! value.
 //!
 //! Every node keeps a [`feed`] of the keys whose records became durable on it. A node with watchers follows the feeds of
 //! all: an acknowledged write touched a quorum, so one of the others tells of it even if a feed is lost. [`sources`] says
@@ -7,7 +8,7 @@
 //! from a cursor at any node.
 //!
 //! What holds: of each key a watcher is told the last value at least once, and never an older one after a newer one. It
-//! knows no socket, no store and no value: what is told is whatever its caller makes of a read.
+//! knows no socket, no store and no value: what is reported is whatever its caller makes of a read.
 
 pub mod feed;
 pub mod follower;
@@ -61,7 +62,7 @@ pub struct Seen {
 pub struct Cursor {
     /// The ring's epoch when it was made.
     pub epoch: EpochNumber,
-    /// Values that ended before this wall time, in seconds since 1970, were told.
+    /// Values that ended before this wall time, in seconds since 1970, were reported.
     pub ended_by: u64,
     /// One for each feed that was followed without a gap.
     pub positions: Vec<Position>,

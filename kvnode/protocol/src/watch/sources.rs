@@ -129,15 +129,15 @@ impl Sources {
         }
     }
 
-    /// What a node told may be gone with it: its return counts as a gap.
+    /// What a node reported may be gone with it: its return counts as a gap.
     pub fn distrust(&mut self, node: NodeId) {
         if let Some(source) = self.nodes.get_mut(&node).filter(|source| source.silent_since.is_some()) {
             source.next = Some(Position { process: 0, number: 0 });
         }
     }
 
-    /// Some watcher does not know what this node told since a place. It is asked for that again when it can be reached;
-    /// without a place that counts as a gap for a while.
+    /// Some watcher does not know what this node reported since a place. It is asked for that again when it can be
+    /// reached; without a place that counts as a gap for a while.
     pub fn missed(&mut self, node: NodeId, since: Option<Position>, now: MonotonicTime) {
         let Some(source) = self.nodes.get_mut(&node) else { return };
         match since {
@@ -172,8 +172,8 @@ impl Sources {
         }
         // Nodes that are merely silent may come back and tell everything.
         let had_gap = self.nodes.values().any(|source| source.gap_until.is_some());
-        let told = |node: &RingNode| self.nodes.get(&node.id).is_some_and(|source| !source.is_missing(now));
-        self.relied_on && had_gap && self.rings().any(|ring| hidden_in(ring, told).is_some())
+        let reported = |node: &RingNode| self.nodes.get(&node.id).is_some_and(|source| !source.is_missing(now));
+        self.relied_on && had_gap && self.rings().any(|ring| hidden_in(ring, reported).is_some())
     }
 
     /// Nodes that are not heard: what they hold is not to be relied on.
@@ -209,12 +209,12 @@ impl Sources {
     }
 }
 
-/// A partition of which so few copies are told of that a write could be acknowledged without them.
-pub fn hidden_in(ring: &RingEpoch, told: impl Fn(&RingNode) -> bool) -> Option<PartitionId> {
+/// A partition of which so few copies are reported that a write could be acknowledged without them.
+pub fn hidden_in(ring: &RingEpoch, reported: impl Fn(&RingNode) -> bool) -> Option<PartitionId> {
     let copies = ring.replica_count();
     let needed = copies + 1 - Consistency::Quorum.required(copies);
     let mut partitions = (0..ring.partitioner().count()).map(PartitionId);
-    partitions.find(|partition| ring.copies_among(*partition, &told) < needed)
+    partitions.find(|partition| ring.copies_among(*partition, &reported) < needed)
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 //!
 //! Changes come from the node's [`follower`](super::follower) and wait in a bounded queue, a key once. What was there
 //! before is read for this watcher alone: page by page for one that begins, key by key for one that goes on from a cursor,
-//! each only when everything before has been told. So a slow client slows its own reading, and one that is too slow for
-//! the changes is told everything anew. `T` is what is told; this module does not look into it.
+//! each only when everything before has been reported. So a slow client slows its own reading, and one that is too slow
+//! for the changes is told everything anew. `T` is what is reported; this module does not look into it.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -19,7 +19,7 @@ pub const MAX_QUEUED_BYTES: usize = 4 << 20;
 
 /// A change on its way to a watcher.
 #[derive(Debug, Clone)]
-pub struct Told<T> {
+pub struct Reported<T> {
     /// Whose.
     pub key: Key,
     /// How new.
@@ -28,7 +28,7 @@ pub struct Told<T> {
     pub read: u64,
     /// Bytes that it keeps in memory.
     pub bytes: usize,
-    /// What is told.
+    /// What is reported.
     pub what: T,
 }
 
@@ -73,17 +73,17 @@ enum Phase {
     Live,
 }
 
-/// What one watcher has yet to be told.
+/// What has yet to be reported to one watcher.
 #[derive(Debug)]
 pub struct Viewer<T> {
     prefix: Bytes,
     /// The follower's last read that began before this watcher joined.
     joined: u64,
     phase: Phase,
-    /// Read for this watcher alone; told before what waits in the queue.
+    /// Read for this watcher alone; reported before what waits in the queue.
     own: VecDeque<T>,
     order: VecDeque<Key>,
-    held: HashMap<Key, Told<T>>,
+    held: HashMap<Key, Reported<T>>,
     bytes: usize,
     /// What it was told of keys that the follower was reading just then: an older state may yet come from there.
     newer: HashMap<Key, Seen>,
@@ -131,23 +131,23 @@ impl<T> Viewer<T> {
     }
 
     /// Takes a change of one of its keys.
-    pub fn offer(&mut self, told: Told<T>) {
-        if told.read <= self.joined {
+    pub fn offer(&mut self, reported: Reported<T>) {
+        if reported.read <= self.joined {
             return;
         }
-        let is_old = self.newer.remove(&told.key).is_some_and(|newer| newer >= told.seen);
-        if is_old || self.is_overrun || self.will_be_listed(&told.key) {
+        let is_old = self.newer.remove(&reported.key).is_some_and(|newer| newer >= reported.seen);
+        if is_old || self.is_overrun || self.will_be_listed(&reported.key) {
             return;
         }
-        if self.held.get(&told.key).is_some_and(|held| held.seen >= told.seen) {
+        if self.held.get(&reported.key).is_some_and(|held| held.seen >= reported.seen) {
             return;
         }
         let is_first = self.held.is_empty();
-        if !self.drop_held(&told.key) {
-            self.order.push_back(told.key.clone());
+        if !self.drop_held(&reported.key) {
+            self.order.push_back(reported.key.clone());
         }
-        self.bytes += told.bytes;
-        self.held.insert(told.key.clone(), told);
+        self.bytes += reported.bytes;
+        self.held.insert(reported.key.clone(), reported);
         if !is_first && (self.order.len() > MAX_QUEUED || self.bytes > MAX_QUEUED_BYTES) {
             self.overrun();
         }
@@ -180,10 +180,10 @@ impl<T> Viewer<T> {
             return Step::Complete;
         }
         while let Some(key) = self.order.pop_front() {
-            if let Some(told) = self.held.remove(&key) {
-                self.bytes -= told.bytes;
+            if let Some(reported) = self.held.remove(&key) {
+                self.bytes -= reported.bytes;
                 let is_all = self.held.is_empty() && matches!(self.phase, Phase::Live);
-                return Step::Tell { what: told.what, is_all };
+                return Step::Tell { what: reported.what, is_all };
             }
         }
         match &mut self.phase {
@@ -206,9 +206,9 @@ impl<T> Viewer<T> {
 
     /// Takes a page that was read, and where the next one begins; none at the end. `is_read` tells which keys the follower
     /// is reading at this moment.
-    pub fn listed(&mut self, page: Vec<Told<T>>, next: Option<Bytes>, is_read: impl Fn(&Key) -> bool) {
-        for told in page {
-            self.read(told, &is_read);
+    pub fn listed(&mut self, page: Vec<Reported<T>>, next: Option<Bytes>, is_read: impl Fn(&Key) -> bool) {
+        for reported in page {
+            self.read(reported, &is_read);
         }
         let Phase::Listing { is_quiet, .. } = self.phase else { return };
         self.phase = match next {
@@ -219,13 +219,13 @@ impl<T> Viewer<T> {
     }
 
     /// Takes a key that was read for this watcher.
-    pub fn read(&mut self, told: Told<T>, is_read: impl Fn(&Key) -> bool) {
-        if is_read(&told.key) {
-            self.newer.insert(told.key.clone(), told.seen);
+    pub fn read(&mut self, reported: Reported<T>, is_read: impl Fn(&Key) -> bool) {
+        if is_read(&reported.key) {
+            self.newer.insert(reported.key.clone(), reported.seen);
         }
-        if self.held.get(&told.key).is_some_and(|held| held.seen <= told.seen) {
-            self.drop_held(&told.key);
+        if self.held.get(&reported.key).is_some_and(|held| held.seen <= reported.seen) {
+            self.drop_held(&reported.key);
         }
-        self.own.push_back(told.what);
+        self.own.push_back(reported.what);
     }
 }

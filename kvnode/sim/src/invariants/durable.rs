@@ -21,14 +21,14 @@ use crate::world::World;
 /// The highest stamps of each key that a client was told, and that won a vote.
 #[derive(Default)]
 pub(super) struct Acknowledged {
-    told: BTreeMap<Key, Stamp>,
+    reported: BTreeMap<Key, Stamp>,
     chosen: BTreeMap<Key, Stamp>,
 }
 
 impl Acknowledged {
     pub(super) fn note(&mut self, key: Key, answer: &Answer) {
         if let Answer::Wrote(stamp) | Answer::NotMet(Some(stamp)) | Answer::Got(Some(Record { stamp, .. })) = answer {
-            let highest = self.told.entry(key).or_default();
+            let highest = self.reported.entry(key).or_default();
             *highest = *stamp.max(highest);
         }
     }
@@ -40,8 +40,8 @@ impl Acknowledged {
 }
 
 pub(super) fn check(world: &World, key: Key) -> Result<(), Violation> {
-    let Acknowledged { told, chosen } = &*world.invariants.acknowledged.borrow();
-    if let Some(stamp) = told.get(&key) {
+    let Acknowledged { reported, chosen } = &*world.invariants.acknowledged.borrow();
+    if let Some(stamp) = reported.get(&key) {
         is_in_every_quorum(world, key, *stamp, "acknowledged", |disk| disk.version(key))?;
     }
     let proposed = |disk: &Image| disk.unfinished(key).map_or(disk.version(key), Record::version);

@@ -162,7 +162,7 @@ impl<'a> Sweep<'a> {
     fn is_named(&self, value: Number, stamp: Stamp) -> bool {
         let writer = &self.history.entries[value];
         match writer.result {
-            Ok(Answer::Wrote(told)) => told == stamp,
+            Ok(Answer::Wrote(reported)) => reported == stamp,
             _ => self.stamps.0.get(&(writer.key, stamp)) == Some(&value),
         }
     }

@@ -27,9 +27,9 @@ pub(super) async fn renew<S: NodeService>(
     options: Options,
 ) -> Result<BatchResult, Refused> {
     let key = kv::parse_key(key)?;
-    let wanted = if_match.unwrap_or(ANY);
+    let desired = if_match.unwrap_or(ANY);
     // Whether this can be a condition at all; whether it holds is seen below.
-    let texts = conditional::Texts { if_match: Some(wanted), ..conditional::Texts::default() };
+    let texts = conditional::Texts { if_match: Some(desired), ..conditional::Texts::default() };
     conditional::parse(texts, options.consistency)?;
     while clock::monotonic_now() < options.deadline {
         let ttl = ttl_of(ttl, clock::wall_micros())?;
@@ -40,7 +40,7 @@ pub(super) async fn renew<S: NodeService>(
             return Err(refused.with_epoch(got.epoch.0));
         };
         let etag = kv::etag_of(stamp);
-        if !names(wanted, &etag) {
+        if !names(desired, &etag) {
             let refused = Refused::new(PRECONDITION_FAILED, "the key has another value").with_epoch(got.epoch.0);
             return Err(refused.with_header(header::ETAG, header_value(etag)));
         }

@@ -28,7 +28,8 @@ fn without_body(get: &Operation) -> Operation {
         match response {
             RefOr::T(response) => response.content.clear(),
             RefOr::Ref(_) => {
-                *response = ResponseBuilder::new().description("A problem, of which only the status is told").into();
+                *response =
+                    ResponseBuilder::new().description("A problem, of which only the status is reported").into();
             }
         }
     }

@@ -72,7 +72,7 @@ async fn a_batch_gives_each_operation_its_own_status() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_value_is_told_and_moved_without_the_value() {
+async fn the_end_of_a_value_is_reported_and_moved_without_the_value() {
     let api = api(&FakeNode::default(), Limits::default());
     ask(&api, "PUT /v1/kv/lock?ttl=60s", &[("content-type", "t/x")], "mine").await;
     let end = async || ask(&api, "GET /v1/kv/lock", &[], "").await.headers["kv-expires"].clone();

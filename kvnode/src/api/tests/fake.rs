@@ -129,8 +129,8 @@ impl NodeService for FakeNode {
             return Err(WatchError::Unreachable);
         }
         let state = self.state.lock();
-        let told = state.keys.iter().filter(|(key, _)| key.as_bytes().starts_with(&query.prefix));
-        let notices = told.map(|(key, record)| {
+        let reported = state.keys.iter().filter(|(key, _)| key.as_bytes().starts_with(&query.prefix));
+        let notices = reported.map(|(key, record)| {
             let seen = Seen { stamp: record.stamp, ended: false };
             let change = Arc::new(Change::new(key.clone(), seen, record.live_value(0).cloned()));
             Notice::Changed { change, cursor: None }

@@ -279,7 +279,7 @@ async fn the_time_of_a_write_begins_with_the_last_byte_of_its_body() {
 }
 
 #[tokio::test]
-async fn a_listed_key_is_told_in_plain_text_too() {
+async fn a_listed_key_is_reported_in_plain_text_too() {
     let api = api(&FakeNode::default(), Limits::default());
     for key in ["a%20b", "%ff"] {
         ask(&api, &format!("PUT /v1/kv/{key}"), &[], "v").await;

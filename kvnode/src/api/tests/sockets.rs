@@ -207,8 +207,8 @@ async fn head_works_over_h2() {
     client.send_request(h2_request("PUT /v1/kv/a", value_of(5))).await.expect("put");
     for (path, status, length) in [("/livez", 200, "2"), ("/v1/kv/a", 200, "5"), ("/v1/kv/absent", 404, "")] {
         let response = client.send_request(h2_request(&format!("HEAD {path}"), Bytes::new())).await.expect("an answer");
-        let told = response.headers()["content-length"].to_str().expect("a number").to_owned();
-        assert!(length.is_empty() || told == length, "{path}: {told}");
+        let reported = response.headers()["content-length"].to_str().expect("a number").to_owned();
+        assert!(length.is_empty() || reported == length, "{path}: {reported}");
         assert_eq!(whole(response).await, (status, Bytes::new()), "{path}");
     }
 }
@@ -334,8 +334,8 @@ async fn who_asks_before_sending_is_told_in_h2_too() {
         ("/v1/kv/a", 5, java, &[100, 204]),
         ("/v1/kv/a?x=1", 5, "Java-http-client/21.0.2", &[400]),
     ] {
-        let told = ask_before_sending(&served, path, length, agent).await;
-        assert_eq!(told, expected, "{path} {length} {agent}");
+        let reported = ask_before_sending(&served, path, length, agent).await;
+        assert_eq!(reported, expected, "{path} {length} {agent}");
     }
 }
 

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_told_in_utc_and_read_from_anywhere() {
+    fn moments_are_reported_in_utc_and_read_from_anywhere() {
         assert_eq!(moment(1_700_000_000_000_042).as_deref(), Some("2023-11-14T22:13:20.000042Z"));
         assert_eq!(moment(u64::MAX), None);
         assert_eq!(parse_moment("2023-11-14T23:13:20+01:00"), Some(1_700_000_000_000_000));

@@ -69,14 +69,14 @@ pub enum WatchStart {
 pub enum Notice {
     /// Something may have been missed: all values follow, and what is not among them is gone.
     Reset,
-    /// A key changed, or is told as it is.
+    /// A key changed, or is reported as it is.
     Changed {
         /// The key.
         change: Arc<Change>,
         /// From where the client can go on after this; none if only from an earlier place.
         cursor: Option<Arc<Cursor>>,
     },
-    /// All values that there were have been told.
+    /// All values that there were have been reported.
     Complete,
     /// Nothing happened, and the client can go on from here.
     Quiet(Option<Arc<Cursor>>),

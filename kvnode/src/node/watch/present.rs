@@ -12,12 +12,12 @@ use protocol::id::{EpochNumber, NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::Record;
-use protocol::watch::viewer::Told;
+use protocol::watch::viewer::Reported;
 
 use super::super::hints::successor;
 use super::super::listing;
 use super::super::shared::Shared;
-use super::seats::told;
+use super::seats::reported;
 use super::{Change, follow};
 use crate::peer::ScanRequest;
 use crate::runtime::clock;
@@ -37,7 +37,7 @@ pub(super) struct Range<'a> {
 }
 
 /// A page, and where the next one begins.
-pub(super) type Page = (Vec<Told<Arc<Change>>>, Option<Bytes>);
+pub(super) type Page = (Vec<Reported<Arc<Change>>>, Option<Bytes>);
 
 /// One key as the nodes that were asked have it.
 struct Held {
@@ -89,24 +89,24 @@ impl Range<'_> {
     }
 
     /// What the watcher is told of a record that a quorum has, if anything.
-    fn tells(&self, shared: &Shared, key: &Key, record: Record) -> Option<Told<Arc<Change>>> {
+    fn tells(&self, shared: &Shared, key: &Key, record: Record) -> Option<Reported<Arc<Change>>> {
         let expires_at = record.version().expires_at;
         let change = follow::change_of(shared, key, Some(record));
-        let is_told = match self.ended_since {
+        let is_reported = match self.ended_since {
             None => change.value.is_some(),
             Some(since) => change.seen.ended && expires_at >= Some(since),
         };
         let change = note(shared, change);
-        is_told.then_some(change)
+        is_reported.then_some(change)
     }
 }
 
 /// Has the end of a value awaited.
-fn note(shared: &Shared, change: Change) -> Told<Arc<Change>> {
+fn note(shared: &Shared, change: Change) -> Reported<Arc<Change>> {
     if let Some(at) = follow::ends_at(&change) {
         shared.watch.follower.lock().ends(&change.key, at);
     }
-    told(&Arc::new(change))
+    reported(&Arc::new(change))
 }
 
 /// Merges pages by highest stamp, up to the first key that a truncated page may be missing.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use protocol::watch::viewer::{Told, Viewer};
+use protocol::watch::viewer::{Reported, Viewer};
 use tokio::sync::Notify;
 
 use super::{Change, MAX_WATCHERS};
@@ -29,7 +29,7 @@ pub(super) struct Seat {
     came_late: bool,
 }
 
-/// Bytes of a change in memory, for as long as somebody has yet to be told.
+/// Bytes of a change in memory, for as long as somebody has yet to receive it.
 #[derive(Debug, Default)]
 pub(super) struct Share {
     all: Arc<AtomicUsize>,
@@ -111,7 +111,7 @@ impl Seats {
             if is_crowded && viewer.is_behind() {
                 viewer.overrun();
             } else {
-                viewer.offer(Told { read, ..told(change) });
+                viewer.offer(Reported { read, ..reported(change) });
             }
             drop(viewer);
             seat.woken.notify_one();
@@ -140,8 +140,8 @@ impl Seats {
     }
 }
 
-/// A change as it is told to one watcher that read it alone.
-pub(super) fn told(change: &Arc<Change>) -> Told<Arc<Change>> {
+/// A change as it is reported to one watcher that read it alone.
+pub(super) fn reported(change: &Arc<Change>) -> Reported<Arc<Change>> {
     let bytes = CHANGE_BYTES + change.value.as_ref().map_or(0, |value| value.bytes.len());
-    Told { key: change.key.clone(), seen: change.seen, read: 0, bytes, what: Arc::clone(change) }
+    Reported { key: change.key.clone(), seen: change.seen, read: 0, bytes, what: Arc::clone(change) }
 }

@@ -17,7 +17,7 @@ use protocol::watch::viewer::{Step, Viewer};
 
 use super::super::shared::Shared;
 use super::present::{self, Range};
-use super::seats::{Seat, told};
+use super::seats::{Seat, reported};
 use super::{Change, HEARTBEAT, Notice, Notices, WatchError, WatchQuery, WatchStart, follow, resume};
 use crate::peer::wire::CHANGES;
 use crate::runtime::clock;
@@ -28,7 +28,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(5);
 const AFTER_FAILURE: Duration = Duration::from_millis(500);
 /// Between two looks whether reads have ended; one takes a millisecond.
 const AFTER_READS: Duration = Duration::from_millis(2);
-/// How much earlier than its end a value may have been told as there: clocks differ, and reads take a while.
+/// How much earlier than its end a value may have been reported as there: clocks differ, and reads take a while.
 const ENDS_WITHIN: u64 = 120;
 
 /// A client's place, given back when its stream is dropped.
@@ -119,7 +119,7 @@ impl Watcher {
             if self.seat.is_over.load(Ordering::Relaxed) {
                 return None;
             }
-            // Before the step: whatever was offered before this cursor was made is told by then.
+            // Before the step: whatever was offered before this cursor was made is reported by then.
             let cursor = self.shared.watch.cursor.load_full();
             let step = self.todo.take().unwrap_or_else(|| self.seat.viewer.lock().step());
             match step {
@@ -163,7 +163,7 @@ impl Watcher {
             Step::Read(key) => {
                 let Some(change) = self.look_up(key).await else { return false };
                 let follower = self.shared.watch.follower.lock();
-                self.seat.viewer.lock().read(told(&Arc::new(change)), |key| follower.is_reading(key));
+                self.seat.viewer.lock().read(reported(&Arc::new(change)), |key| follower.is_reading(key));
             }
             _ => {}
         }

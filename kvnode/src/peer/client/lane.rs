@@ -445,10 +445,10 @@ impl Caller {
     /// Release 0.1.0 gives the number of the ping back, later ones answer with their wall clock.
     fn note_clock(&mut self, port: &Port<State>) {
         let now = clock::monotonic_now();
-        for told in self.pongs.drain(..) {
+        for reported in self.pongs.drain(..) {
             let Some((sent, number)) = port.with(|queue| queue.own.pings.pop_front()) else { continue };
-            if told != number {
-                self.facts.wall_clock.lock().note(self.shared.ground.reading(told, sent, now), now);
+            if reported != number {
+                self.facts.wall_clock.lock().note(self.shared.ground.reading(reported, sent, now), now);
             }
         }
     }

@@ -229,11 +229,11 @@ impl PeerPool {
 
     /// Keeps connections to exactly these peers. Those that stay as they are keep theirs; calls to a peer that is
     /// dropped end with [`CallError::Broken`]. Must be called on the runtime.
-    pub fn set_peers(&self, wanted: Vec<PeerAddress>) {
+    pub fn set_peers(&self, desired: Vec<PeerAddress>) {
         let _changing = self.changing.lock();
         let before = self.peers.load_full();
-        let mut after = HashMap::with_capacity(wanted.len());
-        for address in wanted {
+        let mut after = HashMap::with_capacity(desired.len());
+        for address in desired {
             let id = address.id;
             let kept = before.get(&id).filter(|peer| peer.facts.address == address).cloned();
             after.insert(id, kept.unwrap_or_else(|| Peer::start(address, &self.shared)));
@@ -314,13 +314,13 @@ impl PeerPool {
         Some(Duration::from_micros(u64::try_from(left).unwrap_or(0)))
     }
 
-    /// This node's wall clock and those of the peers that told theirs, compared with one thing.
+    /// This node's wall clock and those of the peers that reported theirs, compared with one thing.
     #[must_use]
     pub fn wall_clocks(&self) -> (Reading, Vec<(NodeId, Reading)>) {
         let peers = self.peers.load();
-        let told = peers.iter().filter(|(_, peer)| peer.facts.up.load(Ordering::Relaxed) > 0);
-        let told = told.filter_map(|(id, peer)| Some((*id, peer.facts.wall_clock.lock().reading()?)));
-        (self.shared.ground.own(), told.collect())
+        let reported = peers.iter().filter(|(_, peer)| peer.facts.up.load(Ordering::Relaxed) > 0);
+        let reported = reported.filter_map(|(id, peer)| Some((*id, peer.facts.wall_clock.lock().reading()?)));
+        (self.shared.ground.own(), reported.collect())
     }
 
     /// Tells every connected peer at once that this process lives and how far its store has come.

@@ -80,7 +80,7 @@ pub enum HelloRefusal {
         /// The refusing node's cluster.
         theirs: ClusterId,
     },
-    /// The dialer's certificate is not valid for the name it told.
+    /// The dialer's certificate is not valid for the name it gave.
     #[error("the certificate does not prove the name")]
     Name,
     /// The dialer reached itself, or a copy of its data folder.

@@ -1,6 +1,6 @@
 //! Bytes of what conditional writes add: ballots, proposals, conditions. Spoken from wire version 2 on.
 //!
-//! Golden bytes pin them in `tests`. What they mean is told in `protocol::register`.
+//! Golden bytes pin them in `tests`. What they mean is described in `protocol::register`.
 
 use bytes::{BufMut as _, BytesMut};
 use protocol::id::EpochNumber;

@@ -53,7 +53,7 @@ fn failure_number(kind: FailureKind) -> u8 {
         FailureKind::StoreFailed => 5,
         FailureKind::NoRing => 6,
         FailureKind::NotReplica => 7,
-        // Only told to those who asked for a conditional write.
+        // Only reported to those who asked for a conditional write.
         FailureKind::OldReplica => 8,
     }
 }

@@ -265,12 +265,12 @@ fn golden_greetings() {
 fn golden_processes() {
     let process = Process { writer: 1, start: 2, batch: 3, began_micros: 4, address: ([127, 0, 0, 1], 7946).into() };
     let later = Process { writer: 5, address: ([0; 16], 7).into(), ..process };
-    let told = |sign, served, process| Other { process, sign, served };
+    let reported = |sign, served, process| Other { process, sign, served };
     let hello = Hello { process: Some(process), ..hello(None, Purpose::Clients) };
-    let others = vec![told(Sign::Gone, true, later), told(Sign::Alive, false, process)];
+    let others = vec![reported(Sign::Gone, true, later), reported(Sign::Alive, false, process)];
     let welcomes = [
         Welcome::Accepted { version: 1, hello: hello.clone(), others },
-        Welcome::Refused(HelloRefusal::SameNode { holder: Some(told(Sign::Connected, true, process)) }),
+        Welcome::Refused(HelloRefusal::SameNode { holder: Some(reported(Sign::Connected, true, process)) }),
     ];
     assert_eq!(decode_hello(hello_bytes(&hello)).as_ref(), Ok(&hello));
     for welcome in &welcomes {

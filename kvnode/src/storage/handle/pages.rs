@@ -53,7 +53,7 @@ impl Storage {
         digests::step(self.shared(), partition)
     }
 
-    /// Merges votes that another replica told; answered once they are durable.
+    /// Merges votes that another replica reported; answered once they are durable.
     pub fn take_over_votes(
         &self,
         votes: Vec<(PartitionId, Key, Record)>,

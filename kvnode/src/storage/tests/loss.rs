@@ -146,7 +146,7 @@ fn what_release_0_1_0_wrote_is_counted_once_and_then_watched() {
 }
 
 #[test]
-fn a_store_that_is_not_trusted_is_put_aside_and_told_of() {
+fn a_store_that_is_not_trusted_is_put_aside_and_reported() {
     let folder = tempfile::tempdir().expect("folder");
     let storage = Storage::open_or_put_aside(config(folder.path())).expect("opens");
     write(&storage, &key("k"), &value(1, "v")).unwrap();

@@ -1,5 +1,5 @@
 // The client that @hey-api/openapi-ts generates from `docs/openapi.json`, by its typed calls. What it reads and writes is
-// told in `kvnode/tests/it/clients.rs`.
+// described in `kvnode/tests/it/clients.rs`.
 import { readFile, writeFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_look_is_unseen_and_any_other_failure_ends_it() {
+    fn a_refused_query_is_unseen_and_any_other_failure_ends_it() {
         let mut unseen = Vec::new();
         assert_eq!(taken(Query::Interfaces, Ok(7), &mut unseen), Ok(Some(7)));
         assert_eq!(taken::<u8>(Query::Interfaces, Err(failed(Class::Denied)), &mut unseen), Ok(None));

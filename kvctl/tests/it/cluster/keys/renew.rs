@@ -1,4 +1,4 @@
-//! Times to live are told, and renewed without the value; a renewal is one step among the writes of its key.
+//! Times to live are reported, and renewed without the value; a renewal is one step among the writes of its key.
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -323,11 +323,11 @@ fn facts_reach_all_quickly() {
     check(10, |seed| {
         let mut world = World::formed(seed, 9, Config::default());
         world.set_cluster(0..9, 77);
-        let told = |w: &World| {
+        let reported = |w: &World| {
             let all = w.nodes.iter().filter_map(|node| node.machine.as_ref()).flat_map(Membership::members);
             all.into_iter().all(|known| known.member.facts.cluster == Some(ClusterId::from_bits(77)))
         };
-        within(&mut world, 2, "facts known", told)?;
+        within(&mut world, 2, "facts known", reported)?;
         no_false_death(&world)
     });
 }

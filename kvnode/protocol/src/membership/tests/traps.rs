@@ -85,8 +85,8 @@ fn sent(out: &[Output], node: usize) -> impl Iterator<Item = &Packet> {
     })
 }
 
-fn event(out: &[Output], wanted: impl Fn(&Event) -> bool) -> bool {
-    out.iter().any(|output| matches!(output, Output::Event(event) if wanted(event)))
+fn event(out: &[Output], desired: impl Fn(&Event) -> bool) -> bool {
+    out.iter().any(|output| matches!(output, Output::Event(event) if desired(event)))
 }
 
 /// Node 2 restarts with its memory lost and its clock set back; streams fail, so only datagrams can help.

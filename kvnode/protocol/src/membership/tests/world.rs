@@ -249,8 +249,8 @@ impl World {
         self.running().all(|node| self.all_hold(node, State::Alive))
     }
 
-    pub(super) fn has_event(&self, node: usize, wanted: impl Fn(&Event) -> bool) -> bool {
-        self.nodes[node].events.iter().any(|(_, event)| wanted(event))
+    pub(super) fn has_event(&self, node: usize, desired: impl Fn(&Event) -> bool) -> bool {
+        self.nodes[node].events.iter().any(|(_, event)| desired(event))
     }
 
     fn step(&mut self, end: Duration) -> bool {

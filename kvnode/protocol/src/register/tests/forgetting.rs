@@ -32,8 +32,8 @@ impl World {
     /// The newest epoch, and what a conditional write is told of its floor.
     pub(super) fn present(&self) -> (EpochNumber, Floor) {
         let floor = self.floors[self.floors.len() - 1];
-        let told = if self.weakness == Weakness::ExtendsWhatIsForgotten { Floor::NONE } else { floor };
-        (EpochNumber(self.floors.len() as u64), told)
+        let reported = if self.weakness == Weakness::ExtendsWhatIsForgotten { Floor::NONE } else { floor };
+        (EpochNumber(self.floors.len() as u64), reported)
     }
 
     /// One step towards forgetting, by whichever node.

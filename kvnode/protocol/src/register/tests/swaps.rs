@@ -91,7 +91,12 @@ impl Replica {
                 self.acceptor.settle(newest);
                 Reply::Promised {
                     newest,
-                    accepted: self.acceptor.accepted.clone().and_then(|told| weaken(told, weakness)).map(Box::new),
+                    accepted: self
+                        .acceptor
+                        .accepted
+                        .clone()
+                        .and_then(|reported| weaken(reported, weakness))
+                        .map(Box::new),
                 }
             }),
             Question::Accept(ballot, proposal) => {
@@ -106,13 +111,13 @@ impl Replica {
     }
 }
 
-fn weaken(mut told: Accepted, weakness: Weakness) -> Option<Accepted> {
+fn weaken(mut reported: Accepted, weakness: Weakness) -> Option<Accepted> {
     match weakness {
-        Weakness::NoReproposal if told.proposal.record.is_some() => return None,
-        Weakness::NoOperationIds => told.proposal.decided.clear(),
+        Weakness::NoReproposal if reported.proposal.record.is_some() => return None,
+        Weakness::NoOperationIds => reported.proposal.decided.clear(),
         _ => {}
     }
-    Some(told)
+    Some(reported)
 }
 
 impl World {

@@ -368,14 +368,14 @@ impl World {
 
     /// Silence, or a connection that is seen to break.
     fn lose(&mut self, message: &Message) {
-        let told = match message {
+        let reported = match message {
             Message::Request { asker: Some(asker), to, question, repeated: false, .. } => {
                 Some((*asker, *to, question.ask()))
             }
             Message::Event { asker, event: Event::Reply { from, ask, .. } } => Some((*asker, *from, *ask)),
             _ => None,
         };
-        if let Some((asker, from, ask)) = told.filter(|_| self.random.random_bool(0.5)) {
+        if let Some((asker, from, ask)) = reported.filter(|_| self.random.random_bool(0.5)) {
             let event = Event::Unreached { from, ask, may_have_acted: true };
             self.network.push(Message::Event { asker, event });
         }

@@ -27,7 +27,7 @@ enum Weakness {
     /// An accepted value is in memory only.
     AcceptNotPersisted,
     /// Promises do not tell what was accepted before.
-    AcceptedNotTold,
+    AcceptedNotReported,
 }
 
 /// A node: what it would come back with, and what it is now.
@@ -185,7 +185,8 @@ impl World {
             node.ring = Some(Arc::clone(&epoch));
             self.committed.push(epoch);
         }
-        if let (Weakness::AcceptedNotTold, Reply::Promised { accepted, .. }) = (self.weakness, &mut decision.reply) {
+        if let (Weakness::AcceptedNotReported, Reply::Promised { accepted, .. }) = (self.weakness, &mut decision.reply)
+        {
             *accepted = None;
         }
         decision.reply
@@ -276,6 +277,6 @@ fn refuted_accept_not_persisted() {
 }
 
 #[test]
-fn refuted_accepted_value_not_told() {
-    check_refuted(Weakness::AcceptedNotTold);
+fn refuted_accepted_value_not_reported() {
+    check_refuted(Weakness::AcceptedNotReported);
 }

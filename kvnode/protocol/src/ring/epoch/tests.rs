@@ -18,7 +18,7 @@ fn golden_bytes() {
 }
 
 #[test]
-fn every_problem_is_told() {
+fn every_problem_is_reported() {
     let mut bad = draft();
     bad.number = EpochNumber(2);
     bad.nodes[1].name = bad.nodes[0].name.clone();

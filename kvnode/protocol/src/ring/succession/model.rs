@@ -29,7 +29,7 @@ enum Weakness {
     /// An accepted value is in memory only.
     AcceptNotPersisted,
     /// Promises do not tell what was accepted before.
-    AcceptedNotTold,
+    AcceptedNotReported,
 }
 
 /// What a node would come back with; `accepted_in_memory` is lost in a crash.
@@ -134,10 +134,10 @@ impl World {
             Step::Retry => self.runs[run].iter_mut().for_each(|run| run.paused = true),
             Step::Decided { epoch, .. } => {
                 self.note(&epoch);
-                let told: Vec<NodeId> = self.nodes.keys().copied().collect();
+                let reported: Vec<NodeId> = self.nodes.keys().copied().collect();
                 let adopt =
                     |node| Message { run, node, body: Body::Request(Request::Adopt { epoch: Arc::clone(&epoch) }) };
-                self.network.extend(told.into_iter().map(adopt));
+                self.network.extend(reported.into_iter().map(adopt));
                 self.runs[run] = None;
             }
             Step::Failed(_) => self.runs[run] = None,
@@ -192,7 +192,8 @@ impl World {
                 (node.stored, node.accepted_in_memory) = (Some(durable), None);
             }
         }
-        if let (Weakness::AcceptedNotTold, Reply::Promised { accepted, .. }) = (self.weakness, &mut decision.reply) {
+        if let (Weakness::AcceptedNotReported, Reply::Promised { accepted, .. }) = (self.weakness, &mut decision.reply)
+        {
             *accepted = None;
         }
         if let Some(epoch) = decision.adopt {
@@ -272,6 +273,6 @@ fn refuted_accept_not_persisted() {
 }
 
 #[test]
-fn refuted_accepted_value_not_told() {
-    check_refuted(Weakness::AcceptedNotTold);
+fn refuted_accepted_value_not_reported() {
+    check_refuted(Weakness::AcceptedNotReported);
 }

@@ -17,7 +17,7 @@ use super::super::feed::Feed;
 use super::super::follower::Follower;
 use super::super::keys::Read;
 use super::super::resume::Resume;
-use super::super::viewer::{Step, Told, Viewer};
+use super::super::viewer::{Reported, Step, Viewer};
 use super::super::{Cursor, Seen};
 use crate::id::NodeId;
 use crate::key::Key;
@@ -86,7 +86,7 @@ struct Client {
     /// What it will get.
     gets: Option<Vec<Change>>,
     /// All that it was told, for the order.
-    told: HashMap<Key, Seen>,
+    reported: HashMap<Key, Seen>,
     /// What it was told since the last reset.
     known: HashMap<Key, Seen>,
     cursor: Option<Cursor>,
@@ -125,8 +125,8 @@ fn epochs() -> Vec<Arc<RingEpoch>> {
     [first, second, third].map(Arc::new).into()
 }
 
-fn told((key, seen): Change, read: u64) -> Told<Change> {
-    Told { key: key.clone(), seen, read, bytes: 1, what: (key, seen) }
+fn reported((key, seen): Change, read: u64) -> Reported<Change> {
+    Reported { key: key.clone(), seen, read, bytes: 1, what: (key, seen) }
 }
 
 impl World {
@@ -150,7 +150,7 @@ impl World {
             joined: 0,
             wants: None,
             gets: None,
-            told: HashMap::new(),
+            reported: HashMap::new(),
             known: HashMap::new(),
             cursor: None,
         };
@@ -419,7 +419,7 @@ impl World {
         let is_news = server.follower.read(&read, found, self.now);
         if let Some(seen) = found.filter(|_| is_news) {
             let viewers = self.clients.iter_mut().filter(|client| client.server == number);
-            let change = || told((read.key.clone(), seen), read.number);
+            let change = || reported((read.key.clone(), seen), read.number);
             viewers.filter_map(|client| client.viewer.as_mut()).for_each(|viewer| viewer.offer(change()));
         }
         self.publish(number);
@@ -448,7 +448,7 @@ impl World {
                     client.cursor = published;
                 }
                 client.known.insert(key.clone(), seen);
-                let before = client.told.insert(key.clone(), seen);
+                let before = client.reported.insert(key.clone(), seen);
                 if before.is_some_and(|before| before > seen) {
                     return Err(format!("{key:?}: {seen:?} after {before:?}"));
                 }
@@ -515,7 +515,7 @@ impl World {
             let client = &mut self.clients[number];
             let follower = &self.servers[server].follower;
             let is_read = |key: &Key| follower.is_reading(key) && self.weakness != Weakness::OlderAfterNewer;
-            let own = |change| told(change, 0);
+            let own = |change| reported(change, 0);
             let Some(viewer) = &mut client.viewer else { return };
             match client.wants.take() {
                 Some(Step::List { .. }) => viewer.listed(found.into_iter().map(own).collect(), None, is_read),
