@@ -45,7 +45,7 @@ layer=$(blob "$layer.gz" layer.v1.tar+gzip)
 cat >"$part/config" <<CONFIG
 {"created":"$(date --utc --date="@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)","architecture":"amd64","os":"linux",
 "config":{"User":"$user:$user","WorkingDir":"/var/lib/kvnode","Volumes":{"/var/lib/kvnode":{}},"StopSignal":"SIGTERM",
-"ExposedPorts":{"8080/tcp":{},"7946/tcp":{},"7947/udp":{}},"Env":["PATH=/usr/bin"],
+"ExposedPorts":{"8080/tcp":{},"7946/tcp":{},"7947/udp":{}},"Env":["PATH=/usr/bin","MIMALLOC_PURGE_DELAY=30000"],
 "Entrypoint":["/usr/bin/kvnode"],"Cmd":["--data-dir","/var/lib/kvnode"],
 "Labels":{"org.opencontainers.image.title":"kvnode","org.opencontainers.image.version":"$version",
 "org.opencontainers.image.licenses":"MIT OR Apache-2.0"}},

@@ -120,6 +120,7 @@ fn the_unit_is_hardened() {
         "SystemCallFilter=@system-service",
         "StateDirectory=kvnode",
         "LimitNOFILE=131072",
+        "Environment=MIMALLOC_PURGE_DELAY=30000",
         "TimeoutStopSec=90",
         "AssertPathIsMountPoint=/var/lib/kvnode",
     ] {

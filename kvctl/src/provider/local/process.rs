@@ -23,6 +23,9 @@ use crate::state::{Error, Folder, read_bounded};
 pub const TICKS_PER_SECOND: u64 = 100;
 /// Largest record read.
 const MAX_RECORD: u64 = 256 * 1024;
+/// As the systemd unit sets it, for the daemon's allocator: else each write buffer of the store is fetched from the kernel
+/// anew, page by page.
+const KEEP_FREED_MEMORY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "30000");
 /// The hidden command that detaches a daemon.
 pub const DETACH: &str = "__detach";
 
@@ -245,6 +248,7 @@ pub fn open_log(log: &Path) -> io::Result<File> {
 pub fn spawn(program: &Path, arguments: &[String], folder: &Path, log: &Path) -> io::Result<Child> {
     let path = std::path::absolute(log)?;
     let log = open_log(log)?;
+    let (delay, by_default) = KEEP_FREED_MEMORY;
     // A process cannot leave its session after it became another program, and std offers no safe hook in between:
     // so this very program is started first, leaves the session, and then becomes the daemon, under the same pid.
     Command::new(std::env::current_exe()?)
@@ -253,6 +257,7 @@ pub fn spawn(program: &Path, arguments: &[String], folder: &Path, log: &Path) ->
         .arg(program)
         .args(arguments)
         .env(kvnode::runtime::log_file::VARIABLE, path)
+        .env(delay, std::env::var_os(delay).unwrap_or_else(|| by_default.into()))
         .current_dir(folder)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
