@@ -5,13 +5,14 @@
 #   storage     power cuts, kills and flipped bits, many rounds           6   kvnode/src/storage
 #   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
 #   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
+#   histories   a minute of kills and pauses, counters raised 1 000 times  4  kvnode/src/node
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
 #   ring        every change of nodes under load and kills, damaged stores 48 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   upgrade     a roll from release 0.1.0 to this one and back             6  kvnode, wire and stored formats
-#   aws         every drift, every fault, the rest of the tests            25 infra/src/provider/aws
-#   terraform   each module, terraform/ by hand, between the two engines  40  terraform, infra/src/terraform
+#   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
+#   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  20  infra/src/user_data, playbooks
@@ -50,7 +51,7 @@ listed() {
 }
 
 # kvnode's tests with real processes, as it is shipped: for many keys, and for figures.
-optimised() { cargo test --release --locked -p kvnode --test it -- --nocapture "$@"; }
+optimised() { KVSTORE_DEEP=1 cargo test --release --locked -p kvnode --test it -- --nocapture "$@"; }
 
 run() {
     case $1 in
@@ -58,8 +59,9 @@ run() {
         KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test -p kvnode --lib --locked storage::
         KVSTORE_DEEP=1 cargo test --workspace --locked --test it durability::
         ;;
-    simulation) KVSTORE_SIMULATION_SEEDS=3000 cargo test -p infra --lib --locked apply::simulation ;;
+    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 cargo test -p infra --lib --locked apply::simulation ;;
     repairs) KVSTORE_DEEP=1 cargo test --workspace --lib --locked verify::tests::heal ;;
+    histories) KVSTORE_DEEP=1 cargo test --workspace --locked --test it -- linearizability:: conditional:: ;;
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
     kvsim) cargo run --locked -p kvsim -- run --seeds 10000 ;;
     ring) KVSTORE_RING_KEYS=${KVSTORE_RING_KEYS:-1000000} listed ring it optimised --test-threads=1 ;;
@@ -67,12 +69,12 @@ run() {
         for keys in 0 1000000; do KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 optimised faults::; done
         ;;
     upgrade)
-        KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE=$(sh .ci/previous.sh) \
-            cargo test --workspace --locked --test it nobody_notices_a_roll
+        previous=$(sh .ci/previous.sh)
+        listed upgrade it env KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous" cargo test --workspace --locked --test it --
         ;;
     aws)
         listed aws aws sh .ci/aws.sh
-        KVSTORE_DEEP=1 sh .ci/aws.sh drift:: each_fault_alone
+        KVSTORE_DEEP=1 sh .ci/aws.sh drift:: each_fault_alone what_may_not_be_read every_command_writes what_somebody_spoilt
         ;;
     terraform)
         sh .ci/terraform.sh modules real
@@ -101,7 +103,7 @@ run() {
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation repairs soak kvsim ring faults upgrade aws terraform sweep mixtures machines clients page dist
+[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults upgrade aws terraform sweep mixtures machines clients page dist
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
     run "$part"

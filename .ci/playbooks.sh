@@ -27,6 +27,8 @@ if [ "$(cat "$folder/made-from" 2>/dev/null || true)" != "$wanted" ]; then
 fi
 
 export PATH="$folder/venv/bin:$PATH" ANSIBLE_HOME="$folder/home"
+# Installed without bytecode, of which little is needed: that little is kept when it is first made.
+unset PYTHONDONTWRITEBYTECODE
 cd playbooks
 ansible-lint --offline --nocolor --format=pep8
 

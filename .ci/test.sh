@@ -37,8 +37,6 @@ cargo fmt --all --check
 # Fetched and unpacked while the compiler works.
 made() { sh .ci/deny.sh && sh .ci/playbooks.sh && sh .ci/clients.sh python && sh .ci/hosts.sh && sh .ci/emulator.sh; }
 beside others made
-step "lints without the AWS SDK, which is what \`make up\` builds"
-cargo clippy --locked --no-default-features --bins -p kvctl -p kvnode -- -D warnings
 step "lints, and everything that follows compiled"
 . .ci/build.sh
 # Always the whole workspace: with other features the SDK would be compiled again.
@@ -49,9 +47,18 @@ step "unit, property and model tests"
 cargo test --workspace --lib --bins --locked
 step "documentation examples"
 cargo test --workspace --doc --locked
+# Real processes wait half of their time, which goes to these. Terraform first: the lints hold cargo's lock. Its real
+# provider is driven by kvctl's own tests of its Terraform engine; by hand in `make test-deep`.
+checks() {
+    nice -n 19 sh .ci/terraform.sh static mock checkov &&
+        nice -n 19 cargo clippy --locked --no-default-features --bins -p kvctl -p kvnode -- -D warnings
+}
+beside checks checks
 step "real processes"
 # Two at a time: each test starts a cluster of its own, and this may be a two-core machine.
 sh .ci/deep.sh --without it cargo test --workspace --locked --test it -- --test-threads=2
+step "terraform/, and lints without the AWS SDK, which is what \`make up\` builds"
+finish checks
 # Beside the emulated AWS, because they wait more than they work; one after another, because machines have their limits
 # of time too.
 machines() {
@@ -59,11 +66,13 @@ machines() {
         sh .ci/deep.sh --without hosts cargo test --workspace --locked --test hosts --
 }
 beside machines machines
-# The real provider is driven by kvctl's own tests of its Terraform engine; by hand in `make test-deep`.
-beside terraform nice -n 10 sh .ci/terraform.sh static mock checkov
+# Terraform waits for minutes, so this test does not queue behind the others.
+longest=terraform::lifecycle::the_reference_network_comes_and_goes
+beside terraform sh .ci/aws.sh --exact $longest
 step "kvctl on an emulated AWS"
-sh .ci/deep.sh --without aws sh .ci/aws.sh
+sh .ci/deep.sh --without aws sh .ci/aws.sh --skip $longest
 step "user data and playbooks, executed on throw-away machines; the same network by Terraform"
 finish machines
 finish terraform
+grep -q '^test result: ok. 1 passed' "$logs/terraform.log" || grep -q '^LEFT OUT' "$logs/terraform.log"
 step "done"

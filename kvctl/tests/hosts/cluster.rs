@@ -152,6 +152,8 @@ impl Cluster {
             format!("ANSIBLE_SSH_COMMON_ARGS={ssh}"),
             format!("ANSIBLE_INVENTORY={}", text(&self.file("hosts.yml"))),
             "ANSIBLE_NOCOLOR=1".to_owned(),
+            // Else each of Ansible's processes compiles it anew.
+            "PYTHONDONTWRITEBYTECODE=".to_owned(),
         ];
         let mut words = vec!["env", "-C", text(&folder)];
         words.extend(settings.iter().map(String::as_str));

@@ -27,7 +27,8 @@ fn can_run() -> bool {
     needs::are_met(&programs, &[(cluster::ansible().join("ansible-playbook"), "sh .ci/playbooks.sh")])
 }
 
-/// One long day of a cluster: booting and bootstrapping machines anew for every question would cost minutes.
+/// One long day of a cluster: booting and bootstrapping machines anew for every question would cost minutes. The longest
+/// steps need `KVSTORE_DEEP`.
 #[test]
 fn the_playbooks_from_bare_machines_and_back() {
     if !can_run() {
@@ -37,13 +38,15 @@ fn the_playbooks_from_bare_machines_and_back() {
     let before = steps::traces(&cluster);
     steps::bootstrap(&cluster);
     steps::files_are_as_in_aws(&cluster);
-    steps::a_second_run_changes_nothing(&cluster);
     steps::the_firewall_keeps_others_out(&cluster);
     steps::prometheus_sees_the_nodes(&cluster);
     steps::a_power_cut_is_survived(&mut cluster);
-    steps::a_new_certificate_needs_no_restart(&cluster);
-    steps::nobody_locks_himself_out(&cluster);
-    steps::an_upgrade_goes_node_by_node(&cluster);
+    if std::env::var_os("KVSTORE_DEEP").is_some() {
+        steps::a_second_run_changes_nothing(&cluster);
+        steps::a_new_certificate_needs_no_restart(&cluster);
+        steps::nobody_locks_himself_out(&cluster);
+        steps::an_upgrade_goes_node_by_node(&cluster);
+    }
     steps::bundles_hold_no_secret(&cluster);
     steps::decommissioning_leaves_nothing(&cluster, &before);
 }

@@ -336,6 +336,11 @@ impl Cluster {
     }
 }
 
+/// How much a test tries: a sample, or with `KVSTORE_DEEP` as much as the promise names.
+pub(crate) fn sample_or<T>(sample: T, deep: T) -> T {
+    if std::env::var_os("KVSTORE_DEEP").is_some() { deep } else { sample }
+}
+
 /// Waits until no other test runs processes.
 pub(crate) async fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().await

@@ -10,13 +10,17 @@ use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use tokio::sync::mpsc;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, sample_or};
 use super::rebalance::{at_rest, change, names};
 use super::workload::options;
 
 const CLIENTS: usize = 16;
-const INCREMENTS: usize = 1000;
 const COUNTER: &[u8] = b"counter";
+
+/// By all clients together.
+fn increments() -> usize {
+    sample_or(250, 1000)
+}
 
 /// What one client has to say at its end.
 #[derive(Debug, Default)]
@@ -28,12 +32,12 @@ struct Counted {
     longest: Duration,
 }
 
-/// Raises the counter as long as fewer than [`INCREMENTS`] are begun by all together; each attempt goes to the next node.
+/// Raises the counter as long as fewer than [`increments`] are begun by all together; each attempt goes to the next node.
 async fn count(nodes: Vec<Client>, first: usize, begun: Arc<AtomicUsize>, patience: Duration) -> Counted {
     let mut counted = Counted::default();
     let put = PutOptions { options: Options { timeout: Some(patience), ..options() }, ..PutOptions::default() };
     let mut nodes = nodes.iter().cycle().skip(first);
-    while begun.fetch_add(1, Ordering::Relaxed) < INCREMENTS {
+    while begun.fetch_add(1, Ordering::Relaxed) < increments() {
         let start = clock::monotonic_now();
         for node in nodes.by_ref() {
             let Ok(found) = node.get(COUNTER, options()).await else {
@@ -102,7 +106,7 @@ async fn concurrent_increments_are_all_counted_once() {
     );
     assert_eq!(sum(&counted, |one| one.unknown), 0, "nothing failed, so everything is known");
     let found = cluster.client(1).get(COUNTER, options()).await.expect("a read").expect("a value");
-    assert_eq!(number(&found.value), INCREMENTS);
+    assert_eq!(number(&found.value), increments());
     assert!(least > 0, "{counted:?}");
 }
 
@@ -111,7 +115,7 @@ async fn increments_are_counted_once_while_nodes_are_killed() {
     let mut cluster = Cluster::start().await;
     count_under(&mut cluster, async |cluster, done| {
         for victim in [0, 1, 2] {
-            let goal = (victim + 1) * INCREMENTS / 5;
+            let goal = (victim + 1) * increments() / 5;
             while done.load(Ordering::Relaxed) < goal {
                 clock::sleep(Duration::from_millis(10)).await;
             }
@@ -129,7 +133,7 @@ async fn increments_are_counted_once_while_the_counter_moves() {
     let mut cluster = Cluster::start_six().await;
     count_under(&mut cluster, async |cluster, done| {
         let (mut empty, mut full, mut changes) = (names(&["a1", "b1", "c1"]), names(&["a2", "b2", "c2"]), 0);
-        while done.load(Ordering::Relaxed) < INCREMENTS {
+        while done.load(Ordering::Relaxed) < increments() {
             let request = RingChangeRequest { drain: empty.clone(), add: full.clone(), ..RingChangeRequest::default() };
             change(&cluster.client(0), &request).await;
             at_rest(&cluster.client(0)).await;

@@ -1,4 +1,4 @@
-//! No acknowledged write is lost when every node is killed at once, five times over; twenty with `KVSTORE_DEEP`.
+//! No acknowledged write is lost when every node is killed at once, three times over; twenty with `KVSTORE_DEEP`.
 //!
 //! `kill -9` leaves the page cache, so this shows that nothing is acknowledged from a process's memory; what a power
 //! cut takes is tested at the store, where unsynced bytes can be dropped.
@@ -12,7 +12,7 @@ use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use tokio::sync::mpsc;
 
-use super::cluster::{Cluster, PATIENCE, eventually};
+use super::cluster::{Cluster, PATIENCE, eventually, sample_or};
 use super::rebalance::names;
 use super::workload::{Stop, Writer, Written, options, verify};
 
@@ -67,7 +67,7 @@ async fn survive_kills(flags: &[&str]) {
     cluster.bootstrap().await;
     cluster.settled().await;
     let (mut expected, mut acks) = (Vec::new(), 0);
-    let rounds = if std::env::var_os("KVSTORE_DEEP").is_some() { 20 } else { 5 };
+    let rounds = sample_or(3, 20);
     for number in 0..rounds {
         let written = round(&mut cluster, number).await;
         acks += written.acks;

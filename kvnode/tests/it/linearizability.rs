@@ -14,16 +14,12 @@ use kvnode::runtime::tasks::Tasks;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{Cluster, PATIENCE};
+use super::cluster::{Cluster, PATIENCE, sample_or};
 use super::workload::{Mix, Stop};
 
 const CLIENTS: u32 = 4;
 const KEYS: u32 = 10;
-/// Failures go on at least this long,
-const LEAST_TIME: Duration = Duration::from_secs(60);
-/// and until so many operations have succeeded, also on a machine that has other work,
-const LEAST_OPERATIONS: usize = 10_000;
-/// but not longer than this.
+/// Failures go on until enough has happened, also on a machine that has other work, but not longer than this.
 const MOST_TIME: Duration = Duration::from_secs(150);
 
 /// What the nemesis did.
@@ -73,7 +69,13 @@ async fn histories_under_kills_and_pauses_are_linearizable() {
     start_clients(&cluster, &recorder, &stop, &tasks, seed);
     let start = clock::monotonic_now();
     let mut nemesis = Nemesis::default();
-    while start.elapsed() < LEAST_TIME || (recorder.succeeded() < LEAST_OPERATIONS && start.elapsed() < MOST_TIME) {
+    let (seconds, operations, strikes) = sample_or((15, 2_500, 2), (60, 10_000, 5));
+    let is_enough = |nemesis: &Nemesis| {
+        start.elapsed().as_secs() >= seconds
+            && recorder.succeeded() >= operations
+            && nemesis.kills.min(nemesis.pauses) >= strikes
+    };
+    while !is_enough(&nemesis) && start.elapsed() < MOST_TIME {
         nemesis.strike(&mut cluster, &mut random).await;
     }
     let lasted = start.elapsed();
@@ -82,9 +84,7 @@ async fn histories_under_kills_and_pauses_are_linearizable() {
     assert_eq!(tasks.shutdown(clock::monotonic_now() + PATIENCE).await, 0, "clients stop");
     judge(&recorder.operations(), seed, &nemesis);
     println!("{} operations succeeded in {lasted:?} under {nemesis:?}", recorder.succeeded());
-    assert!(lasted >= LEAST_TIME);
-    assert!(recorder.succeeded() >= LEAST_OPERATIONS, "{} in {lasted:?}, seed {seed}", recorder.succeeded());
-    assert!(nemesis.kills >= 5 && nemesis.pauses >= 5, "{nemesis:?}, seed {seed}");
+    assert!(is_enough(&nemesis), "{} in {lasted:?} under {nemesis:?}, seed {seed}", recorder.succeeded());
 }
 
 /// Fails with a picture; the whole history and the SVG are left in the system's temporary folder.

@@ -64,7 +64,7 @@ async fn a_paused_node_is_dead_until_it_goes_on_and_refutes() {
 
 fn soak() -> Duration {
     let seconds = std::env::var("KVSTORE_SOAK_SECONDS").ok().and_then(|text| text.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(20))
+    Duration::from_secs(seconds.unwrap_or(8))
 }
 
 /// Who counts as gone, by each node's view. A suspicion is no fault: it is there to be refuted.

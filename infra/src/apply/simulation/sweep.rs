@@ -13,11 +13,16 @@ fn operations(up_first: bool) -> (u64, u64) {
     (up, case.operations)
 }
 
+/// Every seventh of these operations; all of them with `KVSTORE_DEEP`.
+fn sample(operations: std::ops::Range<u64>) -> impl Iterator<Item = u64> {
+    operations.step_by(if std::env::var_os("KVSTORE_DEEP").is_some() { 1 } else { 7 })
+}
+
 #[test]
 fn killed_anywhere_on_the_way_up() {
     let (up, _) = operations(false);
     assert!(up > 100, "a run has {up} operations");
-    for index in 0..up {
+    for index in sample(0..up) {
         let mut case = Case::new(3, Faults { invisible: Duration::from_secs(4), ..Faults::none() });
         case.kill_before = Some(index);
         case.converge(true).unwrap_or_else(|why| panic!("killed before operation {index}: {why}"));
@@ -28,7 +33,7 @@ fn killed_anywhere_on_the_way_up() {
 #[test]
 fn killed_anywhere_on_the_way_down() {
     let (up, both) = operations(true);
-    for index in up..both {
+    for index in sample(up..both) {
         let mut case = Case::new(3, Faults::none());
         assert!(!case.round(true));
         case.kill_before = Some(index);

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{refuse, refused};
 use crate::harness::{Bed, DOWN, UP};
+use crate::sample::sample;
 
 const STATUS: &str = "cluster status kvstore-dev --provider aws";
 
@@ -26,7 +27,7 @@ fn every_command_writes_one_document_or_a_stream_that_ends_with_its_exit_code() 
         if let Some(change) = change {
             stream(&bed, &format!("{change} -o jsonl"), 0);
         }
-        for (line, exits) in COMMANDS {
+        for (line, exits) in sample(COMMANDS, 2) {
             let exit = exits[when];
             let run = bed.kvctl(&format!("{line} -o json"));
             run.exits(exit);

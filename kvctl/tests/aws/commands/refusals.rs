@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{PLAN_JSON, is_refusal, refuse, refused, unchanged};
 use crate::harness::{Bed, DOWN, PLAN, UP};
 use crate::proxy::{Effect, Rule, When};
+use crate::sample::sample;
 
 const STATUS: &str = "cluster status kvstore-dev --provider aws";
 
@@ -132,7 +133,7 @@ fn what_may_not_be_read_is_unknown_and_never_absent() {
         if there {
             bed.kvctl_with(UP, Vec::new(), 0).exits(0);
         }
-        for (action, code, kind) in READS {
+        for (action, code, kind) in sample(READS, 1) {
             let rule = || vec![cannot_be_read(action, code)];
             let run = bed.kvctl_with(PLAN_JSON, rule(), 0);
             if bed.proxy.hits() == [0] {

@@ -21,7 +21,7 @@ use crate::harness::{Bed, UP};
 use crate::sample::sample;
 
 /// Edits of a table that are tried unless all are: infra's own simulation tries the rest in memory.
-const EDITS: usize = 2;
+const EDITS: usize = 1;
 const PLAN: &str = "cluster plan --provider aws -o json";
 /// Names of the cluster's own resources begin so.
 const OURS: &str = "kvstore-dev-";

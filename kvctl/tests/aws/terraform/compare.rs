@@ -50,14 +50,19 @@ fn both_engines_plan_the_same() {
         run.stderr.contains("not compared: module.alb[\"main\"].aws_acm_certificate.lb[\"lb\"].domain_name"),
         "{run}"
     );
+    // Nothing is remembered as if it had been made.
+    assert!(!lab.bed.file("state/.aws").exists(), "no cluster is known");
+}
+
+#[test]
+fn both_engines_plan_other_networks_the_same() {
+    let Some(lab) = Lab::make() else { return };
     std::fs::write(lab.bed.file("other.yaml"), OTHER).expect("written");
-    assert_eq!(compare(&lab, "-f other.yaml", 0), "The two engines make the same 167 resources.", "{run}");
+    assert_eq!(compare(&lab, "-f other.yaml", 0), "The two engines make the same 167 resources.");
     // One zone has no load balancer.
     let small = "provider: aws\nenvironment: one\nreplicas: 1\naccept_zone_outage: true\nzones: [us-east-1a]\n";
     std::fs::write(lab.bed.file("small.yaml"), small).expect("written");
     assert_eq!(compare(&lab, "-f small.yaml", 0), "The two engines make the same 76 resources.");
-    // Nothing is remembered as if it had been made.
-    assert!(!lab.bed.file("state/.aws").exists(), "no cluster is known");
 }
 
 #[test]

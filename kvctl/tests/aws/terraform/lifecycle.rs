@@ -6,6 +6,16 @@ use crate::network::reference;
 const PLAN: &str = "cluster plan --provider aws --engine terraform";
 
 #[test]
+fn the_reference_network_comes_and_goes() {
+    let Some(lab) = Lab::make() else { return };
+    let before = lab.census();
+    let run = lab.kvctl(UP);
+    lab.census().is(&reference(), run.exits(0));
+    let run = lab.kvctl(DOWN);
+    lab.census().is(&before.lines, run.exits(0));
+}
+
+#[test]
 fn up_gives_the_reference_network_once_and_down_leaves_nothing() {
     let Some(lab) = Lab::make() else { return };
     let before = lab.census();

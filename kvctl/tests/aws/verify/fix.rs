@@ -8,6 +8,7 @@ use super::{document, ids, verify};
 use crate::census::Census;
 use crate::harness::{Bed, UP};
 use crate::network::reference;
+use crate::sample::sample;
 
 const FIX: &str = "verify all kvstore-dev --provider aws --fix --yes -o json --undo-file undo.json";
 
@@ -105,7 +106,7 @@ fn what_somebody_spoilt_is_repaired_in_one_run_and_nothing_else_is_touched() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
     let healthy = bed.census();
-    for defect in DEFECTS {
+    for defect in sample(DEFECTS, 2) {
         spoil(&bed, &bed.census(), defect.calls);
         assert_eq!(verify(&bed, "", Vec::new(), 10), defect.found);
         let dry = bed.kvctl_with(&FIX.replace("--yes", "--dry-run"), Vec::new(), 0);

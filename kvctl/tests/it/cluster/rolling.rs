@@ -77,38 +77,59 @@ fn run_copies_of(local: &Local, program: &Path) {
     assert!(local.exits(0, "cluster up").contains("nothing to do"));
 }
 
-#[test]
-fn nobody_notices_a_roll() {
+/// Six nodes, and clients that use them.
+fn under_load() -> (Local, Load) {
     let local = Local::of_six();
     let (endpoints, ca_pem, token) = local.credentials();
     let targets = Target::all(&endpoints, &ca_pem, &token).expect("a context that works");
-    let load = Load::start(targets, CLIENTS, || ());
+    (local, Load::start(targets, CLIENTS, || ()))
+}
 
+fn upgrade(program: &Path) -> String {
+    format!("rolling-restart --max-unavailable zone --dwell 1s --upgrade {}", program.display())
+}
+
+/// Rolls to a program whose file is gone as soon as the roll is over: nodes run copies.
+fn upgrades_unnoticed(local: &Local, load: &Load, program: &Path) {
+    let elsewhere = local.path("kvnode-elsewhere");
+    std::fs::copy(program, &elsewhere).expect("copied");
+    rolls_unnoticed(local, load, &upgrade(&elsewhere));
+    std::fs::remove_file(&elsewhere).expect("removed");
+    run_copies_of(local, program);
+}
+
+fn current() -> PathBuf {
+    Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode")
+}
+
+#[test]
+fn nobody_notices_an_upgrade_zone_by_zone() {
+    let (local, load) = under_load();
+    upgrades_unnoticed(&local, &load, &current());
+    load.finish().assert_linearizable();
+}
+
+#[test]
+fn nobody_notices_a_roll() {
+    let (local, load) = under_load();
     let first = rolls_unnoticed(&local, &load, "rolling-restart");
     rolls_unnoticed(&local, &load, "rolling-restart --max-unavailable zone --dwell 1s");
 
-    // Another program and back. The file may be gone as soon as the roll is over: nodes run copies.
-    let current = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
+    // Another program and back.
     let other = std::env::var_os(PREVIOUS).filter(|path| !path.is_empty()).map_or_else(
         || {
             println!("LEFT OUT: {PREVIOUS} names no daemon of release 0.1.0; the upgrade is to a copy");
-            current.clone()
+            current()
         },
         PathBuf::from,
     );
-    let elsewhere = local.path("kvnode-elsewhere");
-    std::fs::copy(&other, &elsewhere).expect("copied");
-    let upgrade =
-        |program: &Path| format!("rolling-restart --max-unavailable zone --dwell 1s --upgrade {}", program.display());
-    rolls_unnoticed(&local, &load, &upgrade(&elsewhere));
-    std::fs::remove_file(&elsewhere).expect("removed");
-    run_copies_of(&local, &other);
+    upgrades_unnoticed(&local, &load, &other);
     match stop_politely(&local) {
-        true => rolls_unnoticed(&local, &load, &upgrade(&current)),
+        true => rolls_unnoticed(&local, &load, &upgrade(&current())),
         // Requests in the hands of nodes that stop as they did before are theirs to lose; writes are not.
-        false => rolls(&local, &load, &upgrade(&current)),
+        false => rolls(&local, &load, &upgrade(&current())),
     };
-    run_copies_of(&local, &current);
+    run_copies_of(&local, &current());
 
     let seen = load.finish();
     seen.assert_linearizable();
