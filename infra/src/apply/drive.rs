@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_whole_network_is_driven_to_its_end() {
-        let cloud = FakeCloud::new(World::new(1, Faults::none()));
+        let cloud = FakeCloud::new(World::new(1, Faults::reliable()));
         let first = plan(&cloud);
         let mut events = Vec::new();
         let mut sink = |event| events.push(event);
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_cancelled_run_ends_early_and_says_so() {
-        let cloud = FakeCloud::new(World::new(1, Faults::none()));
+        let cloud = FakeCloud::new(World::new(1, Faults::reliable()));
         let first = plan(&cloud);
         let options = Options::default();
         let outcome = block_on(drive(&cloud, &first, &cloud.clock(), &options, async {}, &mut |_| {}));

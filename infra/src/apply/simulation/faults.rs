@@ -24,7 +24,7 @@ fn disturb(case: &mut Case, faults: Faults, up: bool) {
         case.round(up);
     }
     case.kill_before = None;
-    case.world.faults = Faults::none();
+    case.world.faults = Faults::reliable();
 }
 
 /// Up, then down, each first under faults; gives what is wrong with either end.
@@ -55,7 +55,7 @@ fn every_mixture_of_faults_converges() {
 
 #[test]
 fn lost_replies_and_requests_converge() {
-    check_seeds("lost", |_| Faults { lost_replies: 200, lost_requests: 200, ..Faults::none() });
+    check_seeds("lost", |_| Faults { lost_replies: 200, lost_requests: 200, ..Faults::reliable() });
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn late_visibility_and_stale_reads_converge() {
         invisible: Duration::from_secs(seed % 30),
         stale: Duration::from_secs(seed % 20),
         lost_replies: 50,
-        ..Faults::none()
+        ..Faults::reliable()
     });
 }
 
@@ -75,13 +75,13 @@ fn throttling_and_failing_gateways_converge() {
         transient: 100,
         failing_gateways: 400,
         propagation: Duration::from_secs(40),
-        ..Faults::none()
+        ..Faults::reliable()
     });
 }
 
 #[test]
 fn without_faults_one_run_is_enough() {
-    let mut case = Case::new(1, Faults::none());
+    let mut case = Case::new(1, Faults::reliable());
     assert!(!case.round(true));
     assert!(case.outcomes[0].is_complete(), "{:?}", case.outcomes[0]);
     let changes = case.world.changes();
@@ -95,7 +95,7 @@ fn without_faults_one_run_is_enough() {
 
 #[test]
 fn what_was_removed_can_be_made_again() {
-    let mut case = Case::new(2, Faults::none());
+    let mut case = Case::new(2, Faults::reliable());
     for up in [true, false, true] {
         case.converge(up).unwrap_or_else(|why| panic!("up {up}: {why}"));
     }
@@ -122,10 +122,10 @@ fn drift_is_planned_back() {
         Kind::Instance,
         Kind::TargetRegistration,
     ];
-    let mut made = Case::new(4, Faults::none());
+    let mut made = Case::new(4, Faults::reliable());
     made.converge(true).unwrap_or_else(|why| panic!("{why}"));
     for kind in can_vanish.into_iter().filter(|kind| made.desired.iter().any(|one| one.key.kind == *kind)) {
-        let mut case = Case { world: made.world.clone(), ..Case::new(4, Faults::none()) };
+        let mut case = Case { world: made.world.clone(), ..Case::new(4, Faults::reliable()) };
         let id = case.world.things().find(|thing| thing.spec.kind() == kind).map(|thing| thing.id.clone());
         case.world.take(&id.unwrap_or_else(|| panic!("there is a {kind}")));
         assert_ne!(case.faults_of_up(), Vec::<String>::new(), "{kind} is missing");
@@ -138,9 +138,9 @@ fn drift_is_planned_back() {
 fn refusals_stop_at_once_and_the_next_run_goes_on() {
     let denied = ["ec2:CreateNatGateway".to_owned()].into();
     let table: [(&str, Faults, Class); 3] = [
-        ("denied", Faults { denied, ..Faults::none() }, Class::Denied),
-        ("quota", Faults { quotas: [(Kind::ElasticIp, 2)].into(), ..Faults::none() }, Class::Quota),
-        ("capacity", Faults { no_capacity: 1000, ..Faults::none() }, Class::Capacity),
+        ("denied", Faults { denied, ..Faults::reliable() }, Class::Denied),
+        ("quota", Faults { quotas: [(Kind::ElasticIp, 2)].into(), ..Faults::reliable() }, Class::Quota),
+        ("capacity", Faults { no_capacity: 1000, ..Faults::reliable() }, Class::Capacity),
     ];
     for (name, faults, class) in table {
         let mut case = Case::new(7, faults);
@@ -154,7 +154,7 @@ fn refusals_stop_at_once_and_the_next_run_goes_on() {
             };
             assert_eq!(given, class, "{name}");
         }
-        case.world.faults = Faults::none();
+        case.world.faults = Faults::reliable();
         case.converge(true).unwrap_or_else(|why| panic!("{name}: {why}"));
         assert_eq!(case.faults_of_up(), Vec::<String>::new(), "{name}");
     }
@@ -162,7 +162,7 @@ fn refusals_stop_at_once_and_the_next_run_goes_on() {
 
 #[test]
 fn what_is_unmanaged_and_in_the_way_of_a_removal_is_named_and_left() {
-    let mut case = Case::new(5, Faults::none());
+    let mut case = Case::new(5, Faults::reliable());
     case.converge(true).unwrap_or_else(|why| panic!("{why}"));
     let ours = case.world.things().find(|thing| thing.spec.kind() == Kind::Instance).expect("there are machines");
     let mut spec = ours.spec.clone();
@@ -187,7 +187,7 @@ fn what_is_unmanaged_and_in_the_way_of_a_removal_is_named_and_left() {
 /// network's only place, and cannot be let go while addresses are in use.
 #[test]
 fn of_two_internet_gateways_the_attached_one_is_kept() {
-    let mut case = Case::new(6, Faults::none());
+    let mut case = Case::new(6, Faults::reliable());
     case.converge(true).unwrap_or_else(|why| panic!("{why}"));
     let attached = case.world.things().find(|thing| thing.spec.kind() == Kind::InternetGateway).cloned();
     let attached = attached.expect("there is one");

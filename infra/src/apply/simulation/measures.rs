@@ -18,14 +18,14 @@ fn wrong_after_up(left_out: Option<Measure>, faults: &Faults) -> usize {
 
 #[test]
 fn looking_after_an_unknown_outcome_prevents_duplicates() {
-    let faults = Faults { lost_replies: 100, invisible: Duration::from_secs(8), ..Faults::none() };
+    let faults = Faults { lost_replies: 100, invisible: Duration::from_secs(8), ..Faults::reliable() };
     assert_eq!(wrong_after_up(None, &faults), 0);
     assert!(wrong_after_up(Some(Measure::FindAfterUnknown), &faults) > 0);
 }
 
 #[test]
 fn waiting_for_ready_notices_what_does_not_work() {
-    let faults = Faults { failing_gateways: 200, ..Faults::none() };
+    let faults = Faults { failing_gateways: 200, ..Faults::reliable() };
     assert_eq!(wrong_after_up(None, &faults), 0);
     assert!(wrong_after_up(Some(Measure::WaitForReady), &faults) > 0);
 }
@@ -35,7 +35,7 @@ fn waiting_for_gone_means_that_nothing_is_left_at_the_end_of_the_run() {
     let left = |left_out| -> usize {
         (0..10)
             .map(|seed| {
-                let mut case = Case::new(seed, Faults::none());
+                let mut case = Case::new(seed, Faults::reliable());
                 case.round(true);
                 case.limits.left_out = left_out;
                 let gone = |kind| kind == Kind::NatGateway || kind == Kind::Route;
@@ -54,7 +54,7 @@ fn what_the_plan_deletes_is_never_adopted() {
     let wrong = |left_out| -> usize {
         (0..10)
             .map(|seed| {
-                let mut case = Case::new(seed, Faults::none());
+                let mut case = Case::new(seed, Faults::reliable());
                 case.round(true);
                 case.limits.left_out = left_out;
                 for resource in &mut case.desired {

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn three_zones_become_one_and_then_none() {
-    let mut case = Case::new(5, Faults::none());
+    let mut case = Case::new(5, Faults::reliable());
     case.converge(true).unwrap_or_else(|why| panic!("up: {why}"));
     let mut draft = Network::parse(Draft::default()).expect("the default can be built").settled_draft();
     draft.zones.truncate(1);

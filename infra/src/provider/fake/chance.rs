@@ -84,7 +84,7 @@ impl Faults {
 
     /// Takes its time, as the real one does, and otherwise does what it is told.
     #[must_use]
-    pub fn none() -> Self {
+    pub fn reliable() -> Self {
         Self { slow: true, propagation: Duration::from_secs(12), ..Self::default() }
     }
 

@@ -72,7 +72,7 @@ fn what_others_need_cannot_go_first() {
 
 #[test]
 fn an_address_is_held_until_after_its_gateway_is_gone() {
-    let (mut world, ids) = world_of(&[vpc(), internet(), subnet(), address(), gateway()], Faults::none());
+    let (mut world, ids) = world_of(&[vpc(), internet(), subnet(), address(), gateway()], Faults::reliable());
     world.pass_until(Duration::from_secs(200));
     let (gateway, address) = (ids[&gateway().key].clone(), ids[&address().key].clone());
     assert_eq!(class(world.delete(Kind::NatGateway, &gateway)), None);
@@ -85,7 +85,7 @@ fn an_address_is_held_until_after_its_gateway_is_gone() {
 
 #[test]
 fn a_gateway_without_internet_fails_and_takes_its_time_to_say_so() {
-    let (mut world, ids) = world_of(&[vpc(), subnet(), address(), gateway()], Faults::none());
+    let (mut world, ids) = world_of(&[vpc(), subnet(), address(), gateway()], Faults::reliable());
     let id = ids[&gateway().key].clone();
     assert!(matches!(world.condition(Kind::NatGateway, &id), Ok(Condition::Pending { .. })));
     world.pass_until(Duration::from_secs(200));

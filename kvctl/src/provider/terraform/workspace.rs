@@ -211,14 +211,6 @@ impl Workspace {
         }
     }
 
-    /// The state as `terraform show -json` shows it.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub async fn state_json(&self) -> Result<String, Error> {
-        self.capture("show", &["show", "-json", "-no-color"]).await
-    }
-
     /// The outputs, by name: each an object with `value`.
     ///
     /// # Errors
