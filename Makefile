@@ -28,7 +28,7 @@ dist: ## programs for machines without a compiler, in target/dist: archive, Debi
 test: ## everything: formatting, lints, licences, unit, property and model tests, real clusters, AWS emulated, machines
 	sh .ci/test.sh
 
-test-deep: ## what takes too long for that: about four hours, or some parts of it (PARTS="machines upgrade")
+test-deep: ## what takes too long for that: about five hours, or some parts of it (PARTS="machines upgrade")
 	sh .ci/deep.sh $(PARTS)
 
 verify: ## what needs no cluster and writes nothing
