@@ -43,5 +43,5 @@ fix: ## rewrite what can be rewritten: formatting, generated files
 bench: build ## puts and gets of 1 KiB at 1, 16 and 64 connections on a cluster of its own
 	sh .ci/bench.sh
 
-bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="small sizes million background")
+bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="small sizes background million")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

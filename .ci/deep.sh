@@ -5,7 +5,7 @@
 #   storage     power cuts, kills and flipped bits, many rounds           6   kvnode/src/storage
 #   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
 #   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
-#   histories   a minute of kills and pauses, counters raised 1 000 times  4  kvnode/src/node
+#   histories   a minute of kills and pauses, counters raised 1 000 times  6  kvnode/src/node
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
 #   ring        every change of nodes under load and kills, damaged stores 48 kvnode/src/node, kvnode/src/server

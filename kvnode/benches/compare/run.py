@@ -170,7 +170,8 @@ def background():
 
 
 def main(names):
-    parts = {part.__name__: part for part in (small, sizes, million, background)}
+    # The million last: deleting it keeps the disk busy for a while.
+    parts = {part.__name__: part for part in (small, sizes, background, million)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     versions = unpack()
