@@ -1,7 +1,7 @@
 //! Watches one connection for signs of life, without a clock on the path of a request.
 //!
 //! Requests and reads leave marks in [`Activity`]; every few seconds [`Watch::look`] compares them with the marks of
-//! the look before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_CHECKS`] looks, no
+//! the look before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_CHECKS`] of them, no
 //! request at all ends it after [`IDLE_CHECKS`]. hyper's own header timeout is not used: it counts idle time
 //! between requests too, and makes a timer for each.
 

@@ -1,7 +1,7 @@
 //! Who speaks: mutual TLS 1.3 under the cluster's authority, with the node's name as a DNS name in its certificate.
 //!
 //! A node named `a1` carries `a1.kvnode.internal`. The dialer asks for the name it expects; towards a seed, whose
-//! name it cannot know, it checks the chain only, and the name once the hello has named it ([`proves_name`]).
+//! name it cannot know, it checks the chain only, and the name once the hello has given it ([`proves_name`]).
 //! Certificates can be replaced while running: connections that stand keep theirs, new ones use the new.
 //!
 //! It deliberately speaks no TLS 1.2, resumes no sessions (a resumed session would outlive a replaced
