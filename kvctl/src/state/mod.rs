@@ -6,13 +6,14 @@
 mod saved;
 pub mod secrets;
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use infra::topology::{ClusterName, NodeName};
 use kvnode::certificates::{WriteError, write_private};
+use kvnode::runtime::lock_file::{self, Refusal};
 
 use saved::VERSION;
 pub use saved::{Saved, Start};
@@ -293,20 +294,11 @@ impl Folder {
     /// Another kvctl has it.
     pub fn lock(&self) -> Result<Lock, Error> {
         let path = self.root.join(LOCK);
-        let failed = |source| Error::Io { action: "lock", path: path.clone(), source };
-        let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
-        let mut file = options.map_err(failed)?;
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(fs::TryLockError::Error(source)) => return Err(failed(source)),
-            Err(fs::TryLockError::WouldBlock) => {
-                let mut text = String::new();
-                let pid = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
-                return Err(Error::Busy { cluster: self.cluster.clone(), pid });
-            }
+        match lock_file::take(&path) {
+            Ok(file) => Ok(Lock { _file: file }),
+            Err(Refusal::Held(pid)) => Err(Error::Busy { cluster: self.cluster.clone(), pid }),
+            Err(Refusal::Io(source)) => Err(Error::Io { action: "lock", path, source }),
         }
-        file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
-        Ok(Lock { _file: file })
     }
 
     /// Removes what a node leaves that is no part of the cluster any more; the caller has stopped it.

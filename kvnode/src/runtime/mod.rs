@@ -5,6 +5,7 @@
 pub mod clock;
 pub mod descriptors;
 pub mod expiry;
+pub mod lock_file;
 pub mod log;
 pub mod log_file;
 pub mod memory;

@@ -1,14 +1,15 @@
 //! The data folder: open to its owner alone, and held by one process at a time.
 //!
-//! The lock is an advisory lock on the file `lock`, which the kernel releases however the process ends; the file
-//! also names the holder's process id, for the message a second process prints. It never removes anything.
+//! Whoever holds the file `lock` in it has the folder, and a second process is told who that is. It never removes
+//! anything.
 
-use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::engine_folder;
+use crate::runtime::lock_file::{self, Refusal};
 
 /// Why a data folder cannot be used. Nothing was changed but, perhaps, the folder created.
 #[derive(Debug, thiserror::Error)]
@@ -50,25 +51,11 @@ pub(super) struct Held {
 /// Creates the folder if absent and takes it.
 pub(super) fn hold(folder: &Path) -> Result<Held, DirectoryError> {
     create(folder)?;
-    let unwritable = |source| DirectoryError::NotWritable { folder: folder.to_owned(), source };
-    let mut lock = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(folder.join("lock"))
-        .map_err(unwritable)?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            return Err(DirectoryError::InUse { folder: folder.to_owned(), pid: read_pid(&lock) });
-        }
-        Err(TryLockError::Error(source)) => return Err(unwritable(source)),
+    match lock_file::take(&folder.join("lock")) {
+        Ok(file) => Ok(Held { _lock: file }),
+        Err(Refusal::Held(pid)) => Err(DirectoryError::InUse { folder: folder.to_owned(), pid }),
+        Err(Refusal::Io(source)) => Err(DirectoryError::NotWritable { folder: folder.to_owned(), source }),
     }
-    lock.set_len(0).and_then(|()| lock.rewind()).map_err(unwritable)?;
-    writeln!(lock, "{}", std::process::id()).map_err(unwritable)?;
-    Ok(Held { _lock: lock })
 }
 
 fn create(folder: &Path) -> Result<(), DirectoryError> {
@@ -84,13 +71,6 @@ fn create(folder: &Path) -> Result<(), DirectoryError> {
         parent.sync_all().map_err(unwritable)?;
     }
     Ok(())
-}
-
-fn read_pid(lock: &File) -> Option<u32> {
-    // No process id has more digits than this.
-    let mut text = String::new();
-    lock.take(20).read_to_string(&mut text).ok()?;
-    text.trim().parse().ok()
 }
 
 #[cfg(test)]

@@ -1,0 +1,116 @@
+//! A file that one process holds at a time, and that tells the others who it is.
+//!
+//! The lock is advisory, and the kernel releases it however the process ends. The file is never removed, so it names the
+//! last holder until the next one has written its own id.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::unistd::Pid;
+
+use super::clock;
+
+/// Between two tries while the holder has not said who it is.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Such pauses: 2 s. A holder in another container is never seen to run, and costs all of them.
+const PAUSES: u32 = 200;
+
+/// Why the file was not taken.
+#[derive(Debug)]
+pub enum Refusal {
+    /// Another process holds it; its id, if it wrote one.
+    Held(Option<u32>),
+    /// It cannot be made, locked or written.
+    Io(io::Error),
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+/// Takes the file for this process until what is returned is dropped; makes it, for its owner alone, if it is missing.
+pub fn take(path: &Path) -> Result<File, Refusal> {
+    take_pausing(path, || clock::pause_thread(PAUSE))
+}
+
+fn take_pausing(path: &Path, mut pause: impl FnMut()) -> Result<File, Refusal> {
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let mut pauses = 0..PAUSES;
+    loop {
+        match file.try_lock() {
+            Ok(()) => break,
+            Err(TryLockError::Error(error)) => return Err(error.into()),
+            Err(TryLockError::WouldBlock) => {}
+        }
+        // Locking and writing are two steps. Between them the file names nobody, or a process that has ended.
+        let holder = named(&file);
+        if holder.is_some_and(runs) || pauses.next().is_none() {
+            return Err(Refusal::Held(holder));
+        }
+        pause();
+    }
+    file.set_len(0)?;
+    file.write_all_at(format!("{}\n", std::process::id()).as_bytes(), 0)?;
+    Ok(file)
+}
+
+fn named(file: &File) -> Option<u32> {
+    // No process id has more digits than this.
+    let mut text = [0; 20];
+    let length = file.read_at(&mut text, 0).ok()?;
+    str::from_utf8(&text[..length]).ok()?.strip_suffix('\n')?.parse().ok()
+}
+
+fn runs(process: u32) -> bool {
+    i32::try_from(process).is_ok_and(|id| nix::sys::signal::kill(Pid::from_raw(id), None) != Err(Errno::ESRCH))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Linux gives no process an id above 2^22.
+    const ENDED: &str = "99999999\n";
+
+    /// A file that is locked by a holder that has not written yet.
+    fn just_locked(text: &str) -> tempfile::NamedTempFile {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        file.as_file().try_lock().expect("free");
+        file
+    }
+
+    #[test]
+    fn a_holder_that_has_not_written_its_id_yet_is_waited_for() {
+        let holder = std::process::id();
+        for before in ["", "1", ENDED] {
+            let file = just_locked(before);
+            let taken = take_pausing(file.path(), || std::fs::write(&file, format!("{holder}\n")).expect("written"));
+            assert!(matches!(taken, Err(Refusal::Held(Some(id))) if id == holder), "{before:?}: {taken:?}");
+        }
+    }
+
+    #[test]
+    fn a_holder_that_is_never_seen_is_named_as_the_file_names_it() {
+        for (text, expected) in [("", None), (ENDED, Some(99_999_999))] {
+            let (file, mut pauses) = (just_locked(text), 0);
+            let taken = take_pausing(file.path(), || pauses += 1);
+            assert!(matches!(taken, Err(Refusal::Held(id)) if id == expected), "{taken:?}");
+            assert_eq!(pauses, PAUSES);
+        }
+    }
+
+    #[test]
+    fn a_holder_that_ends_before_it_wrote_is_followed() {
+        let file = just_locked(ENDED);
+        let _held = take_pausing(file.path(), || file.as_file().unlock().expect("unlocked")).expect("free");
+        let second = take_pausing(file.path(), || panic!("a holder that runs is not waited for"));
+        assert!(matches!(second, Err(Refusal::Held(Some(id))) if id == std::process::id()), "{second:?}");
+    }
+}
