@@ -28,7 +28,7 @@ fn can_run() -> bool {
 }
 
 /// One long day of a cluster: booting and bootstrapping machines anew for every question would cost minutes. The longest
-/// steps need `KVSTORE_DEEP`.
+/// steps need `KVSTORE_DEEP=1`.
 #[test]
 fn the_playbooks_from_bare_machines_and_back() {
     if !can_run() {
@@ -41,7 +41,7 @@ fn the_playbooks_from_bare_machines_and_back() {
     steps::the_firewall_keeps_others_out(&cluster);
     steps::prometheus_sees_the_nodes(&cluster);
     steps::a_power_cut_is_survived(&mut cluster);
-    if std::env::var_os("KVSTORE_DEEP").is_some() {
+    if std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1") {
         steps::a_second_run_changes_nothing(&cluster);
         steps::a_new_certificate_needs_no_restart(&cluster);
         steps::nobody_locks_himself_out(&cluster);

@@ -1,7 +1,7 @@
 //! Client connections: TLS 1.2 and 1.3, HTTP/1.1 or h2 ([`super::http2`]) by ALPN, every one bounded in time and number.
 //!
 //! A connection over the limit is closed at once, so that its client tries another node instead of waiting. One
-//! slow look ([`super::watch`]) per connection replaces a timer per request.
+//! slow check ([`super::watch`]) per connection replaces a timer per request.
 //!
 //! No connection is closed under a client that may be asking. A node that stops, and once also one that drains, says
 //! in its answer that it is the last one (`connection: close`; GOAWAY in h2), and the client opens its next connection
@@ -132,7 +132,7 @@ fn http1() -> conn::http1::Builder {
     builder
 }
 
-/// Drives a connection to its end, looking at it now and then; `finish` asks it to end after what it has begun.
+/// Drives a connection to its end, checking it now and then; `finish` asks it to end after what it has begun.
 async fn supervise<S, C, E>(
     connection: C,
     finish: impl Fn(Pin<&mut C>),
@@ -149,12 +149,12 @@ where
     let mut stopping = pin!(tasks.stopping());
     let mut watch = Watch::default();
     loop {
-        let look = pin!(clock::sleep(limits.watch_interval));
+        let check = pin!(clock::sleep(limits.watch_interval));
         tokio::select! {
             biased;
             ended = &mut connection => return ended.map_err(Into::into),
             () = &mut stopping => break,
-            () = look => match watch.look(visit.activity.now()) {
+            () = check => match watch.check(visit.activity.now()) {
                 _ if watch.is_unread(visit.outbox.unsent(), visit.activity.written()) => {
                     return Err("its client does not read the answers".into());
                 }

@@ -53,7 +53,7 @@ pub struct Limits {
     pub max_answer_bytes: usize,
     /// Requests that take this long are logged. 1 s: half of what an operation may take.
     pub slow_request: Duration,
-    /// How often a connection is looked at. 5 s: a head must arrive within two or three looks, an idle connection
+    /// How often a connection is checked. 5 s: a head must arrive within two or three checks, an idle connection
     /// is closed after 60 (5 minutes).
     pub watch_interval: Duration,
     /// How long a connection may go on with what it has begun when the node stops. 10 s.

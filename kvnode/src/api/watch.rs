@@ -1,7 +1,7 @@
 //! Watches one connection for signs of life, without a clock on the path of a request.
 //!
-//! Requests and reads leave marks in [`Activity`]; every few seconds [`Watch::look`] compares them with the marks of
-//! the look before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_CHECKS`] of them, no
+//! Requests and reads leave marks in [`Activity`]; every few seconds [`Watch::check`] compares them with the marks of
+//! the check before. A head that stays incomplete (a slow-loris) closes the connection after [`HEAD_CHECKS`] of them, no
 //! request at all ends it after [`IDLE_CHECKS`]. hyper's own header timeout is not used: it counts idle time
 //! between requests too, and makes a timer for each.
 
@@ -13,13 +13,13 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Looks that a head may take to arrive: 10 to 15 s at a look every 5 s.
+/// Checks that a head may take to arrive: 10 to 15 s at a check every 5 s.
 pub(super) const HEAD_CHECKS: u32 = 2;
-/// Looks without a request after which a connection ends: 5 minutes at a look every 5 s.
+/// Checks without a request after which a connection ends: 5 minutes at a check every 5 s.
 pub(super) const IDLE_CHECKS: u32 = 60;
-/// Looks during which a client that has answers to read takes next to nothing: 1 minute at a look every 5 s.
+/// Checks during which a client that has answers to read takes next to nothing: 1 minute at a check every 5 s.
 pub(super) const UNREAD_CHECKS: u32 = 12;
-/// Bytes between two looks that are next to nothing: pings, not answers.
+/// Bytes between two checks that are next to nothing: pings, not answers.
 const NEXT_TO_NOTHING: u64 = 1024;
 
 /// The marks that a connection leaves.
@@ -97,7 +97,7 @@ pub(super) enum Verdict {
     Close(&'static str),
 }
 
-/// Compares marks from look to look.
+/// Compares marks from check to check.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     last: Marks,
@@ -107,13 +107,13 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Whether nothing was asked between the last two looks and since.
+    /// Whether nothing was asked between the last two checks and since.
     pub(super) fn is_idle(&self, now: Marks) -> bool {
         self.unchanged > 0 && now == self.last && !now.partial
     }
 
     /// Whether answers have waited for long on a client that takes none: they keep memory from others. To be asked at
-    /// every look.
+    /// every check.
     pub(super) fn is_unread(&mut self, unsent: usize, written: u64) -> bool {
         let stalls = unsent > 0 && written - self.written < NEXT_TO_NOTHING;
         self.unread = if stalls { self.unread + 1 } else { 0 };
@@ -122,7 +122,7 @@ impl Watch {
     }
 
     /// Judges a connection by its marks now.
-    pub(super) fn look(&mut self, now: Marks) -> Verdict {
+    pub(super) fn check(&mut self, now: Marks) -> Verdict {
         let busy = now.begun != now.ended;
         self.unchanged = if busy || now != self.last { 0 } else { self.unchanged + 1 };
         self.last = now;
@@ -131,7 +131,7 @@ impl Watch {
             _ if busy => Verdict::Keep,
             HEAD_CHECKS.. if now.partial => Verdict::Close("the head of a request took too long"),
             IDLE_CHECKS => Verdict::Finish,
-            looks if looks > IDLE_CHECKS => Verdict::Close("it was idle and did not end when asked"),
+            checks if checks > IDLE_CHECKS => Verdict::Close("it was idle and did not end when asked"),
             _ => Verdict::Keep,
         }
     }
@@ -204,29 +204,31 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Observed<T> {
 mod tests {
     use super::*;
 
-    /// Looks at the same marks until the verdict is not to keep it.
-    fn check(marks: Marks, expected_observations: Option<u32>, expected: &str) {
+    /// Checks the same marks until the verdict is not to keep it.
+    fn expect(marks: Marks, expected_checks: Option<u32>, expected: &str) {
         let mut watch = Watch::default();
-        watch.look(Marks { begun: 99, ended: 99, partial: false });
-        let verdicts = (0..200).map(|look| (look, watch.look(marks)));
-        let first =
-            verdicts.filter(|(_, verdict)| *verdict != Verdict::Keep).map(|(look, v)| (look, format!("{v:?}"))).next();
-        assert_eq!(first, expected_observations.map(|looks| (looks, expected.to_owned())));
+        watch.check(Marks { begun: 99, ended: 99, partial: false });
+        let verdicts = (0..200).map(|check| (check, watch.check(marks)));
+        let first = verdicts
+            .filter(|(_, verdict)| *verdict != Verdict::Keep)
+            .map(|(check, v)| (check, format!("{v:?}")))
+            .next();
+        assert_eq!(first, expected_checks.map(|checks| (checks, expected.to_owned())));
     }
 
     #[test]
     fn connections_end_when_they_stall() {
         let idle = Marks { begun: 7, ended: 7, partial: false };
-        check(idle, Some(IDLE_CHECKS), "Finish");
-        check(Marks { partial: true, ..idle }, Some(HEAD_CHECKS), "Close(\"the head of a request took too long\")");
-        check(Marks { begun: 8, ..idle }, None, "");
+        expect(idle, Some(IDLE_CHECKS), "Finish");
+        expect(Marks { partial: true, ..idle }, Some(HEAD_CHECKS), "Close(\"the head of a request took too long\")");
+        expect(Marks { begun: 8, ..idle }, None, "");
     }
 
     #[test]
     fn a_connection_is_idle_once_two_checks_saw_the_same() {
         let (mut watch, marks) = (Watch::default(), Marks { begun: 7, ended: 7, partial: false });
         let seen = [(); 3].map(|()| {
-            watch.look(marks);
+            watch.check(marks);
             watch.is_idle(marks)
         });
         assert_eq!(seen, [false, true, true]);
@@ -236,21 +238,21 @@ mod tests {
     #[test]
     fn a_stalled_connection_that_ignores_the_request_to_end_is_dropped() {
         let mut watch = Watch::default();
-        let verdicts: Vec<_> = (0..=IDLE_CHECKS).map(|_| watch.look(Marks::default())).collect();
+        let verdicts: Vec<_> = (0..=IDLE_CHECKS).map(|_| watch.check(Marks::default())).collect();
         assert_eq!(verdicts[IDLE_CHECKS as usize - 1], Verdict::Finish);
         assert!(matches!(verdicts[IDLE_CHECKS as usize], Verdict::Close(_)));
     }
 
     #[test]
     fn a_client_that_reads_slowly_is_kept_and_one_that_does_not_is_not() {
-        fn check(unsent: usize, each_observation: u64, expected: Option<u64>) {
+        fn expect(unsent: usize, each_check: u64, expected: Option<u64>) {
             let mut watch = Watch::default();
-            let looks = 0..u64::from(UNREAD_CHECKS) * 3;
-            assert_eq!(looks.clone().find(|look| watch.is_unread(unsent, look * each_observation)), expected);
+            let checks = 0..u64::from(UNREAD_CHECKS) * 3;
+            assert_eq!(checks.clone().find(|check| watch.is_unread(unsent, check * each_check)), expected);
         }
-        check(1, 17, Some(u64::from(UNREAD_CHECKS) - 1));
-        check(1, NEXT_TO_NOTHING, None);
-        check(0, 0, None);
+        expect(1, 17, Some(u64::from(UNREAD_CHECKS) - 1));
+        expect(1, NEXT_TO_NOTHING, None);
+        expect(0, 0, None);
     }
 
     #[test]
@@ -258,7 +260,7 @@ mod tests {
         let mut watch = Watch::default();
         for number in 0..1000 {
             let marks = Marks { begun: number, ended: number, partial: number % 2 == 0 };
-            assert_eq!(watch.look(marks), Verdict::Keep);
+            assert_eq!(watch.check(marks), Verdict::Keep);
         }
     }
 }

@@ -13,9 +13,9 @@ fn operations(up_first: bool) -> (u64, u64) {
     (up, case.operations)
 }
 
-/// Every seventh of these operations; all of them with `KVSTORE_DEEP`.
+/// Every seventh of these operations; all of them with `KVSTORE_DEEP=1`.
 fn sample(operations: std::ops::Range<u64>) -> impl Iterator<Item = u64> {
-    operations.step_by(if std::env::var_os("KVSTORE_DEEP").is_some() { 1 } else { 7 })
+    operations.step_by(if std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1") { 1 } else { 7 })
 }
 
 #[test]

@@ -102,14 +102,14 @@ fn repair_fully(Defect { file, line, edits, .. }: &Defect) -> (Option<String>, B
     (wrong, ids(&bed.report()))
 }
 
-/// One defect in so many is repaired, unless `KVSTORE_DEEP` is set.
+/// One defect in so many is repaired, unless `KVSTORE_DEEP=1` is set.
 const SAMPLE: usize = 4;
 
 #[test]
 fn every_defect_is_repaired_step_by_step_and_no_flow_is_cut() {
     // What nobody could see is not repaired, and what is written differently needs no repairing.
     let seen = |defect: &Defect| !defect.expected.is_empty() && !defect.expected.contains('?');
-    let is_deep = std::env::var_os("KVSTORE_DEEP").is_some();
+    let is_deep = std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1");
     let defects: Vec<Defect> = defects().filter(seen).step_by(if is_deep { 1 } else { SAMPLE }).collect();
     // A second each without optimisation: as many at once as there are processors.
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
