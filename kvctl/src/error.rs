@@ -7,8 +7,6 @@ use std::error::Error as StdError;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use kvnode::client;
-
 use crate::advice::Caller;
 use crate::exit_code::Exit;
 use crate::provider::elf::Processor;
@@ -53,7 +51,7 @@ impl CommandError {
 
     /// No client can be made of an authority's certificate and a token: exit 15.
     #[must_use]
-    pub fn unusable(ca_file: &Path, source: &client::BuildError) -> Self {
+    pub fn unusable(ca_file: &Path, source: &kvclient::BuildError) -> Self {
         let message = format!("{} or the token beside it cannot be used", ca_file.display());
         Self::new(Exit::Credentials, message).because(source).hint("see: kvctl context show, kvctl certs show")
     }
@@ -131,8 +129,8 @@ impl CommandError {
     }
 }
 
-impl From<client::Error> for CommandError {
-    fn from(error: client::Error) -> Self {
+impl From<kvclient::Error> for CommandError {
+    fn from(error: kvclient::Error) -> Self {
         let Some(problem) = error.problem() else {
             let exit =
                 if error.outcome() == kvnode::api::types::Outcome::Unknown { Exit::Undetermined } else { Exit::Error };

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use infra::topology::ClusterName;
-use kvnode::client::{self, Client};
+use kvclient::Client;
 use kvnode::runtime::clock;
 
 use crate::context::{Context, Contexts, REMOTE};
@@ -209,7 +209,7 @@ impl Session {
     pub fn client_of(&self, context: &Context, timeout: Duration) -> Result<Client, CommandError> {
         let (ca_pem, token) = read_secrets(context)?;
         let through = self.through.get().filter(|_| context.aws.is_some());
-        let mut config = client::Config::new(through.unwrap_or(&context.endpoints).clone(), ca_pem, Some(token));
+        let mut config = kvclient::Config::new(through.unwrap_or(&context.endpoints).clone(), ca_pem, Some(token));
         config.names = through.into_iter().flatten().filter_map(|endpoint| here(endpoint)).collect();
         config.timeout = timeout;
         Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))

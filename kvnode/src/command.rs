@@ -15,12 +15,12 @@ use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::config::flags::{Action, CommandLine, MakeCredentials, RunFlags};
-use crate::config::raw::{ConfigError, Place, RawSettings};
-use crate::config::{Config, LogSettings, file, parse};
 use crate::runtime::log::Log;
 use crate::runtime::{descriptors, log_file, memory};
 use crate::{credentials, server};
+use config::flags::{Action, CommandLine, MakeCredentials, RunFlags};
+use config::raw::{ConfigError, Place, RawSettings};
+use config::{Config, LogSettings, file, parse};
 
 /// Bad flags or configuration.
 const USAGE: u8 = 2;

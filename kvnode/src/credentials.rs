@@ -22,8 +22,8 @@ use protocol::id::NodeName;
 
 use crate::api::tokens::{Entry, Role, Token, Tokens};
 use crate::certificates::{self, Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
-use crate::config::{Config, Credentials};
 use crate::peer::tls::Pem;
+use config::{Config, Credentials};
 
 /// Largest file read here, in bytes: chains and keyrings are a few KiB.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -152,8 +152,8 @@ fn read(files: Files, config: &Config) -> Result<Loaded, Error> {
         crate::runtime::expiry::set_certificate_end(end);
     }
     let tokens = match config.authentication {
-        crate::config::Authentication::Off => Tokens::default(),
-        crate::config::Authentication::Tokens => read_tokens(&files.tokens)?,
+        config::Authentication::Off => Tokens::default(),
+        config::Authentication::Tokens => read_tokens(&files.tokens)?,
     };
     Ok(Loaded { pem, gossip_keys, tokens, files })
 }

@@ -9,11 +9,8 @@
 //! `runtime` and `metrics` are leaves anyone in the shell may use.
 
 pub mod api;
-pub mod audit;
 pub mod certificates;
-pub mod client;
 pub mod command;
-pub mod config;
 pub mod credentials;
 pub mod gossip;
 pub mod metrics;
@@ -23,4 +20,4 @@ pub mod runtime;
 pub mod server;
 pub mod storage;
 
-pub use protocol;
+pub use {config, protocol};

@@ -20,7 +20,6 @@ use crate::api::auth::Access;
 use crate::api::connection;
 use crate::api::listener::Reserved;
 use crate::api::service::Api;
-use crate::config::{Authentication, Config};
 use crate::credentials::{self, Files, Loaded};
 use crate::metrics::{Metrics, PAST_EVERY};
 use crate::node::claim::Displaced;
@@ -33,6 +32,7 @@ use crate::peer::{PeerIdentity, tls};
 use crate::runtime::clock;
 use crate::storage;
 use crate::storage::{PutAside, Storage};
+use config::{Authentication, Config};
 
 mod scrub;
 mod start;

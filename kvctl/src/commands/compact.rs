@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use kvclient::Client;
 use kvnode::api::types::DeletesDocument;
-use kvnode::client::Client;
 use kvnode::runtime::clock;
 use serde::Serialize;
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use infra::topology::ClusterName;
-use kvnode::client::{Error, Options};
+use kvclient::{Error, Options};
 use serde::Serialize;
 
 use super::cluster::{context_anew, remember_context};

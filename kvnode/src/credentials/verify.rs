@@ -4,9 +4,9 @@
 
 use super::{Error, Loaded};
 use crate::certificates;
-use crate::config::Config;
 use crate::gossip::keyring::Keyring;
 use crate::peer::tls::PeerTls;
+use config::Config;
 
 /// Finds out whether the node can prove to others who it is, in both directions, and read their gossip.
 ///
@@ -31,8 +31,8 @@ mod tests {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
     use super::*;
-    use crate::config::{parse, raw};
     use crate::credentials;
+    use config::{parse, raw};
 
     fn config(folder: &std::path::Path, name: &str) -> Config {
         let mut settings = raw::RawSettings::default();

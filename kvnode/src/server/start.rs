@@ -19,7 +19,6 @@ use tokio::sync::watch;
 use super::Error;
 use super::stop::Running;
 use crate::api::{limits, listener};
-use crate::config::{Config, StorageEngine};
 use crate::credentials::Loaded;
 use crate::gossip::keyring::Keyring;
 use crate::gossip::remembered;
@@ -35,6 +34,7 @@ use crate::peer::{PeerReply, PeerRequest};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{clock, memory};
 use crate::storage::{self, Storage};
+use config::{Config, StorageEngine};
 
 /// Document with what gossip keeps across restarts.
 const GOSSIP_DOCUMENT: &str = "gossip";

@@ -8,7 +8,17 @@ use std::process::Command;
 
 use super::sources::{Source, all, in_folders};
 
-const CRATES: [&str; 6] = ["infra", "infra/packets", "kvctl", "kvnode", "kvnode/protocol", "kvnode/sim"];
+const CRATES: [&str; 9] = [
+    "infra",
+    "infra/packets",
+    "kvctl",
+    "kvnode",
+    "kvnode/audit",
+    "kvnode/client",
+    "kvnode/config",
+    "kvnode/protocol",
+    "kvnode/sim",
+];
 const MAX_FILE_LINES: usize = 800;
 const MAX_FUNCTION_LINES: usize = 70;
 const MAX_MAIN_LINES: usize = 30;
@@ -21,9 +31,7 @@ type MayImport = &'static [(&'static str, &'static [&'static str])];
 
 const KVNODE: MayImport = &[
     ("runtime", &[]),
-    ("audit", &[]),
     ("metrics", &[]),
-    ("config", &[]),
     ("storage", &["runtime", "metrics"]),
     ("peer", &["runtime", "metrics"]),
     ("gossip", &["runtime", "metrics"]),
@@ -42,9 +50,8 @@ const KVNODE: MayImport = &[
             "peer::OperationFailure",
         ],
     ),
-    ("client", &["api", "runtime"]),
-    ("credentials", &["api::tokens", "certificates", "config", "gossip::keyring", "peer::tls", "runtime"]),
-    ("command", &["config", "credentials", "runtime", "server"]),
+    ("credentials", &["api::tokens", "certificates", "gossip::keyring", "peer::tls", "runtime"]),
+    ("command", &["credentials", "runtime", "server"]),
     ("server", &["*"]),
     ("main", &["*"]),
     ("lib", &[]),
@@ -160,7 +167,7 @@ const IMPURE: &[&str] = &[
 const PURE: [&str; 6] = [
     "kvnode/protocol/src/",
     "kvnode/sim/src/",
-    "kvnode/src/audit/",
+    "kvnode/audit/src/",
     "infra/src/",
     "infra/packets/src/",
     "kvctl/src/rolling/",

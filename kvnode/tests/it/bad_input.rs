@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvclient::{Client, PutOptions};
 use kvnode::api::tokens::Role;
 use kvnode::api::types::Problem;
 use kvnode::certificates::{Authority, NodeRequest};
-use kvnode::client::{Client, PutOptions};
 use kvnode::runtime::clock;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};

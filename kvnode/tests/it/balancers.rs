@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Method;
-use kvnode::client::ListQuery;
+use kvclient::ListQuery;
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use parking_lot::Mutex;

@@ -4,8 +4,8 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use kvclient::PutOptions;
 use kvnode::api::types::{BootstrapRequest, Outcome};
-use kvnode::client::PutOptions;
 use kvnode::runtime::clock;
 use nix::sys::signal::Signal;
 

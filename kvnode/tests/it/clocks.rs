@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvnode::client::{Changed, PutOptions, When};
+use kvclient::{Changed, PutOptions, When};
 use kvnode::runtime::clock;
 
 use super::cluster::{Cluster, PATIENCE, eventually};
@@ -84,7 +84,7 @@ async fn a_clock_that_was_wrong_is_reported_and_spoils_no_ttl() {
         let taken = cluster.client(2).put_if(key.as_bytes(), "theirs".into(), &other, &When::Absent, None).await;
         assert!(matches!(taken, Ok(Changed::NotMet { etag: Some(_) })), "{key}: {taken:?}");
     }
-    let found = cluster.client(0).get(b"kept", kvnode::client::Options::default()).await.expect("a read");
+    let found = cluster.client(0).get(b"kept", kvclient::Options::default()).await.expect("a read");
     assert!(found.is_some(), "a wrong clock ended a value");
     let metrics = cluster.client(1).metrics().await.expect("metrics");
     assert!(metrics.contains("kvnode_clock_wrong{peer=\"a1\"} 1"), "{metrics}");
@@ -98,7 +98,7 @@ async fn a_clock_that_was_wrong_is_reported_and_spoils_no_ttl() {
         let written = clock::monotonic_now();
         let client = cluster.client(node);
         eventually("the value to end", Duration::from_secs(10), async || {
-            match client.get(key.as_bytes(), kvnode::client::Options::default()).await {
+            match client.get(key.as_bytes(), kvclient::Options::default()).await {
                 Ok(None) => Ok(()),
                 other => Err(format!("{other:?}")),
             }

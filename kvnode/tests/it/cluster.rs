@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kvclient::{Client, Config};
 use kvnode::api::tokens::{Entry, Role, Token};
 use kvnode::api::types::{BootstrapRequest, NodeState};
 use kvnode::certificates::{Authority, NodeRequest, write_private};
-use kvnode::client::{Client, Config};
 use kvnode::runtime::clock;
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -336,9 +336,9 @@ impl Cluster {
     }
 }
 
-/// How much a test tries: a sample, or with `KVSTORE_DEEP` as much as the promise names.
+/// How much a test tries: a sample, or with `KVSTORE_DEEP=1` as much as the promise names.
 pub(crate) fn sample_or<T>(sample: T, deep: T) -> T {
-    if std::env::var_os("KVSTORE_DEEP").is_some() { deep } else { sample }
+    if std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1") { deep } else { sample }
 }
 
 /// Waits until no other test runs processes.

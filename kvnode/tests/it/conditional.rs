@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use kvclient::{Changed, Client, Options, PutOptions, When};
 use kvnode::api::types::{Outcome, RingChangeRequest};
-use kvnode::client::{Changed, Client, Options, PutOptions, When};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use tokio::sync::mpsc;

@@ -1,4 +1,4 @@
-//! No acknowledged write is lost when every node is killed at once, three times over; twenty with `KVSTORE_DEEP`.
+//! No acknowledged write is lost when every node is killed at once, three times over; twenty with `KVSTORE_DEEP=1`.
 //!
 //! `kill -9` leaves the page cache, so this shows that nothing is acknowledged from a process's memory; what a power
 //! cut takes is tested at the store, where unsynced bytes can be dropped.
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvnode::client::Options;
+use kvclient::Options;
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use tokio::sync::mpsc;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use kvclient::{Consistency, Error, Options, PutOptions};
 use kvnode::api::types::{NodeState, Outcome};
-use kvnode::client::{Consistency, Error, Options, PutOptions};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use nix::sys::signal::Signal;

@@ -13,10 +13,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use audit::checker::{Failure, Statistics, check};
+use audit::history::Operation;
+use audit::{journal, picture};
 use kvnode::api::tokens::Role;
-use kvnode::audit::checker::{Failure, Statistics, check};
-use kvnode::audit::history::Operation;
-use kvnode::audit::{journal, picture};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use rand::SeedableRng;

@@ -1,7 +1,7 @@
 //! Deletes give their space back, and nothing that was deleted comes back with it.
 
+use kvclient::{Changed, When};
 use kvnode::api::types::DeletesDocument;
-use kvnode::client::{Changed, When};
 
 use super::cluster::{Cluster, PATIENCE, eventually};
 use super::replacement::at_rest;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvnode::client::PutOptions;
+use kvclient::PutOptions;
 use kvnode::runtime::clock;
 
 use super::cluster::{Cluster, PATIENCE, eventually, next_address};

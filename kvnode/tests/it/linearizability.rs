@@ -1,14 +1,14 @@
 //! What clients see while nodes are killed, paused and restarted could have come from one register per key.
 //!
-//! The history of 4 clients on 10 keys is judged by `kvnode::audit`. Length and number of operations are asserted,
+//! The history of 4 clients on 10 keys is judged by `audit`. Length and number of operations are asserted,
 //! so that a cluster that merely refuses everything does not pass.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvnode::audit::checker::{Failure, check};
-use kvnode::audit::history::{Operation, Recorder};
-use kvnode::audit::{journal, picture};
+use audit::checker::{Failure, check};
+use audit::history::{Operation, Recorder};
+use audit::{journal, picture};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use rand::rngs::StdRng;

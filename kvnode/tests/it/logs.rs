@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use kvnode::client::{Client, Config, PutOptions};
+use kvclient::{Client, Config, PutOptions};
 use kvnode::runtime::{clock, log_file};
 
 use super::cluster::eventually;

@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use audit::history::{ClientId, Completion, Kind, Recorder, Ticket, ValueId};
+use kvclient::{Changed, Client, Error, PutOptions, When};
 use kvnode::api::types::Outcome;
-use kvnode::audit::history::{ClientId, Completion, Kind, Recorder, Ticket, ValueId};
-use kvnode::client::{Changed, Client, Error, PutOptions, When};
 use kvnode::protocol::stamp::CLOCK_BOUND;
 use kvnode::runtime::clock;
 use parking_lot::Mutex;

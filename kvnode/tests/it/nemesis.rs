@@ -192,7 +192,7 @@ impl Nemesis {
 }
 
 /// Asks once, and does not wait for the partitions; what it asked for.
-async fn change_ring(cluster: &Cluster, victim: usize) -> Result<String, kvnode::client::Error> {
+async fn change_ring(cluster: &Cluster, victim: usize) -> Result<String, kvclient::Error> {
     let (client, mut request) = (cluster.client(victim), RingChangeRequest::default());
     match client.ring().await?.nodes.into_iter().find(|node| node.partitions == 0) {
         Some(empty) => request.add.push(empty.name),

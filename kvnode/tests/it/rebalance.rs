@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use audit::checker::check;
+use kvclient::Client;
 use kvnode::api::types::{RingChangeRequest, RingDocument};
-use kvnode::audit::checker::check;
-use kvnode::client::Client;
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use kvnode::audit::checker::check;
-use kvnode::audit::history::Recorder;
+use audit::checker::check;
+use audit::history::Recorder;
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use audit::checker::check;
 use hdrhistogram::Histogram;
+use kvclient::{Client, PutOptions};
 use kvnode::api::tokens::Role;
 use kvnode::api::types::RingChangeRequest;
-use kvnode::audit::checker::check;
-use kvnode::client::{Client, PutOptions};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use parking_lot::Mutex;

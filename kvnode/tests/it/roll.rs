@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use audit::checker::check;
+use audit::history::{ClientId, Completion, Kind, Recorder, ValueId};
 use bytes::Bytes;
 use http::Method;
 use kvnode::api::types::{ClusterDocument, LeaseRequest, NodeState};
-use kvnode::audit::checker::check;
-use kvnode::audit::history::{ClientId, Completion, Kind, Recorder, ValueId};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use nix::sys::signal::Signal;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kvclient::{Client, Config, Event, PutOptions, Watching, When};
 use kvnode::api::tokens::Role;
 use kvnode::api::types::ListItem;
-use kvnode::client::{Client, Config, Event, PutOptions, Watching, When};
 use kvnode::runtime::clock;
 
 use super::cluster::{Cluster, PATIENCE, eventually};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use audit::history::{ClientId, Completion, Kind, Recorder, ValueId};
+use kvclient::{Client, Error, Options, PutOptions};
 use kvnode::api::types::Outcome;
-use kvnode::audit::history::{ClientId, Completion, Kind, Recorder, ValueId};
-use kvnode::client::{Client, Error, Options, PutOptions};
 use kvnode::runtime::clock;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{self, Either};
 use hdrhistogram::Histogram;
-use kvnode::client::{Client, Error, Event, Options, PutOptions, Watching};
+use kvclient::{Client, Error, Event, Options, PutOptions, Watching};
 use kvnode::runtime::clock;
 use serde::Serialize;
 

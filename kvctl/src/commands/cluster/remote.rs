@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::processes::{Health, Observed};
 use infra::topology::NodeName;
+use kvclient::{Client, Error};
 use kvnode::api::types::{ClusterDocument, NodeDocument, NodeState};
-use kvnode::client::{Client, Error};
 use kvnode::runtime::clock;
 
 use super::reported;

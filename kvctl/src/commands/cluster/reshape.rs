@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use infra::topology::{Node, NodeName, Topology, ZoneName};
+use kvclient::Client;
 use kvnode::api::types::{PartitionsDocument, RingChangeRequest, RingChangeResponse, RingDocument};
-use kvnode::client::Client;
 use kvnode::runtime::clock;
 use serde::Serialize;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use infra::topology::NodeName;
-use kvnode::client::{Client, Error};
+use kvclient::{Client, Error};
 use kvnode::runtime::clock;
 use serde::Serialize;
 

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
+use kvclient::{Client, Error, Options};
 use kvnode::api::types::ClusterDocument;
 use kvnode::api::ui;
-use kvnode::client::{Client, Error, Options};
 use serde::Serialize;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 //!
 //! Whether it holds is decided by the cluster.
 
-use kvnode::client::{Changed, Receipt, When};
+use kvclient::{Changed, Receipt, When};
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;

@@ -4,9 +4,9 @@
 //! read before it; the key is deleted all the same, so that a write that reached few replicas does not come up later.
 //! Many keys are counted first, and somebody has to agree to the number.
 
+use kvclient::ListQuery;
 use kvnode::api::key_text;
 use kvnode::api::types::BatchOperation;
-use kvnode::client::ListQuery;
 use serde::Serialize;
 
 use super::bulk::{self, Pages, Sender};

@@ -5,8 +5,8 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-use kvnode::client::line::Line;
-use kvnode::client::{Form, ListQuery};
+use kvclient::line::Line;
+use kvclient::{Form, ListQuery};
 
 use super::bulk::{self, Pages};
 use super::key::{Encoding, decode};

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Seek};
 use std::path::PathBuf;
 
-use kvnode::client::line::Line;
+use kvclient::line::Line;
 
 use super::bulk::{self, Lines, is_key};
 use crate::error::CommandError;

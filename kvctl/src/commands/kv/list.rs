@@ -6,9 +6,9 @@
 use std::borrow::Cow;
 use std::io::IsTerminal;
 
+use kvclient::{Client, Form, ListQuery, Page};
 use kvnode::api::key_text;
 use kvnode::api::types::{ListItem, times};
-use kvnode::client::{Client, Form, ListQuery, Page};
 use kvnode::runtime::clock;
 
 use super::Carried;

@@ -19,8 +19,8 @@ pub mod watch;
 
 use std::time::Duration;
 
+use kvclient::{Client, Consistency, Options};
 use kvnode::api::types::times;
-use kvnode::client::{Client, Consistency, Options};
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvclient::{PutOptions, Receipt};
 use kvnode::api::key_text;
-use kvnode::client::{PutOptions, Receipt};
 use serde::Serialize;
 
 use super::Carried;

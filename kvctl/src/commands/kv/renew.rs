@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use kvclient::{Renewed, When};
 use kvnode::api::key_text;
-use kvnode::client::{Renewed, When};
 use serde::Serialize;
 
 use super::key::KeyArgument;

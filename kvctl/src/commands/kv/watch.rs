@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kvclient::{Error, Event};
 use kvnode::api::key_text;
 use kvnode::api::types::ListItem;
-use kvnode::client::{Error, Event};
 use kvnode::runtime::clock;
 use serde::Serialize;
 

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kvclient::Client;
 use kvnode::api::types::{NodeDocument, NodeState, RingChangeRequest, RingChangeResponse, ShareDocument};
-use kvnode::client::Client;
 use kvnode::runtime::clock;
 use serde::Serialize;
 

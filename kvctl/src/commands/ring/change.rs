@@ -5,8 +5,8 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use kvclient::Client;
 use kvnode::api::types::{NodeState, Problem, RingChangeRequest, RingChangeResponse, RingDocument};
-use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
 use crate::error::CommandError;
@@ -143,7 +143,7 @@ fn kind(problem: &Problem) -> &str {
 }
 
 /// Whether nodes that only have to get to know each other may be the reason.
-fn may_pass(error: &client::Error) -> bool {
+fn may_pass(error: &kvclient::Error) -> bool {
     match error.problem() {
         Some(problem) => {
             let under_way = problem.detail.contains("is being changed");
@@ -154,7 +154,7 @@ fn may_pass(error: &client::Error) -> bool {
 }
 
 /// As [`refused`], with the ring as it is now: whoever lost against another operator sees the one that won.
-pub(crate) async fn refused_with_ring(client: &Client, error: client::Error) -> CommandError {
+pub(crate) async fn refused_with_ring(client: &Client, error: kvclient::Error) -> CommandError {
     let is_conflict = error.problem().is_some_and(|problem| matches!(kind(problem), "ring-moved-on" | "ring-conflict"));
     let ring = if is_conflict { client.ring().await.ok() } else { None };
     let Some(ring) = ring else { return refused(error) };
@@ -164,7 +164,7 @@ pub(crate) async fn refused_with_ring(client: &Client, error: client::Error) -> 
 }
 
 /// The refusal of a change as a command's error.
-pub(crate) fn refused(error: client::Error) -> CommandError {
+pub(crate) fn refused(error: kvclient::Error) -> CommandError {
     let Some(problem) = error.problem() else { return error.into() };
     let refusal = |message: String| CommandError::new(Exit::Refused, message).hint("nothing was changed");
     match kind(problem) {

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvclient::Client;
 use kvnode::api::tokens::{Entry, MAX_NAME, MAX_TOKENS, Token, TokenHash};
-use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
 use super::super::kept::{Changed, Kept};
@@ -126,7 +126,7 @@ async fn known_to_all(kept: &Kept, token: &Token) -> Result<(), CommandError> {
     let (ca_pem, _) = observe::credentials(folder)?;
     let with_new = |endpoint: &String| {
         let mut config =
-            client::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
+            kvclient::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
         config.timeout = ANSWER;
         Client::new(&config).map_err(|error| CommandError::unusable(&secrets::ca_file(folder), &error))
     };
@@ -155,7 +155,7 @@ async fn known_to_all(kept: &Kept, token: &Token) -> Result<(), CommandError> {
 
 /// Whether a node takes the token that a client shows; one that does not answer reads it before it does.
 async fn knows(client: &Client) -> bool {
-    let refused = |error: client::Error| error.problem().is_some_and(|problem| problem.status == 401);
+    let refused = |error: kvclient::Error| error.problem().is_some_and(|problem| problem.status == 401);
     !client.nodes().await.is_err_and(refused)
 }
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use infra::topology::{NodeName, Topology};
+use kvclient::Client;
 use kvnode::api::types::{BootstrapRequest, BootstrapResponse, NodeState};
-use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
 use super::launch::{self, Started};
@@ -39,7 +39,7 @@ pub enum Error {
     #[error("the ring was not formed")]
     NotFormed {
         /// Why.
-        source: Box<client::Error>,
+        source: Box<kvclient::Error>,
     },
     /// What was read is not what was written.
     #[error(transparent)]

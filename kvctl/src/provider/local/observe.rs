@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::processes::{Health, Observation, Observed};
 use infra::topology::{Node, NodeName, Topology};
-use kvnode::client::{self, Client};
+use kvclient::Client;
 
 use super::launch::{self, Machine};
 use super::process::{self, Presence, Record};
@@ -39,7 +39,7 @@ pub enum ClientsError {
         /// The authority's certificate.
         ca_file: PathBuf,
         /// Why.
-        source: client::BuildError,
+        source: kvclient::BuildError,
     },
 }
 
@@ -107,7 +107,7 @@ fn client_of(
     token: &str,
     timeout: Duration,
 ) -> Result<Client, ClientsError> {
-    let mut config = client::Config::new(vec![endpoint_now(folder, node)], ca_pem.to_vec(), Some(token.to_owned()));
+    let mut config = kvclient::Config::new(vec![endpoint_now(folder, node)], ca_pem.to_vec(), Some(token.to_owned()));
     config.timeout = timeout;
     Client::new(&config).map_err(|source| ClientsError::Build { ca_file: secrets::ca_file(folder), source })
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::topology::{Node, Topology};
 use infra::verify::local::{Answer, Dial, Probe};
-use kvnode::client::Client;
+use kvclient::Client;
 use kvnode::runtime::clock;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use infra::topology::{NodeName, ZoneName};
+use kvclient::Client;
 use kvnode::api::types::LeaseRequest;
-use kvnode::client::{self, Client};
 use kvnode::runtime::clock;
 
 use crate::rolling::driver::{Failed, Ground, Lease, LeaseRefused};
@@ -140,7 +140,7 @@ impl Nodes {
     }
 }
 
-async fn observe(client: &Client) -> Result<Report, client::Error> {
+async fn observe(client: &Client) -> Result<Report, kvclient::Error> {
     let sent = clock::wall_micros();
     let cluster = client.cluster().await?;
     let asked = Asked { sent, answered: clock::wall_micros() };

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use infra::topology::NodeName;
-use kvnode::client::{self, Client, Consistency, Options, PutOptions};
+use kvclient::{Client, Consistency, Options, PutOptions};
 use kvnode::runtime::clock;
 
 /// What the keys of probes begin with.
@@ -54,7 +54,7 @@ fn key(writer: &NodeName) -> Vec<u8> {
     format!("{PREFIX}{writer}").into_bytes()
 }
 
-fn refused(node: &NodeName, error: &client::Error) -> Failure {
+fn refused(node: &NodeName, error: &kvclient::Error) -> Failure {
     Failure::Refused { node: node.clone(), why: error.to_string() }
 }
 

@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use audit::history::{ClientId, Completion, Kind, Operation, Recorder, ValueId};
+use audit::{checker, picture};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use kvctl::bench::connection::{Failure, Target};
 use kvctl::bench::roaming::Roamer;
-use kvnode::audit::history::{ClientId, Completion, Kind, Operation, Recorder, ValueId};
-use kvnode::audit::{checker, picture};
 use kvnode::runtime::clock;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;

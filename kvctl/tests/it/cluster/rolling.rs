@@ -8,8 +8,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kvclient::{Client, Config};
 use kvctl::bench::connection::Target;
-use kvnode::client::{Client, Config};
 
 use super::load::Load;
 use super::local::Local;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use kvclient::{Client, Config};
 use kvnode::api::types::LeaseRequest;
-use kvnode::client::{Client, Config};
 
 use super::local::Local;
 

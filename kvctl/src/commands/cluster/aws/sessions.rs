@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use infra::network::Node;
 use infra::provider::aws::SessionOptions;
 use infra::topology::NodeName;
-use kvnode::client::{Client, Config};
+use kvclient::{Client, Config};
 
 use super::failure::{self, Stage};
 use super::target::{Connected, Target, resolve};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use infra::processes::{Health, Observed};
 use infra::topology::NodeName;
-use kvnode::client::Client;
+use kvclient::Client;
 use serde::Serialize;
 
 use super::super::status::{self, Assessment};

@@ -12,9 +12,9 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
+use kvclient::line::Line;
 use kvnode::api::key_text;
 use kvnode::api::types::{ListItem, times};
-use kvnode::client::line::Line;
 use kvnode::runtime::clock;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};

@@ -13,8 +13,8 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use kvclient::{Client, Form, ListQuery};
 use kvnode::api::key_text;
-use kvnode::client::{Client, Form, ListQuery};
 use kvnode::runtime::clock;
 use serde::Serialize;
 

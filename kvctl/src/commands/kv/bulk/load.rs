@@ -5,9 +5,9 @@
 
 use std::io::BufRead;
 
+use kvclient::line::Line;
+use kvclient::{Client, ListQuery};
 use kvnode::api::types::{BatchOperation, times};
-use kvnode::client::line::Line;
-use kvnode::client::{Client, ListQuery};
 use kvnode::runtime::clock;
 use serde::Serialize;
 

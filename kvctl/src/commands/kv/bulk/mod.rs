@@ -15,7 +15,7 @@ pub(super) use source::{Lines, open};
 
 use std::time::Duration;
 
-use kvnode::client::{Client, Error};
+use kvclient::{Client, Error};
 use kvnode::runtime::clock;
 
 use crate::error::CommandError;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use kvclient::{Client, Error, ListQuery};
 use kvnode::api::types::ListItem;
-use kvnode::client::{Client, Error, ListQuery};
 
 use super::{Attempts, PATIENCE, TIMEOUT, may_pass};
 use crate::error::CommandError;

@@ -7,9 +7,9 @@ use std::pin::Pin;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use kvclient::{Client, Options};
 use kvnode::api::limits::{MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
 use kvnode::api::types::{BatchOperation, BatchRequest, BatchResult, Outcome, times};
-use kvnode::client::{Client, Options};
 use kvnode::runtime::clock;
 
 use super::{Attempts, PATIENCE, TIMEOUT, may_pass};

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvnode::client::{Client, Config, PutOptions};
+use kvclient::{Client, Config, PutOptions};
 use kvnode::runtime::clock;
 
 use super::super::local::eventually;

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join;
+use kvclient::{Client, Config, Options, PutOptions, Renewed};
 use kvnode::api::types::times;
-use kvnode::client::{Client, Config, Options, PutOptions, Renewed};
 use kvnode::runtime::clock;
 
 use super::Local;

@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::audit::history::ClientId;
+use crate::history::ClientId;
 
 fn op(client: u32, kind: Kind, invoked_at: u64, completion: Completion) -> Operation {
     Operation { client: ClientId(client), key: "k".into(), kind, invoked_at, completion }

@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::timed::Lives;
 use super::*;
-use crate::audit::history::ClientId;
+use crate::history::ClientId;
 
 /// Every order of every subset that includes all certain steps, each step as early as it can be.
 fn brute_force(steps: &[Step], lives: &Lives) -> bool {

@@ -12,7 +12,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Decision, Effect, Step};
-use crate::audit::history::{Kind, Operation, ValueId};
+use crate::history::{Kind, Operation, ValueId};
 
 /// When values that end by themselves fade, and when they have ended.
 pub(super) type Lives = HashMap<ValueId, (u64, u64)>;

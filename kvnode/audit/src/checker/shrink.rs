@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use super::{Decision, Effect, Step, decide};
-use crate::audit::history::ValueId;
+use crate::history::ValueId;
 
 fn fails(steps: &[Step]) -> bool {
     decide(steps) == Decision::Violated

@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use super::{Decision, Effect, Step};
-use crate::audit::history::ValueId;
+use crate::history::ValueId;
 
 /// Most configurations looked at for one key: some 20 MB and a second.
 pub(super) const MAX_CONFIGURATIONS: usize = 100_000;

@@ -21,6 +21,7 @@ pub use operations::{Form, Found, ListQuery, Options, Page, Probe, PutOptions, R
 pub use renew::Renewed;
 pub use watch::{Event, Watching};
 
+pub use kvnode::api::types;
 pub use protocol::quorum::Consistency;
 
 use std::net::IpAddr;

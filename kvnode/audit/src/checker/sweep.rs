@@ -16,7 +16,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{Decision, Effect, Step};
-use crate::audit::history::ValueId;
+use crate::history::ValueId;
 
 /// A put and the reads of its value.
 struct Cluster {

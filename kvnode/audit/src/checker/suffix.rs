@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use super::shrink::{reduce, shortest_prefix};
 use super::timed::{self, ANY_OTHER, Lives};
 use super::{Decision, Effect, Step};
-use crate::audit::history::ValueId;
+use crate::history::ValueId;
 
 /// A failing part of a failing history: a late beginning, an early end, few reads.
 pub(super) fn smallest_failing(steps: Vec<Step>, lives: &Lives) -> Vec<Step> {
