@@ -30,7 +30,6 @@ done
 [ "$(uname -m)" = x86_64 ] || die "this machine is $(uname -m); an x86_64 one is needed"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)} || die "without git's history set SOURCE_DATE_EPOCH"
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
-export SOURCE_DATE_EPOCH version
 
 # A compiler and libraries of an older system, for machines whose own are too new.
 install_zig() {
@@ -53,6 +52,8 @@ if [ -z "$programs" ]; then
     fi
 fi
 
+# Not before cargo has run: it would compile again all that holds C, now and at the next `make up`.
+export SOURCE_DATE_EPOCH version
 part=$out.part
 rm -rf "$part"
 mkdir -p "$part/made/man" "$part/files"
