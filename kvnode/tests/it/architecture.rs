@@ -222,6 +222,26 @@ fn imports_go_one_way() {
     }
 }
 
+/// The tables see paths within a crate only, and the compiler lets a crate use all of what it depends on.
+#[test]
+fn imports_of_the_configuration_and_by_the_client_go_one_way() {
+    let shipped = |name| all(&[name]).into_iter().filter(|source| !source.is_test());
+    let mut broken = Vec::new();
+    for source in shipped("kvnode") {
+        let may = ["command", "credentials", "server", "main"].contains(&source.module());
+        if !may && source.shipped_code().replace("fjall::config::", "").contains("config::") {
+            broken.push(format!("{} imports config", source.path));
+        }
+    }
+    for source in shipped("kvnode/client") {
+        let mut paths = source.shipped_code().split("kvnode::").skip(1);
+        if !paths.all(|path| path.starts_with("api::") || path.starts_with("runtime::")) {
+            broken.push(format!("{} imports more of kvnode than api and runtime", source.path));
+        }
+    }
+    assert_none("forbidden imports", &broken);
+}
+
 #[test]
 fn a_wrong_import_is_seen_however_it_is_written() {
     let check = |path: &str, text: &str, expected: &[&str]| {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
+// Not `crate::api::types`: the client is compiled against the library, of which these tests are a second copy.
 use kvclient::types::{BatchOperation, BatchRequest, BootstrapRequest, LeaseRequest, Outcome, Problem};
 use kvclient::{Client, Config, Error, ListQuery, Options, PutOptions};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
