@@ -21,8 +21,8 @@ use base64::Engine;
 use protocol::id::NodeName;
 
 use crate::api::tokens::{Entry, Role, Token, Tokens};
-use crate::certificates::{self, Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
 use crate::peer::tls::Pem;
+use certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
 use config::{Config, Credentials};
 
 /// Largest file read here, in bytes: chains and keyrings are a few KiB.

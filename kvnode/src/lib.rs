@@ -9,7 +9,6 @@
 //! `runtime` and `metrics` are leaves anyone in the shell may use.
 
 pub mod api;
-pub mod certificates;
 pub mod command;
 pub mod credentials;
 pub mod gossip;
@@ -20,4 +19,4 @@ pub mod runtime;
 pub mod server;
 pub mod storage;
 
-pub use {config, protocol};
+pub use {certificates, config, protocol};

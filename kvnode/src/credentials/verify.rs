@@ -3,7 +3,6 @@
 //! It finds everything that starting would find, and what only other nodes would. It changes nothing and asks nobody.
 
 use super::{Error, Loaded};
-use crate::certificates;
 use crate::gossip::keyring::Keyring;
 use crate::peer::tls::PeerTls;
 use config::Config;

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use certificates::node_dns_name;
 use protocol::id::NodeName;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
@@ -18,15 +19,6 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, DnsName, PrivateKeyDer, ServerName, UnixTime};
-
-/// Every node certificate carries `<node name>` under this domain; `.internal` is reserved for private use.
-pub const NODE_DOMAIN: &str = "kvnode.internal";
-
-/// The DNS name that stands for a node in its certificate.
-#[must_use]
-pub fn node_dns_name(name: &NodeName) -> String {
-    format!("{name}.{NODE_DOMAIN}")
-}
 
 /// Certificate files, as read.
 pub struct Pem {
@@ -259,7 +251,7 @@ impl ServerCertVerifier for AnyName {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
+    use certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
 
     fn name(text: &str) -> NodeName {
         text.parse().expect("valid name")

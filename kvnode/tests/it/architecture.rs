@@ -8,12 +8,13 @@ use std::process::Command;
 
 use super::sources::{Source, all, in_folders};
 
-const CRATES: [&str; 9] = [
+const CRATES: [&str; 10] = [
     "infra",
     "infra/packets",
     "kvctl",
     "kvnode",
     "kvnode/audit",
+    "kvnode/certificates",
     "kvnode/client",
     "kvnode/config",
     "kvnode/protocol",
@@ -35,7 +36,6 @@ const KVNODE: MayImport = &[
     ("storage", &["runtime", "metrics"]),
     ("peer", &["runtime", "metrics"]),
     ("gossip", &["runtime", "metrics"]),
-    ("certificates", &["runtime", "peer::tls"]),
     ("node", &["storage", "peer", "gossip", "runtime", "metrics"]),
     // The failure vocabulary is the peers': it travels between nodes as it is.
     (
@@ -50,7 +50,7 @@ const KVNODE: MayImport = &[
             "peer::OperationFailure",
         ],
     ),
-    ("credentials", &["api::tokens", "certificates", "gossip::keyring", "peer::tls", "runtime"]),
+    ("credentials", &["api::tokens", "gossip::keyring", "peer::tls", "runtime"]),
     ("command", &["credentials", "runtime", "server"]),
     ("server", &["*"]),
     ("main", &["*"]),

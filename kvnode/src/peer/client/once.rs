@@ -6,13 +6,14 @@ use std::io;
 use std::time::Instant;
 
 use bytes::BytesMut;
+use certificates::NODE_DOMAIN;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::dial::{self, DialError, Stream};
 use crate::peer::codec::{self, Frame};
 use crate::peer::greeting::LocalIdentity;
-use crate::peer::tls::{NODE_DOMAIN, PeerTls};
+use crate::peer::tls::PeerTls;
 use crate::peer::wire::{self, Malformed, Purpose, TooLarge};
 use crate::peer::{Class, PeerIdentity, PeerReply, PeerRequest};
 use crate::runtime::clock;

@@ -24,9 +24,9 @@ use super::server::PeerServer;
 use super::tls::{PeerTls, Pem};
 use super::wire::Purpose;
 use super::{CallError, Class, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder};
-use crate::certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
+use certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
 
 /// Far longer than anything here takes.
 const LONG: Duration = Duration::from_secs(20);

@@ -25,9 +25,8 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use sha2::Digest as _;
 use time::OffsetDateTime;
 
-use crate::peer::tls::node_dns_name;
-use crate::runtime::clock;
-
+/// Every node certificate carries `<node name>` under this domain; `.internal` is reserved for private use.
+pub const NODE_DOMAIN: &str = "kvnode.internal";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long an authority is valid unless said otherwise: 10 years, replacing it means touching every client.
 pub const DEFAULT_AUTHORITY_VALIDITY: Duration = DAY.saturating_mul(3650);
@@ -109,6 +108,12 @@ impl Issued {
         write_private(key, self.key_pem.as_bytes())?;
         write_public(certificate, self.certificate_pem.as_bytes())
     }
+}
+
+/// The DNS name that stands for a node in its certificate.
+#[must_use]
+pub fn node_dns_name(name: &NodeName) -> String {
+    format!("{name}.{NODE_DOMAIN}")
 }
 
 /// What a node's certificate shall say.
@@ -213,7 +218,7 @@ impl Authority {
 }
 
 fn params(label: &str, validity: Duration) -> Result<CertificateParams, Error> {
-    let unix = clock::wall_micros() / 1_000_000;
+    let unix = UnixTime::now().as_secs();
     let now = i64::try_from(unix).ok().and_then(|unix| OffsetDateTime::from_unix_timestamp(unix).ok());
     let refused = Error::Validity { validity };
     let (Some(now), false) = (now, validity.is_zero()) else { return Err(refused) };
@@ -310,12 +315,11 @@ mod tests {
         let again =
             Authority::from_pem(&made.issued().certificate_pem, &made.issued().key_pem).expect("own files are good");
         let issued = again.issue(&NodeRequest::new(name("b2"), vec![])).expect("issued");
-        let pem = crate::peer::tls::Pem {
-            authority: made.issued().certificate_pem.clone().into_bytes(),
-            certificate: issued.certificate_pem.into_bytes(),
-            key: issued.key_pem.into_bytes(),
+        let is_signed_by = |authority: &Authority| {
+            check_client(authority.issued().certificate_pem.as_bytes(), issued.certificate_pem.as_bytes()).is_ok()
         };
-        assert!(crate::peer::tls::PeerTls::new(&name("b2"), &pem).is_ok());
+        assert!(is_signed_by(&made));
+        assert!(!is_signed_by(&Authority::create("test", DAY).expect("made")));
         assert!(Authority::from_pem("nonsense", &made.issued().key_pem).is_err());
         assert!(Authority::from_pem(&made.issued().certificate_pem, "nonsense").is_err());
     }
@@ -323,7 +327,7 @@ mod tests {
     #[test]
     fn expiry_is_what_was_asked_for() {
         let authority = Authority::create("test", DAY).expect("made");
-        let now = i64::try_from(clock::wall_micros() / 1_000_000).expect("this century");
+        let now = i64::try_from(UnixTime::now().as_secs()).expect("this century");
         let left = expiry(&authority.issued().certificate_pem).expect("readable") - now;
         assert!((86_000..=86_400).contains(&left), "{left}");
         assert!(matches!(expiry("nothing"), Err(Error::NoCertificate)));
