@@ -10,6 +10,7 @@
 #   kvsim       the whole protocol simulated, 10 000 seeds                 5  kvnode/protocol
 #   ring        every change of nodes under load and kills, damaged stores 48 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
+#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/commands, kvctl/src/rolling
 #   upgrade     a roll from release 0.1.0 to this one and back             6  kvnode, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
@@ -68,14 +69,13 @@ run() {
     faults)
         for keys in 0 1000000; do KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 optimised faults::; done
         ;;
+    resume) listed resume it cargo test --workspace --locked --test it -- ;;
     upgrade)
         previous=$(sh .ci/previous.sh)
         listed upgrade it env KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous" cargo test --workspace --locked --test it --
         ;;
-    aws)
-        listed aws aws sh .ci/aws.sh
-        KVSTORE_DEEP=1 sh .ci/aws.sh drift:: each_fault_alone what_may_not_be_read every_command_writes what_somebody_spoilt
-        ;;
+    # All that no other part has, so that no test that tries a sample is forgotten here.
+    aws) KVSTORE_DEEP=1 sh .ci/aws.sh --skip terraform:: --skip sweep:: --skip mixtures_of_faults ;;
     terraform)
         sh .ci/terraform.sh modules real
         listed terraform aws sh .ci/aws.sh
@@ -103,7 +103,7 @@ run() {
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults upgrade aws terraform sweep mixtures machines clients page dist
+[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines clients page dist
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
     run "$part"

@@ -43,21 +43,27 @@ step "lints, and everything that follows compiled"
 cargo test --workspace --all-targets --locked --no-run
 step "licences, playbooks, and a root folder for machines"
 finish others
+# Terraform waits for minutes, so this test begins first. It gives way to those that have limits of time.
+longest=terraform::lifecycle::the_reference_network_comes_and_goes
+beside terraform nice -n 10 sh .ci/aws.sh --exact $longest
 step "unit, property and model tests"
-cargo test --workspace --lib --bins --locked
+# The two largest models only compute, and run when real processes wait.
+networks=verify::tests:: watchers=watch::tests::every_watcher
+cargo test --workspace --lib --bins --locked -- --skip $networks --skip $watchers
 step "documentation examples"
 cargo test --workspace --doc --locked
-# Real processes wait half of their time, which goes to these. Terraform first: the lints hold cargo's lock. Its real
-# provider is driven by kvctl's own tests of its Terraform engine; by hand in `make test-deep`.
+# Real processes wait half of their time, which goes to these. The lints last: they hold cargo's lock. Terraform's
+# real provider is driven by kvctl's own tests of its Terraform engine; by hand in `make test-deep`.
 checks() {
-    nice -n 19 sh .ci/terraform.sh static mock checkov &&
+    nice -n 19 cargo test --workspace --lib --bins --locked -- $networks $watchers &&
+        nice -n 19 sh .ci/terraform.sh static mock checkov &&
         nice -n 19 cargo clippy --locked --no-default-features --bins -p kvctl -p kvnode -- -D warnings
 }
 beside checks checks
 step "real processes"
 # Two at a time: each test starts a cluster of its own, and this may be a two-core machine.
 sh .ci/deep.sh --without it cargo test --workspace --locked --test it -- --test-threads=2
-step "terraform/, and lints without the AWS SDK, which is what \`make up\` builds"
+step "the largest models, terraform/, and lints without the AWS SDK, which is what \`make up\` builds"
 finish checks
 # Beside the emulated AWS, because they wait more than they work; one after another, because machines have their limits
 # of time too.
@@ -66,9 +72,6 @@ machines() {
         sh .ci/deep.sh --without hosts cargo test --workspace --locked --test hosts --
 }
 beside machines machines
-# Terraform waits for minutes, so this test does not queue behind the others.
-longest=terraform::lifecycle::the_reference_network_comes_and_goes
-beside terraform sh .ci/aws.sh --exact $longest
 step "kvctl on an emulated AWS"
 sh .ci/deep.sh --without aws sh .ci/aws.sh --skip $longest
 step "user data and playbooks, executed on throw-away machines; the same network by Terraform"
