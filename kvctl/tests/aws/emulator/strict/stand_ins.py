@@ -58,7 +58,9 @@ class StandIn:
         """Runs a script as the agent does: from a file, with the interpreter that it names."""
         text = PATHS.sub(lambda path: f"{self.root}{path.group()}", text)
         script = self.root / f"script-{threading.get_ident()}"
-        script.write_text(text)
+        # Written by another process: a file that this one has open is open in whatever another thread starts just then,
+        # and a file that is open for writing cannot be executed.
+        subprocess.run(["sh", "-c", 'cat >"$0"', script], input=text.encode(), check=True)
         script.chmod(0o700)
         try:
             command = ["sh", "-c", str(script)]
