@@ -295,4 +295,13 @@ mod tests {
         tls.reload(&pem(&authority, "a1")).expect("good");
         assert!(!Arc::ptr_eq(&before, &tls.accept()));
     }
+
+    #[test]
+    fn a_certificate_of_an_authority_that_was_taken_up_again_serves_a_node() {
+        let made = Authority::create("test", DEFAULT_AUTHORITY_VALIDITY).expect("made");
+        let again =
+            Authority::from_pem(&made.issued().certificate_pem, &made.issued().key_pem).expect("own files are good");
+        let pem = Pem { authority: made.issued().certificate_pem.clone().into_bytes(), ..pem(&again, "b2") };
+        assert!(PeerTls::new(&name("b2"), &pem).is_ok());
+    }
 }

@@ -222,15 +222,23 @@ fn imports_go_one_way() {
     }
 }
 
+/// Which modules of kvnode may use the crates beside it that are not for all.
+const MAY_USE: MayImport = &[
+    ("certificates", &["credentials", "peer", "server", "main"]),
+    ("config", &["command", "credentials", "server", "main"]),
+];
+
 /// The tables see paths within a crate only, and the compiler lets a crate use all of what it depends on.
 #[test]
-fn imports_of_the_configuration_and_by_the_client_go_one_way() {
+fn imports_between_the_crates_of_the_daemon_go_one_way() {
     let shipped = |name| all(&[name]).into_iter().filter(|source| !source.is_test());
     let mut broken = Vec::new();
     for source in shipped("kvnode") {
-        let may = ["command", "credentials", "server", "main"].contains(&source.module());
-        if !may && source.shipped_code().replace("fjall::config::", "").contains("config::") {
-            broken.push(format!("{} imports config", source.path));
+        let code = source.shipped_code().replace("fjall::config::", "");
+        for (name, users) in MAY_USE {
+            if !users.contains(&source.module()) && code.contains(&format!("{name}::")) {
+                broken.push(format!("{} imports {name}", source.path));
+            }
         }
     }
     for source in shipped("kvnode/client") {
