@@ -136,6 +136,10 @@ fn refresh_peers(shared: &Arc<Shared>) {
             peers.push(PeerAddress { id: node.id, name: node.name.clone(), address: node.peer.to_string() });
         }
     }
+    // After the loss of its store a node is still listed under its old id. At that address it would only meet itself.
+    let local = shared.gossip.local();
+    let address = local.addresses.peer.to_string();
+    peers.retain(|peer| peer.name != local.name || peer.address != address);
     shared.peers.set_peers(peers);
     shared.reluctant.store(Arc::new(reluctant));
     let before = shared.shunned.swap(Arc::new(shunned));

@@ -163,7 +163,7 @@ fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle,
         seeds: config.join.iter().filter_map(|text| Contact::new(text)).collect(),
         keyring,
         socket: tokio_socket(start.socket.try_clone(), config)?,
-        exchange: exchange_over(peers.clone()),
+        exchange: exchange_over(peers.clone(), config.addresses.advertise_peer.to_string()),
         remember: remember_in(start.storage.clone()),
     };
     gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)
@@ -207,8 +207,12 @@ fn remember_in(storage: Storage) -> gossip::Remember {
     })
 }
 
-fn exchange_over(peers: PeerPool) -> gossip::ExchangeWith {
+fn exchange_over(peers: PeerPool, own_address: String) -> gossip::ExchangeWith {
     Box::new(move |contact, bytes| {
+        // Gossip also tries the dead, and one of them may be this node before it lost its store.
+        if contact.as_str() == own_address {
+            return Box::pin(std::future::ready(None));
+        }
         let peers = peers.clone();
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;
