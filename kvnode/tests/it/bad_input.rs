@@ -210,7 +210,7 @@ async fn a_certificate_of_another_authority_opens_nothing() {
     // Refusals are logged at most once a second, and after the connection has ended.
     eventually("the log says why", Duration::from_secs(20), async || {
         assert!(!peer_talks(&cluster, &stranger, "a1").await, "a foreign certificate was let in");
-        let log = super::process::tail(&cluster.nodes[0].log());
+        let log = cluster.nodes[0].said();
         if log.to_lowercase().contains("certificate") { Ok(()) } else { Err(log) }
     })
     .await;

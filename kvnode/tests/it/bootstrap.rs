@@ -10,7 +10,7 @@ use kvnode::runtime::clock;
 use nix::sys::signal::Signal;
 
 use super::cluster::{Cluster, PATIENCE, eventually};
-use super::process::{Process, binary, tail};
+use super::process::{Process, binary};
 
 fn act(names: &[&str]) -> BootstrapRequest {
     let replicas = u8::try_from(names.len()).expect("few");
@@ -144,7 +144,7 @@ async fn a_single_node_prints_curl_lines_that_work() {
     let log = cluster.directory().join("single.log");
     let mut process = Process::start(&single_flags(&cluster, "single"), &log);
     let ((put, get), _) = eventually("the curl lines", PATIENCE, async || {
-        let text = tail(&log);
+        let text = process.said();
         printed_command(&text, "put").zip(printed_command(&text, "get")).ok_or(text)
     })
     .await;
@@ -159,7 +159,7 @@ async fn a_single_node_prints_curl_lines_that_work() {
     assert_private(&cluster.directory().join("single"));
     process.signal(Signal::SIGTERM);
     let status = process.ended_within(PATIENCE).await.expect("it ends");
-    assert_eq!(status.code(), Some(0), "{}", tail(&log));
+    assert_eq!(status.code(), Some(0), "{}", process.said());
 }
 
 /// Nothing under `folder`, nor itself, may be open to group or others where it is secret.
@@ -177,7 +177,7 @@ async fn sigterm_flushes_and_exits_0() {
         let mut process = node.process.take().expect("it runs");
         process.signal(Signal::SIGTERM);
         let status = process.ended_within(PATIENCE).await.expect("it ends");
-        assert_eq!(status.code(), Some(0), "{}", tail(&node.log()));
+        assert_eq!(status.code(), Some(0), "{}", process.said());
     }
     cluster.start_all();
     cluster.settled().await;
@@ -215,7 +215,7 @@ async fn a_second_process_on_one_folder_is_told_who_has_it() {
     let log = cluster.directory().join("second.log");
     let mut second = Process::start(&flags, &log);
     let status = second.ended_within(PATIENCE).await.expect("it gives up");
-    let said = tail(&log);
+    let said = second.said();
     assert!(!status.success(), "{said}");
     let folder = cluster.nodes[0].directory.join("data").display().to_string();
     assert!(said.contains(&folder) && said.contains("in use"), "names the folder: {said}");

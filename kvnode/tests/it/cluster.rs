@@ -58,9 +58,9 @@ impl Node {
         format!("{}:{port}", self.host)
     }
 
-    /// Its log file.
-    pub(crate) fn log(&self) -> PathBuf {
-        self.directory.join("log")
+    /// What its process has written since it was started.
+    pub(crate) fn said(&self) -> String {
+        self.process.as_ref().expect("it was started").said()
     }
 }
 
@@ -200,7 +200,8 @@ impl Cluster {
         let flags = self.flags(index);
         let node = &mut self.nodes[index];
         assert!(node.process.is_none(), "{} runs already", node.name);
-        node.process = Some(Process::start_with(&node.launcher, &flags, &node.log(), &node.environment));
+        let log = node.directory.join("log");
+        node.process = Some(Process::start_with(&node.launcher, &flags, &log, &node.environment));
     }
 
     /// Starts every node that is not running; does not wait.

@@ -8,12 +8,11 @@ use kvclient::PutOptions;
 use kvnode::runtime::clock;
 
 use super::cluster::{Cluster, PATIENCE, eventually, next_address};
-use super::process::{Process, tail};
+use super::process::Process;
 
 /// A process beside those of the cluster, on a data folder and at an address of its own.
 struct Beside {
     process: Process,
-    log: PathBuf,
 }
 
 impl Beside {
@@ -37,14 +36,13 @@ impl Beside {
             None => flag,
         };
         let flags: Vec<String> = cluster.flags(index).into_iter().map(place).collect();
-        let log = data.with_extension("log");
-        Self { process: Process::start(&flags, &log), log }
+        Self { process: Process::start(&flags, &data.with_extension("log")) }
     }
 
     /// It has to end by itself, and to say why.
     async fn stops(&mut self, why: &str) {
         let status = self.process.ended_within(PATIENCE).await.expect("the later process stops");
-        let said = tail(&self.log);
+        let said = self.process.said();
         assert!(status.code() == Some(1) && said.contains(why), "{status}: {said}");
     }
 }

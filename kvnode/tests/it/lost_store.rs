@@ -12,7 +12,6 @@ use nix::unistd::mkfifo;
 
 use super::cluster::{Cluster, PATIENCE, eventually};
 use super::failover::one;
-use super::process::tail;
 use super::replacement::at_rest;
 use super::workload::{put_options, verify};
 
@@ -47,10 +46,9 @@ async fn a_damaged_store_is_put_aside_and_its_node_votes_in_nothing_until_it_is_
     // As a service manager and `cluster up` start it: with the order to form a ring.
     cluster.extra_flags = vec!["--bootstrap".to_owned(), "a1,b1,c1".to_owned()];
     cluster.start_node(2);
-    let log = cluster.nodes[2].log();
     eventually("the node to tell", PATIENCE, async || {
-        let text = std::fs::read_to_string(&log).unwrap_or_default();
-        if text.contains("store was put aside") && text.contains("serving") { Ok(()) } else { Err(tail(&log)) }
+        let said = cluster.nodes[2].said();
+        if said.contains("store was put aside") && said.contains("serving") { Ok(()) } else { Err(said) }
     })
     .await;
     let kept: Vec<_> = data.join("put-aside").read_dir().expect("kept").flatten().collect();
@@ -67,6 +65,8 @@ async fn a_damaged_store_is_put_aside_and_its_node_votes_in_nothing_until_it_is_
     at_rest(&cluster, 3).await;
     let wrong = verify(&cluster.client(2), &expected, one()).await;
     assert!(wrong.is_empty(), "{wrong:?}");
+    let said = cluster.nodes[2].said();
+    assert!(!said.contains("copied data folder"), "it called the node that it was, and met itself: {said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -26,6 +26,8 @@ pub(crate) fn binary() -> &'static Path {
 pub(crate) struct Process {
     child: Child,
     log: PathBuf,
+    /// How much earlier processes had written into the log.
+    earlier_bytes: usize,
 }
 
 impl Process {
@@ -42,6 +44,7 @@ impl Process {
         environment: &[(&str, OsString)],
     ) -> Self {
         let output = || -> File { OpenOptions::new().create(true).append(true).open(log).expect("the log file opens") };
+        let earlier_bytes = std::fs::read(log).map_or(0, |bytes| bytes.len());
         let mut command = launcher.iter().map(OsStr::new).chain([binary().as_os_str()]);
         let child = Command::new(command.next().expect("kvnode at least"))
             .args(command)
@@ -53,7 +56,13 @@ impl Process {
             .process_group(0)
             .spawn()
             .expect("kvnode starts");
-        Self { child, log: log.to_owned() }
+        Self { child, log: log.to_owned(), earlier_bytes }
+    }
+
+    /// What this process has written so far. The log as a whole would also answer with what earlier ones wrote.
+    pub(crate) fn said(&self) -> String {
+        let bytes = std::fs::read(&self.log).expect("the log file");
+        String::from_utf8_lossy(&bytes[self.earlier_bytes..]).into_owned()
     }
 
     /// Sends a signal to the process and whatever it started.
@@ -122,7 +131,7 @@ impl Drop for Process {
 }
 
 /// The last part of a log file.
-pub(crate) fn tail(log: &Path) -> String {
+fn tail(log: &Path) -> String {
     let bytes = std::fs::read(log).unwrap_or_default();
     String::from_utf8_lossy(&bytes[bytes.len().saturating_sub(TAIL_BYTES)..]).into_owned()
 }

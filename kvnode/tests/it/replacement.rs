@@ -114,11 +114,9 @@ async fn a_store_that_was_put_aside_is_rebuilt_also_when_it_is_interrupted() {
     let wrong = verify(&cluster.client(1), &expected, one()).await;
     assert!(wrong.is_empty(), "{} of {} are not in the new store: {:?}", wrong.len(), expected.len(), wrong.first());
 
-    let log = cluster.nodes[1].log();
-    let reported = || std::fs::read_to_string(&log).expect("a log").matches("store was put aside").count();
-    let before = reported();
     cluster.kill(1);
     cluster.start_node(1);
     cluster.settled().await;
-    assert_eq!(reported(), before, "what was rebuilt is no longer told as missing");
+    let said = cluster.nodes[1].said();
+    assert!(!said.contains("store was put aside"), "what was rebuilt is no longer told as missing: {said}");
 }

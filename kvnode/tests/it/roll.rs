@@ -20,7 +20,6 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, eventually};
 use super::keep_alive::{Answer, KeepAlive};
-use super::process::tail;
 use super::workload::Stop;
 
 const CONNECTIONS: u32 = 64;
@@ -187,7 +186,7 @@ pub(crate) async fn restart(cluster: &mut Cluster, index: usize) {
     let mut process = cluster.nodes[index].process.take().expect("it runs");
     process.signal(Signal::SIGTERM);
     let status = process.ended_within(STEP).await.expect("it ends");
-    assert_eq!(status.code(), Some(0), "{}", tail(&cluster.nodes[index].log()));
+    assert_eq!(status.code(), Some(0), "{}", process.said());
     cluster.start_node(index);
     in_sync(cluster).await;
     let after = started(cluster, index).await;
