@@ -12,6 +12,9 @@ pub mod commands;
 pub mod context;
 pub mod drill;
 pub mod error;
+#[cfg(test)]
+#[path = "../tests/it/executable.rs"]
+mod executable;
 pub mod exit_code;
 pub mod provider;
 pub mod reach;

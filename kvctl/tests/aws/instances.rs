@@ -19,7 +19,7 @@ pub(crate) fn program(path: &Path, release: u32) {
     let daemon = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
     assert!(daemon.is_file(), "there is no {}; build it: cargo build -p kvnode", daemon.display());
     let text = format!("#!/bin/sh\n# release {release}\nexec {} \"$@\"\n", daemon.display());
-    executable(path, &text);
+    crate::executable::write(path, &text);
 }
 
 /// Puts what plays session-manager-plugin into the folder `plugin`.
@@ -28,13 +28,7 @@ pub(crate) fn install_plugin(bed: &Bed) {
     std::fs::create_dir(bed.file("plugin")).expect("a folder");
     let plugin = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/aws/emulator/session_manager_plugin.py");
     let text = format!("#!/bin/sh\nexec {} -B {plugin} \"$@\"\n", python.display());
-    executable(&bed.file("plugin/session-manager-plugin"), &text);
-}
-
-/// A script.
-pub(crate) fn executable(path: &Path, text: &str) {
-    std::fs::write(path, text).expect("a program");
-    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("it is ours");
+    crate::executable::write(&bed.file("plugin/session-manager-plugin"), &text);
 }
 
 /// Makes every address of the cluster's network this machine's own, for one test at a time; only in a network that the tests

@@ -13,6 +13,8 @@ mod commands;
 mod conformance;
 mod drift;
 mod emulator;
+#[path = "../it/executable.rs"]
+mod executable;
 mod fault_cases;
 mod faults;
 mod foreign;

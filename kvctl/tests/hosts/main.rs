@@ -9,6 +9,8 @@
 mod authority;
 mod changing;
 mod cluster;
+#[path = "../it/executable.rs"]
+mod executable;
 #[path = "../machine/host.rs"]
 mod host;
 #[path = "../machine/lab.rs"]

@@ -2,7 +2,6 @@
 //! which are refused, over plain machines to a cluster of six and back.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use kvctl::bench::connection::Target;
@@ -81,8 +80,7 @@ impl<'a> Operator<'a> {
         let mut program = std::fs::read(self.cluster.file("kvnode")).expect("a program");
         program.push(b'\n');
         let next = self.cluster.file("next");
-        std::fs::write(&next, program).expect("written");
-        std::fs::set_permissions(&next, std::fs::Permissions::from_mode(0o755)).expect("changed");
+        crate::executable::write(&next, program);
         let digest = run(&["sha256sum", next.to_str().expect("a plain path")]);
         let digest = digest.split(' ').next().expect("a digest");
         let load = self.load(CLIENTS);

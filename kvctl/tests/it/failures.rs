@@ -57,9 +57,7 @@ fn a_missing_daemon_changes_nothing() {
 fn a_daemon_that_ends_at_once_is_reported_with_its_last_words() {
     let home = Home::new();
     let program = home.path().join("kvnode");
-    std::fs::write(&program, "#!/bin/sh\necho cannot read the stars >&2\nexit 3\n").expect("written");
-    let executable = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-    std::fs::set_permissions(&program, executable).expect("changed");
+    crate::executable::write(&program, "#!/bin/sh\necho cannot read the stars >&2\nexit 3\n");
     let run = home.run("cluster up --kvnode ./kvnode --api-port 21080 --peer-port 21946 --gossip-port 21947");
     assert_eq!(run.exit, 14, "{run}");
     assert!(run.stderr.contains("ended at once (exit status: 3)"), "{run}");

@@ -1,7 +1,5 @@
 //! ssh as kvctl calls it, with a program of that name in its place.
 
-use std::os::unix::fs::PermissionsExt;
-
 use infra::hosts::Draft;
 
 use super::*;
@@ -16,8 +14,7 @@ struct Stand {
 fn stand(script: &str, change: impl FnOnce(&mut Draft)) -> Stand {
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join(NAME);
-    std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("written");
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("changed");
+    crate::executable::write(&program, format!("#!/bin/sh\n{script}\n"));
     let mut draft = Draft::example(&infra::topology::Draft::default().zones);
     change(&mut draft);
     let hosts = Hosts::parse(draft).expect("possible");

@@ -104,7 +104,6 @@ fn is_new_enough(version: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
@@ -131,8 +130,7 @@ mod tests {
         let check = async |script: Option<&str>, expected: &str| {
             let path = folder.path().join("terraform");
             if let Some(script) = script {
-                std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).expect("written");
-                std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
+                crate::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
             }
             let found = Program::find(None, &[folder.path().to_owned()], None).await;
             let reported = found.map_or_else(|error| error.to_string(), |program| program.version().to_owned());

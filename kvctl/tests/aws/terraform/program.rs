@@ -1,7 +1,5 @@
 //! Terraform that is missing, too old, or something else: told before anything is asked of AWS.
 
-use std::os::unix::fs::PermissionsExt;
-
 use crate::harness::Bed;
 
 #[test]
@@ -9,8 +7,7 @@ fn a_terraform_that_does_not_do_is_reported_before_anything_is_asked() {
     let Some(bed) = Bed::make() else { return };
     let script = |name: &str, text: &str| {
         let path = bed.file(name);
-        std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).expect("written");
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
+        crate::executable::write(&path, format!("#!/bin/sh\n{text}\n"));
         path
     };
     let old = script("old", r#"echo '{"terraform_version":"1.9.8"}'"#);

@@ -92,7 +92,7 @@ fn upgrade(program: &Path) -> String {
 /// Rolls to a program whose file is gone as soon as the roll is over: nodes run copies.
 fn upgrades_unnoticed(local: &Local, load: &Load, program: &Path) {
     let elsewhere = local.path("kvnode-elsewhere");
-    std::fs::copy(program, &elsewhere).expect("copied");
+    crate::executable::write(&elsewhere, std::fs::read(program).expect("a program"));
     rolls_unnoticed(local, load, &upgrade(&elsewhere));
     std::fs::remove_file(&elsewhere).expect("removed");
     run_copies_of(local, program);

@@ -3,7 +3,6 @@
 //! One cluster serves all of it, one thing after the other. Which looks forbid what is tested where it is decided.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use kvclient::{Client, Config};
@@ -17,8 +16,7 @@ fn impostor(local: &Local, name: &str, runs: &str) -> PathBuf {
     let script = format!(
         "#!/bin/sh\ncase $1 in --version) echo kvnode 9.9.9;; check-config) exit 0;; *) echo no luck >&2; {runs};; esac\n"
     );
-    std::fs::write(&path, script).expect("written");
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).expect("changed");
+    crate::executable::write(&path, script);
     path
 }
 

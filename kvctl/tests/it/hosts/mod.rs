@@ -3,7 +3,6 @@
 //!
 //! The nodes are real; they listen on loopback and end with the test.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use nix::sys::signal::{Signal, kill};
@@ -27,8 +26,7 @@ impl Stand {
         std::fs::create_dir(stand.programs()).expect("made");
         for (name, text) in [("ssh", SSH), ("ansible-playbook", ANSIBLE)] {
             let path = stand.programs().join(name);
-            std::fs::write(&path, text).expect("written");
-            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
+            crate::executable::write(&path, text);
         }
         let [api, peer, gossip] = free_ports();
         let zones = ["a", "b", "c"]
@@ -147,8 +145,7 @@ fn an_inventory_names_files_and_never_secrets() {
     }
     let script = stand.exits(0, "inventory --script").replace("HOME", &stand.home.path().to_string_lossy());
     let program = stand.programs().join("inventory");
-    std::fs::write(&program, script).expect("written");
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("changed");
+    crate::executable::write(&program, script);
     let reported = std::process::Command::new(&program).arg("--list").output().expect("runs");
     let reported = String::from_utf8_lossy(&reported.stdout).replace(&*stand.home.path().to_string_lossy(), "HOME");
     assert_eq!(serde_json::from_str::<Value>(&reported).expect("JSON"), inventory);

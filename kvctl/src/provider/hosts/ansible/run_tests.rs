@@ -1,7 +1,5 @@
 //! Runs of a made-up Ansible: what becomes of its events, its complaints and its silence.
 
-use std::os::unix::fs::PermissionsExt;
-
 use serde_json::json;
 
 use super::*;
@@ -10,8 +8,7 @@ async fn run(script: &str, limit: Duration) -> (Result<Done, String>, usize) {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("ansible-playbook");
     let script = format!("#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'x [core 2.19.0]'; exit; fi\n{script}\n");
-    std::fs::write(&path, script).expect("written");
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("changed");
+    crate::executable::write(&path, script);
     let program = Program::find(Some(&path), &[]).await.expect("found");
     let state = Folder::new(&folder.path().join("state"), &"prod".parse().expect("a name"));
     let workspace = Workspace::prepare(&state, program, &json!({"all": {}})).expect("prepared");
