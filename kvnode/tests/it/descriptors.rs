@@ -1,6 +1,5 @@
 //! Clients that take every connection they can get leave the node what it needs itself.
 
-use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -19,10 +18,9 @@ const LIMIT: usize = 200;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_cannot_take_all_file_descriptors() {
-    let host = Ipv4Addr::new(127, 91, 1, 5);
     let mut shell = Command::new("sh");
     shell.arg("-c").arg(format!("ulimit -n {LIMIT} && exec \"$0\" \"$@\"")).arg(binary());
-    let mut node = Alone::start(host, shell, |command, _| {
+    let mut node = Alone::start(shell, |command, _| {
         command.stderr(Stdio::null());
     });
     node.client().await;
@@ -31,7 +29,7 @@ async fn clients_cannot_take_all_file_descriptors() {
     assert_eq!(put(&mut early).await, StatusCode::CREATED);
     let mut open = Vec::new();
     for _ in 0..LIMIT {
-        open.push(TcpStream::connect((host, 8080)).await.expect("the system connects them"));
+        open.push(TcpStream::connect((node.host, 8080)).await.expect("the system connects them"));
     }
     // Who has no place is told at once, long before a silent handshake would be given up. Which of them have none depends
     // on when the connections of earlier clients end.
@@ -55,7 +53,7 @@ async fn put(client: &mut KeepAlive) -> StatusCode {
 async fn a_low_soft_limit_is_raised_to_what_clients_and_peers_need() {
     let mut shell = Command::new("sh");
     shell.arg("-c").arg("ulimit -Sn 256 && exec \"$0\" \"$@\"").arg(binary());
-    let mut node = Alone::start(Ipv4Addr::new(127, 91, 1, 6), shell, |command, _| {
+    let mut node = Alone::start(shell, |command, _| {
         command.stderr(Stdio::null());
     });
     let client = node.client().await;

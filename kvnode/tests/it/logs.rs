@@ -10,27 +10,27 @@ use std::time::Duration;
 use kvclient::{Client, Config, PutOptions};
 use kvnode::runtime::{clock, log_file};
 
-use super::cluster::eventually;
+use super::cluster::{PATIENCE, eventually, next_address};
 use super::keep_alive::KeepAlive;
 use super::process::binary;
 
 /// A node on its own, started as a shell would; killed when dropped.
 pub(crate) struct Alone {
     pub(crate) child: Child,
+    pub(crate) host: Ipv4Addr,
     data: tempfile::TempDir,
-    api: String,
 }
 
 impl Alone {
     /// Starts one on a loopback address of its own; `arrange` sets its outputs, arguments and environment.
-    pub(crate) fn start(host: Ipv4Addr, mut command: Command, arrange: impl FnOnce(&mut Command, &Path)) -> Self {
-        let data = tempfile::tempdir().expect("a folder");
+    pub(crate) fn start(mut command: Command, arrange: impl FnOnce(&mut Command, &Path)) -> Self {
+        let (host, data) = (next_address(), tempfile::tempdir().expect("a folder"));
         let ports = [("--listen-api", 8080), ("--listen-peer", 7946), ("--listen-gossip", 7947)];
         command.args(ports.map(|(flag, port)| format!("{flag}={host}:{port}")));
         command.arg("--data-dir").arg(data.path().join("node")).stdin(Stdio::null()).stdout(Stdio::null());
         command.process_group(0);
         arrange(&mut command, data.path());
-        Self { child: command.spawn().expect("kvnode starts"), data, api: format!("https://{host}:8080") }
+        Self { child: command.spawn().expect("kvnode starts"), host, data }
     }
 
     /// A client, once the node answers.
@@ -43,7 +43,7 @@ impl Alone {
             }
             let read = |name| std::fs::read(own.join(name)).map_err(|error| error.to_string());
             let token = String::from_utf8(read("admin.token")?).expect("text");
-            let config = Config::new(vec![self.api.clone()], read("ca.pem")?, Some(token));
+            let config = Config::new(vec![format!("https://{}:8080", self.host)], read("ca.pem")?, Some(token));
             let client = Client::new(&config).map_err(|error| error.to_string())?;
             let ready = client.readyz().await.map_err(|error| error.to_string())?;
             if ready.ok { Ok(client) } else { Err(ready.text) }
@@ -55,7 +55,7 @@ impl Alone {
     /// A client with one connection, of a node that has answered before.
     pub(crate) fn keep_alive(&self) -> KeepAlive {
         let read = |name| std::fs::read_to_string(self.data.path().join("node/credentials").join(name)).expect("made");
-        let address = self.api.trim_start_matches("https://").parse().expect("an address");
+        let address = (self.host, 8080).into();
         KeepAlive::with(read("ca.pem").as_bytes(), read("admin.token").trim(), vec![address], 0)
     }
 
@@ -76,7 +76,7 @@ impl Drop for Alone {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_outlives_a_log_on_a_full_disk() {
-    let mut node = Alone::start(Ipv4Addr::new(127, 91, 1, 1), Command::new(binary()), |command, _| {
+    let mut node = Alone::start(Command::new(binary()), |command, _| {
         command.stderr(OpenOptions::new().write(true).open("/dev/full").expect("a full device"));
     });
     let client = node.client().await;
@@ -86,7 +86,7 @@ async fn a_node_outlives_a_log_on_a_full_disk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_outlives_the_reader_of_its_log() {
-    let mut node = Alone::start(Ipv4Addr::new(127, 91, 1, 2), Command::new(binary()), |command, _| {
+    let mut node = Alone::start(Command::new(binary()), |command, _| {
         command.stderr(Stdio::piped());
     });
     drop(node.child.stderr.take());
@@ -97,7 +97,7 @@ async fn a_node_outlives_the_reader_of_its_log() {
 /// The pipe is full after 64 KiB: the most talkative log gets there within a few requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_that_stalls_holds_up_nobody() {
-    let mut node = Alone::start(Ipv4Addr::new(127, 91, 1, 3), Command::new(binary()), |command, _| {
+    let mut node = Alone::start(Command::new(binary()), |command, _| {
         command.stderr(Stdio::piped()).arg("--log-filter=trace");
     });
     let client = node.client().await;
@@ -115,7 +115,7 @@ async fn a_reader_that_stalls_holds_up_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_file_stays_bounded_if_that_is_asked_for() {
-    let mut node = Alone::start(Ipv4Addr::new(127, 91, 1, 4), Command::new(binary()), |command, folder| {
+    let mut node = Alone::start(Command::new(binary()), |command, folder| {
         let path = folder.join("node.log");
         let file = OpenOptions::new().create(true).append(true).open(&path).expect("opened");
         file.set_len(log_file::MOST_BYTES).expect("long already");
@@ -125,5 +125,10 @@ async fn a_log_file_stays_bounded_if_that_is_asked_for() {
     node.assert_serves(&client).await;
     let log = node.data.path().join("node.log");
     assert_eq!(std::fs::metadata(log_file::older(&log)).expect("put aside").len(), log_file::MOST_BYTES);
-    assert!(std::fs::read_to_string(log).expect("text").contains("serving"));
+    // A thread of its own writes the log, and may be behind the answers.
+    eventually("the log to go on", PATIENCE, async || {
+        let text = std::fs::read_to_string(&log).expect("text");
+        if text.contains("serving") { Ok(()) } else { Err(text) }
+    })
+    .await;
 }
