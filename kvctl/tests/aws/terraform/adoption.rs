@@ -75,7 +75,8 @@ fn rules(lab: &Lab, action: &str, group: &str) {
 fn known(lab: &Lab) -> usize {
     let reply = lab.bed.client().s3("GET", &format!("/{STATES}/{CLUSTER}/terraform.tfstate"), "");
     let state: serde_json::Value = serde_json::from_str(&reply.body).expect("a state");
-    state["resources"].as_array().map_or(0, Vec::len)
+    let managed = state["resources"].as_array().into_iter().flatten().filter(|block| block["mode"] == "managed");
+    managed.map(|block| block["instances"].as_array().map_or(0, Vec::len)).sum()
 }
 
 #[test]
@@ -89,13 +90,15 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     run.exits(10);
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
     let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
-    assert_eq!((&reported["imported"], &reported["made"].as_array().map(Vec::len)), (&113.into(), &Some(3)), "{run}");
+    let made = reported["made"].as_array().expect("a list").len();
+    assert_eq!(made, 3, "only the registrations of the targets cannot be imported: {run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 
     let run = lab.kvctl(&format!("{TO_TERRAFORM} -o json"));
     run.exits(0);
     same(&lab, &before, "terraform", &run);
+    assert_eq!(reported["imported"], known(&lab) - made, "the dry run foretold what the state holds");
     for (line, exit, words) in [
         ("terraform plan", 0, "NO CHANGES"),
         ("cluster up --yes", 0, "No changes"),

@@ -6,7 +6,8 @@ from .core import STATE, after, guard, result_of
 
 
 def install() -> None:
-    """Makes the end of an instance take time and free what it held."""
+    """Makes the end of an instance take time and free what it held, and gives disks one default key."""
+    from moto.ec2.models.elastic_block_store import EBSBackend
     from moto.ec2.models.flow_logs import FlowLogsBackend
     from moto.ec2.models.instances import Instance
 
@@ -24,6 +25,13 @@ def install() -> None:
 
     Instance.terminate = terminate
     FlowLogsBackend.create_flow_logs = _to_a_group(FlowLogsBackend.create_flow_logs)
+    EBSBackend._create_default_encryption_key = _default_key
+
+
+def _default_key(ec2) -> str:
+    """An account keeps its default key when all else is removed; moto would draw another after a reset."""
+    ec2.default_kms_key_id = f"arn:aws:kms:{ec2.region_name}:{ec2.account_id}:key/00000000-0000-4000-8000-000000000eb5"
+    return ec2.default_kms_key_id
 
 
 def _to_a_group(original):
