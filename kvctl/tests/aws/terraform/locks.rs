@@ -14,10 +14,12 @@ fn a_held_lock_names_its_holder_and_is_opened_only_on_request() {
     for words in [
         "locked by somebody@elsewhere (apply, since 2026-01-01T00:00:00Z",
         "nothing was changed",
-        &format!("kvctl terraform unlock {ID}"),
+        &format!("terraform unlock {ID}"),
     ] {
         assert!(run.stderr.contains(words), "{words}: {run}");
     }
+    let advised = run.stderr.lines().find_map(|line| Some(line.split_once("surely gone: kvctl ")?.1));
+    let advised = advised.expect("a way out");
     assert_eq!(lab.changes(), [""; 0], "{run}");
     assert!(lab.lock().is_some_and(|lock| lock.contains(ID)), "{run}");
     for (line, exit, words) in [
@@ -28,7 +30,7 @@ fn a_held_lock_names_its_holder_and_is_opened_only_on_request() {
         assert!(run.exits(exit).stderr.contains(words), "{line}: {run}");
         assert!(lab.lock().is_some(), "{line}: {run}");
     }
-    let run = lab.kvctl(&format!("terraform unlock {ID} kvstore-dev --yes"));
+    let run = lab.kvctl(&format!("{advised} --yes"));
     run.exits(0);
     assert_eq!(lab.lock(), None, "{run}");
     let run = lab.kvctl(&format!("terraform unlock {ID} kvstore-dev --yes"));

@@ -34,15 +34,18 @@ fn kvctls_own_engine_refuses_a_cluster_of_terraform() {
         "cluster down --engine sdk --yes --delete-data",
         harness::DOWN,
     ] {
-        if line == harness::DOWN {
-            // Another instance does not know who made it.
+        let advice = if line == harness::DOWN {
+            // Another instance does not know who made it, nor which cluster is meant.
             lab.bed.forget_state();
-        }
+            "kvctl cluster adopt kvstore-dev --engine sdk --provider aws"
+        } else {
+            "kvctl cluster adopt --engine sdk"
+        };
         let run = lab.kvctl(line);
         run.exits(13);
         let reported = format!("{}{}", run.stdout, run.stderr);
         assert!(reported.contains("managed by terraform"), "{line}: {run}");
-        assert!(reported.contains("kvctl cluster adopt --engine sdk"), "{line}: {run}");
+        assert!(reported.contains(advice), "{line}: {run}");
         assert!(lab.bed.proxy.changes().is_empty(), "{line}: {run}");
     }
     assert_eq!(lab.bed.census(), there);
