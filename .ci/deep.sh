@@ -46,9 +46,11 @@ listed() {
     shift 2
     wanted=$(names "$part" "$program" | wc -l)
     # shellcheck disable=SC2046
-    "$@" $(names "$part" "$program") --exact | tee target/deep.log
-    grep -q "^test result: ok. $wanted passed" target/deep.log ||
-        { echo "$list names $wanted tests of $program for $part, and others ran" >&2; exit 1; }
+    "$@" $(names "$part" "$program") --exact | tee "target/deep-$part.log"
+    # kvctl and kvnode each have a program called `it`.
+    passed=$(awk '/^test result: / { sum += $4 } END { print sum + 0 }' "target/deep-$part.log")
+    [ "$passed" -eq "$wanted" ] ||
+        { echo "$list names $wanted tests of $program for $part, and $passed passed" >&2; exit 1; }
 }
 
 # kvnode's tests with real processes, as it is shipped: for many keys, and for figures.
@@ -104,6 +106,18 @@ run() {
 }
 
 [ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines clients page dist
+# Said now, and not when the part's turn has come after hours.
+missing=
+for part; do
+    case $part in
+    clients) needed="haproxy nginx prometheus node npm java" ;;
+    page) needed=chromium ;;
+    terraform) needed=terraform ;;
+    *) needed= ;;
+    esac
+    for program in $needed; do command -v "$program" >/dev/null || missing="$missing $program"; done
+done
+[ -z "$missing" ] || { echo "nothing was run; install these, or name other parts:$missing" >&2; exit 1; }
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
     run "$part"
