@@ -27,7 +27,7 @@ pub(crate) struct Process {
     child: Child,
     log: PathBuf,
     /// How much earlier processes had written into the log.
-    earlier_bytes: usize,
+    earlier_bytes: u64,
 }
 
 impl Process {
@@ -44,7 +44,7 @@ impl Process {
         environment: &[(&str, OsString)],
     ) -> Self {
         let output = || -> File { OpenOptions::new().create(true).append(true).open(log).expect("the log file opens") };
-        let earlier_bytes = std::fs::read(log).map_or(0, |bytes| bytes.len());
+        let earlier_bytes = log.metadata().map_or(0, |file| file.len());
         let mut command = launcher.iter().map(OsStr::new).chain([binary().as_os_str()]);
         let child = Command::new(command.next().expect("kvnode at least"))
             .args(command)
@@ -62,7 +62,8 @@ impl Process {
     /// What this process has written so far. The log as a whole would also answer with what earlier ones wrote.
     pub(crate) fn said(&self) -> String {
         let bytes = std::fs::read(&self.log).expect("the log file");
-        String::from_utf8_lossy(&bytes[self.earlier_bytes..]).into_owned()
+        let start = usize::try_from(self.earlier_bytes).expect("it was read whole");
+        String::from_utf8_lossy(&bytes[start..]).into_owned()
     }
 
     /// Sends a signal to the process and whatever it started.
