@@ -48,7 +48,7 @@ listed() {
     # shellcheck disable=SC2046
     "$@" $(names "$part" "$program") --exact | tee "target/deep-$part.log"
     # kvctl and kvnode each have a program called `it`.
-    passed=$(awk '/^test result: / { sum += $4 } END { print sum + 0 }' "target/deep-$part.log")
+    passed=$(awk '/^test result: ok/ { sum += $4 } END { print sum + 0 }' "target/deep-$part.log")
     [ "$passed" -eq "$wanted" ] ||
         { echo "$list names $wanted tests of $program for $part, and $passed passed" >&2; exit 1; }
 }

@@ -71,12 +71,11 @@ fn rules(lab: &Lab, action: &str, group: &str) {
     assert_eq!(reply.status, 200, "{}", reply.body);
 }
 
-/// How many resources Terraform's state holds.
-fn known(lab: &Lab) -> usize {
+/// The blocks of Terraform's state: what it manages, and what it only reads.
+fn known(lab: &Lab) -> Vec<serde_json::Value> {
     let reply = lab.bed.client().s3("GET", &format!("/{STATES}/{CLUSTER}/terraform.tfstate"), "");
     let state: serde_json::Value = serde_json::from_str(&reply.body).expect("a state");
-    let managed = state["resources"].as_array().into_iter().flatten().filter(|block| block["mode"] == "managed");
-    managed.map(|block| block["instances"].as_array().map_or(0, Vec::len)).sum()
+    state["resources"].as_array().cloned().unwrap_or_default()
 }
 
 #[test]
@@ -91,14 +90,16 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
     let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
     let made = reported["made"].as_array().expect("a list").len();
-    assert_eq!(made, 3, "only the registrations of the targets cannot be imported: {run}");
+    assert_eq!((&reported["imported"], made), (&118.into(), 3), "{run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 
     let run = lab.kvctl(&format!("{TO_TERRAFORM} -o json"));
     run.exits(0);
     same(&lab, &before, "terraform", &run);
-    assert_eq!(reported["imported"], known(&lab) - made, "the dry run foretold what the state holds");
+    let managed = known(&lab).into_iter().filter(|block| block["mode"] == "managed");
+    let held: usize = managed.map(|block| block["instances"].as_array().map_or(0, Vec::len)).sum();
+    assert_eq!(reported["imported"], held - made, "the dry run foretold what the state holds");
     for (line, exit, words) in [
         ("terraform plan", 0, "NO CHANGES"),
         ("cluster up --yes", 0, "No changes"),
@@ -117,7 +118,7 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     run.exits(0);
     harmless(&lab, &run);
     same(&lab, &before, "kvctl", &run);
-    assert_eq!(known(&lab), 0, "Terraform can destroy nothing any more");
+    assert_eq!(known(&lab).len(), 0, "Terraform can destroy nothing any more");
     for (line, exit, words) in [
         ("cluster up --yes", 0, "No changes"),
         (TO_KVCTL, 0, "No changes"),
@@ -190,13 +191,13 @@ fn a_kill_in_either_direction_is_repaired_by_calling_again() {
     let mut kvctl = lab.start_until(TO_KVCTL, "CreateTags", 5);
     kvctl.kill().expect("it runs");
     assert_eq!(wait(&mut kvctl, GONE), None);
-    assert!(known(&lab) > 0, "Terraform knows everything until kvctl is the manager");
+    assert!(!known(&lab).is_empty(), "Terraform knows everything until kvctl is the manager");
     let run = lab.kvctl("cluster up --engine sdk --yes");
     assert!(run.exits(13).stderr.contains("kvctl cluster adopt --engine sdk"), "{run}");
     let run = lab.kvctl(TO_KVCTL);
     run.exits(0);
     same(&lab, &before, "kvctl", &run);
-    assert_eq!(known(&lab), 0);
+    assert_eq!(known(&lab).len(), 0);
     let run = lab.kvctl(harness::DOWN);
     run.exits(0);
     lab.census().is(&[], &run);

@@ -14,7 +14,7 @@ fn a_held_lock_names_its_holder_and_is_opened_only_on_request() {
     for words in [
         "locked by somebody@elsewhere (apply, since 2026-01-01T00:00:00Z",
         "nothing was changed",
-        &format!("terraform unlock {ID}"),
+        &format!("kvctl --context kvstore-dev terraform unlock {ID}"),
     ] {
         assert!(run.stderr.contains(words), "{words}: {run}");
     }
