@@ -1,4 +1,4 @@
-//! `GET /v1/kv?watch`: streams the changes under a prefix as server-sent events.
+//! `GET /v1/kv?watch`: streams the changes under a prefix, or of one key, as server-sent events.
 //!
 //! Each change is a `put` or `delete` event in the format of a listed key, rendered once for each token. A client
 //! resumes on any node by sending an event's `id` as `Last-Event-ID` or `cursor`. [`NodeService`] decides which changes
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, future, stream};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use protocol::key::Key;
 use protocol::watch::Cursor;
 
 use super::auth::{self, Access};
@@ -32,7 +33,7 @@ use crate::node::watch::{Change, Notice, WatchError, WatchQuery, WatchStart};
 /// What has a listing go on as events.
 const WATCH: &str = "watch";
 /// All that such a request may say.
-const PARAMETERS: &[&str] = &[WATCH, "prefix", "cursor", "present"];
+const PARAMETERS: &[&str] = &[WATCH, "prefix", "key", "cursor", "present"];
 /// The header in which browsers say where they were.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Has nginx, and whoever follows it, pass events on as they come.
@@ -54,12 +55,15 @@ pub(super) fn prefix_of(parts: &Parts) -> Result<Bytes, Refused> {
 }
 
 fn read(parts: &Parts) -> Result<WatchQuery, QueryError> {
-    let (mut prefix, mut start) = (Vec::new(), WatchStart::Present);
+    let (mut range, mut start) = (None, WatchStart::Present);
     for_each(parts.uri.query().unwrap_or_default(), PARAMETERS, |name, value| {
         match name {
             WATCH if !parse_flag(name, value)? => return Err(bad(name, value, "true; omit it to list keys")),
             WATCH => {}
-            "prefix" => prefix = parse_bytes(name, value)?,
+            "prefix" | "key" if range.is_some() => {
+                return Err(bad(name, value, "allowed here; give key or prefix, not both"));
+            }
+            "prefix" | "key" => range = Some(read_range(name, value)?),
             "cursor" => start = WatchStart::Cursor(read_cursor(name, value)?),
             _ if parse_flag(name, value)? || matches!(start, WatchStart::Cursor(_)) => {}
             _ => start = WatchStart::Now,
@@ -70,8 +74,20 @@ fn read(parts: &Parts) -> Result<WatchQuery, QueryError> {
     if let Some(id) = parts.headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) {
         start = WatchStart::Cursor(read_cursor("last-event-id", id.to_str().unwrap_or_default())?);
     }
-    let end = key_after_prefix(&prefix).unwrap_or_default().into();
-    Ok(WatchQuery { prefix: prefix.into(), end, start })
+    let (prefix, end) = range.unwrap_or_default();
+    Ok(WatchQuery { prefix, end, start })
+}
+
+/// The first key that is watched, and the first one after it that is not.
+fn read_range(name: &'static str, value: &str) -> Result<(Bytes, Bytes), QueryError> {
+    let first = Bytes::from(parse_bytes(name, value)?);
+    let end = if name == "key" {
+        Key::parse(first.clone()).map_err(|_| bad(name, value, "a key of 1 to 1024 bytes"))?;
+        [&first[..], &[0]].concat()
+    } else {
+        key_after_prefix(&first).unwrap_or_default()
+    };
+    Ok((first, end.into()))
 }
 
 fn read_cursor(name: &'static str, value: &str) -> Result<Cursor, QueryError> {
@@ -249,12 +265,15 @@ mod tests {
         check("prefix=a&watch&present=false", "", Ok(("a", "Now")));
         check(&format!("watch&present=false&cursor={}", at(7)), "", Ok(("", "7")));
         check(&format!("watch&cursor={}", at(7)), &at(8), Ok(("", "8")));
+        check("watch&key=a%2Fb", "", Ok(("a/b", "Present")));
+        check("watch&key=", "", Err("key=\"\" is not a key of 1 to 1024 bytes"));
+        check("watch&prefix=&key=a", "", Err("key=\"a\" is not allowed here; give key or prefix, not both"));
         check("watch", "x", Err("last-event-id=\"x\" is not the id of an event"));
         check("watch=false", "", Err("watch=\"false\" is not true; omit it to list keys"));
         check(
             "watch&limit=7",
             "",
-            Err("there is no parameter \"limit\" here; there is watch, prefix, cursor, present"),
+            Err("there is no parameter \"limit\" here; there is watch, prefix, key, cursor, present"),
         );
     }
 

@@ -3,6 +3,7 @@
 //! One long poll per node serves all watchers. `protocol::watch::follower` decides which keys to read and when, and
 //! which results are new.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ use protocol::watch::feed::{Page, Since};
 use protocol::watch::keys::Read;
 
 use super::notice::Change;
+use super::pace::Pace;
 use super::state::Hub;
 use crate::node::coordinator::dispatch;
 use crate::node::membership::clocks;
@@ -33,8 +35,6 @@ use crate::runtime::clock;
 const WAIT: Duration = Duration::from_secs(5);
 /// How much longer its answer may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Between two pages of a node with news: its writes come in bundles then, not one by one.
-const PAUSE: Duration = Duration::from_millis(4);
 /// Before a node is asked again that did not answer.
 const AFTER_FAILURE: Duration = Duration::from_millis(300);
 /// Keys read at once.
@@ -71,6 +71,7 @@ struct Following {
     polls: FuturesUnordered<Pin<Box<dyn Future<Output = Polled> + Send>>>,
     /// When each node is asked next; far off for those that are being asked.
     next_ask: HashMap<NodeId, Instant>,
+    paces: HashMap<NodeId, Pace>,
     reads: FuturesUnordered<Pin<Box<dyn Future<Output = Found> + Send>>>,
     look_at: Instant,
     /// When somebody watched last, and when all writes were heard of last.
@@ -87,6 +88,7 @@ impl Following {
             hub,
             polls: FuturesUnordered::new(),
             next_ask: HashMap::new(),
+            paces: HashMap::new(),
             reads: FuturesUnordered::new(),
             look_at: began,
             needed: began,
@@ -180,6 +182,7 @@ impl Following {
             let Some(since) = follower.since(node).filter(|_| is_followed) else {
                 // Gone, or enough keys wait to be read.
                 self.next_ask.remove(&node);
+                self.paces.remove(&node);
                 continue;
             };
             // Out of the way while it is being asked.
@@ -191,22 +194,25 @@ impl Following {
 
     fn take_page(&mut self, (node, asked): (NodeId, Since), page: Option<Page>) {
         let hub = &self.hub;
-        let pause = match &page {
-            None => AFTER_FAILURE,
-            Some(page) if page.hints.is_empty() => Duration::ZERO,
-            Some(_) => PAUSE,
-        };
-        self.next_ask.insert(node, clock::monotonic_now() + pause);
-        let now = self.hub.now();
-        match page {
-            None => hub.follower.lock().sources.lost(node, now),
+        let now = hub.now();
+        let pause = match page {
+            None => {
+                hub.follower.lock().sources.lost(node, now);
+                AFTER_FAILURE
+            }
             Some(page) => {
-                let prefixes = hub.subscriptions.prefixes();
-                let is_watched = |key: &Key| prefixes.iter().any(|prefix| key.as_bytes().starts_with(prefix));
+                let unwatched = Cell::new(0);
+                let is_watched = |key: &Key| {
+                    let is_watched = hub.subscriptions.is_watched(key);
+                    unwatched.set(unwatched.get() + usize::from(!is_watched));
+                    is_watched
+                };
                 hub.follower.lock().page((node, asked), &page, is_watched, now);
                 self.publish();
+                self.paces.entry(node).or_default().pause_after(page.hints.len(), unwatched.get(), now.since_start())
             }
-        }
+        };
+        self.next_ask.insert(node, clock::monotonic_now() + pause);
         if !*hub.is_open.borrow() {
             self.look_at = clock::monotonic_now();
         }

@@ -28,7 +28,7 @@ const CHANGE_BYTES: usize = 512;
 pub struct WatchQuery {
     /// What its keys begin with; empty for all.
     pub prefix: Bytes,
-    /// The first key after those; empty if there is none.
+    /// Keys from this one on are not watched; empty for no such bound. The prefix and a zero byte leave one key.
     pub end: Bytes,
     /// Where it begins.
     pub start: WatchStart,

@@ -6,22 +6,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use protocol::key::Key;
 use protocol::watch::Cursor;
 use protocol::watch::resume::Resume;
 
 use super::follow;
 use super::state::Hub;
+use super::subscriptions::Subscription;
 
 /// The keys that may have changed; none if the client needs a `reset`. The watcher must already be subscribed.
-pub(super) async fn changed_since(hub: &Arc<Hub>, cursor: &Cursor, prefix: &Bytes) -> Option<BTreeSet<Key>> {
+pub(super) async fn changed_since(
+    hub: &Arc<Hub>,
+    cursor: &Cursor,
+    subscription: &Subscription,
+) -> Option<BTreeSet<Key>> {
     let mut resume = Resume::new(cursor, &hub.follower.lock().sources)?;
     for (node, since) in resume.asks() {
         let mut next = Some(since);
         while let Some(since) = next {
             let Some(page) = follow::page(hub, node, since, Duration::ZERO).await else { break };
-            next = resume.page(node, &page, |key| key.as_bytes().starts_with(prefix));
+            next = resume.page(node, &page, |key| subscription.watches(key));
         }
     }
     let missed = resume.finish()?;

@@ -5,11 +5,13 @@
 //! gets a `reset` followed by all current values.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use protocol::key::Key;
 use protocol::watch::viewer::{Reported, Viewer};
 use tokio::sync::Notify;
 
@@ -23,6 +25,9 @@ const KEY_STEP_BYTES: usize = 16 << 10;
 pub(super) struct Subscription {
     pub(super) account: Arc<Account>,
     pub(super) viewer: Mutex<Viewer<Arc<Change>>>,
+    prefix: Bytes,
+    /// The first key that is not watched; empty for no such bound.
+    pub(super) end: Bytes,
     /// Pays for the keys in the viewer.
     keys: Mutex<Ticket>,
     pub(super) woken: Notify,
@@ -33,6 +38,10 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
+    pub(super) fn watches(&self, key: &Key) -> bool {
+        key.as_bytes().starts_with(&self.prefix) && (self.end.is_empty() || key.as_bytes() < &self.end[..])
+    }
+
     /// Changes the viewer, and pays for the keys that it has then.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Viewer<Arc<Change>>) -> T) -> T {
         let mut viewer = self.viewer.lock();
@@ -75,13 +84,15 @@ impl Subscriptions {
     pub(super) fn take(
         &self,
         viewer: Viewer<Arc<Change>>,
+        end: Bytes,
         account: Arc<Account>,
         came_late: bool,
     ) -> Option<(Arc<Subscription>, Seat)> {
         let prefix = viewer.prefix().clone();
         let (viewer, keys) = (Mutex::new(viewer), Mutex::new(Ticket::for_watch(Arc::clone(&account))));
         let (woken, is_over) = (Notify::new(), AtomicBool::new(false));
-        let subscription = Arc::new(Subscription { account, viewer, keys, woken, is_over, came_late });
+        let subscription =
+            Arc::new(Subscription { account, viewer, prefix: prefix.clone(), end, keys, woken, is_over, came_late });
         let mut seats = self.seats.lock();
         let (seat, displaced) = seats.take(subscription.account.id(), Arc::clone(&subscription))?;
         for Subscription { account, .. } in displaced.as_deref().into_iter().chain([&*subscription]) {
@@ -107,27 +118,26 @@ impl Subscriptions {
     }
 
     fn unlist(&self, subscription: &Arc<Subscription>) {
-        let prefix = subscription.viewer.lock().prefix().clone();
+        let prefix = &subscription.prefix;
         let mut by_prefix = self.by_prefix.write();
-        if let Some(subscriptions) = by_prefix.get_mut(&prefix) {
+        if let Some(subscriptions) = by_prefix.get_mut(prefix) {
             subscriptions.retain(|other| !Arc::ptr_eq(other, subscription));
             if subscriptions.is_empty() {
-                by_prefix.remove(&prefix);
+                by_prefix.remove(prefix);
             }
         }
     }
 
-    /// What watched keys begin with.
-    pub(super) fn prefixes(&self) -> Vec<Bytes> {
-        self.by_prefix.read().keys().cloned().collect()
+    pub(super) fn is_watched(&self, key: &Key) -> bool {
+        prefixes_of(&self.by_prefix.read(), key.as_bytes()).flatten().any(|subscription| subscription.watches(key))
     }
 
     /// Tells all who watch the key.
     pub(super) fn offer(&self, change: &Change, read: u64) {
         let mut paid: BTreeMap<u64, Option<Arc<Change>>> = BTreeMap::new();
         let by_prefix = self.by_prefix.read();
-        let watching = by_prefix.iter().filter(|(prefix, _)| change.key.as_bytes().starts_with(prefix));
-        for subscription in watching.flat_map(|(_, subscriptions)| subscriptions) {
+        let watching = prefixes_of(&by_prefix, change.key.as_bytes()).flatten();
+        for subscription in watching.filter(|subscription| subscription.watches(&change.key)) {
             let paid = paid.entry(subscription.account.id()).or_insert_with(|| {
                 let mut ticket = Ticket::for_watch(Arc::clone(&subscription.account));
                 ticket.try_hold(change.footprint()).then(|| change.paid_by(&Arc::new(ticket)))
@@ -162,8 +172,41 @@ impl Subscriptions {
     }
 }
 
+/// The entries whose keys are prefixes of `key`, the longest first. It takes a few seeks, however many entries there are.
+fn prefixes_of<'a, T>(map: &'a BTreeMap<Bytes, T>, key: &'a [u8]) -> impl Iterator<Item = &'a T> {
+    let mut rest = Some(key);
+    std::iter::from_fn(move || {
+        loop {
+            let longest = rest?;
+            let (candidate, entry) = map.range::<[u8], _>((Bound::Unbounded, Bound::Included(longest))).next_back()?;
+            let shared = candidate.iter().zip(longest).take_while(|(one, other)| one == other).count();
+            if shared == candidate.len() {
+                rest = shared.checked_sub(1).map(|shorter| &key[..shorter]);
+                return Some(entry);
+            }
+            rest = Some(&key[..shared]);
+        }
+    })
+}
+
 /// A change as it is reported to one watcher that read it alone.
 pub(super) fn reported(change: &Arc<Change>) -> Reported<Arc<Change>> {
     let bytes = change.value.as_ref().map_or(0, |value| value.bytes.len());
     Reported { key: change.key.clone(), seen: change.seen, read: 0, bytes, what: Arc::clone(change) }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn every_prefix_of_a_key_is_found(prefixes in vec(vec(0u8..3, 0..4), 0..20), key in vec(0u8..3, 1..5)) {
+            let map: BTreeMap<Bytes, Vec<u8>> = prefixes.into_iter().map(|it| (it.clone().into(), it)).collect();
+            prop_assert!(prefixes_of(&map, &key).eq(map.values().rev().filter(|prefix| key.starts_with(prefix))));
+        }
+    }
 }

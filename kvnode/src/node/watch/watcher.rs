@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::stream;
 use protocol::key::Key;
 use protocol::quorum::Consistency;
@@ -55,7 +54,6 @@ struct Watcher {
     hub: Arc<Hub>,
     subscription: Arc<Subscription>,
     seat: Seat,
-    end: Bytes,
     /// Values that ended since are news.
     ended_since: u64,
     /// What could not be read yet.
@@ -79,15 +77,15 @@ pub(in crate::node) async fn watch(
     let ring = hub.replica.ring().ok_or(WatchError::NoRing)?;
     refuse_old_nodes(hub, &ring)?;
     let WatchQuery { prefix, end, start } = query;
-    let viewer = Viewer::new(prefix.clone(), !matches!(start, WatchStart::Present));
-    let taken = hub.subscriptions.take(viewer, account, hub.members.is_draining());
+    let viewer = Viewer::new(prefix, !matches!(start, WatchStart::Present));
+    let taken = hub.subscriptions.take(viewer, end, account, hub.members.is_draining());
     let (subscription, seat) = taken.ok_or(WatchError::TooMany)?;
     let ended_since = match &start {
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(ENDS_WITHIN).saturating_mul(1_000_000),
         _ => clocks::now_micros(&hub.members),
     };
     let (hub, todo) = (Arc::clone(hub), None);
-    let watcher = Watcher { hub, subscription, seat, end, ended_since, todo, owes_cursor: true };
+    let watcher = Watcher { hub, subscription, seat, ended_since, todo, owes_cursor: true };
     let hub = &watcher.hub;
     let mut is_open = hub.is_open.subscribe();
     let deadline = clock::monotonic_now() + OPEN_WITHIN;
@@ -96,7 +94,7 @@ pub(in crate::node) async fn watch(
     }
     let bytes = if matches!(start, WatchStart::Cursor(_)) { RESUME_BYTES } else { 0 };
     let ticket = watcher.admit(bytes, deadline).await.ok_or(WatchError::TooMany)?;
-    watcher.begin(start, &prefix).await;
+    watcher.begin(start).await;
     drop(ticket);
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
 }
@@ -110,19 +108,19 @@ fn refuse_old_nodes(hub: &Hub, ring: &RingEpoch) -> Result<(), WatchError> {
 
 impl Watcher {
     /// Has it begin where the client was, or wants to.
-    async fn begin(&self, start: WatchStart, prefix: &Bytes) {
+    async fn begin(&self, start: WatchStart) {
         let hub = &self.hub;
         // Nothing it is told may be older than what the client knows, perhaps from another node.
         let (joined, reading) = self.rejoin();
         while !hub.follower.lock().has_ended(joined) {
             clock::sleep(AFTER_READS).await;
         }
-        let reading = reading.into_iter().filter(|key| key.as_bytes().starts_with(prefix));
+        let reading = reading.into_iter().filter(|key| self.subscription.watches(key));
         let changed = match start {
             WatchStart::Present => return,
             WatchStart::Now => Some(BTreeSet::new()),
             WatchStart::Cursor(_) if !can_tell_expiries(self.ended_since, clocks::now_micros(&hub.members)) => None,
-            WatchStart::Cursor(cursor) => resume::changed_since(&self.hub, &cursor, prefix).await,
+            WatchStart::Cursor(cursor) => resume::changed_since(&self.hub, &cursor, &self.subscription).await,
         };
         self.subscription.update(|viewer| match changed {
             Some(keys) => viewer.catch_up(keys.into_iter().chain(reading)),
@@ -189,7 +187,8 @@ impl Watcher {
         let found = match step {
             Step::List { start, is_quiet } => {
                 let ended_since = is_quiet.then_some(self.ended_since);
-                present::page(&self.hub, &Range { start: start.clone(), end: &self.end, ended_since }).await
+                present::page(&self.hub, &Range { start: start.clone(), end: &self.subscription.end, ended_since })
+                    .await
             }
             Step::Read(key) => self.look_up(key).await.map(|change| (vec![change], None)),
             _ => return true,
@@ -216,6 +215,7 @@ impl Watcher {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use futures_util::StreamExt as _;
     use protocol::ring::samples::{epoch, node};
     use protocol::watch::Cursor;

@@ -1,0 +1,65 @@
+//! Decides whether a node's change feed is polled again at once, or after a pause.
+//!
+//! An idle node is polled at once, so that watchers get each change without delay. A busy one is polled every few
+//! milliseconds, so that its changes come in batches. Load is measured by a leaky bucket, in which a change that nobody
+//! watches weighs more: polling for it gains nothing.
+
+use std::time::Duration;
+
+/// Between two polls of a busy node.
+const PAUSE: Duration = Duration::from_millis(4);
+/// A node is busy from 4000 watched changes a second on, or 1000 others.
+const WATCHED: Duration = Duration::from_micros(250);
+const UNWATCHED: Duration = Duration::from_millis(1);
+
+/// The recent load of one feed.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// When the bucket is empty.
+    empty_at: Duration,
+}
+
+impl Pace {
+    /// The pause after a page of `changes`, of which nobody watches `unwatched`. `now` is a monotonic time.
+    pub(super) fn pause_after(&mut self, changes: usize, unwatched: usize, now: Duration) -> Duration {
+        let weigh = |weight: Duration, count: usize| weight * u32::from(u16::try_from(count).unwrap_or(u16::MAX));
+        let added = weigh(WATCHED, changes.saturating_sub(unwatched)) + weigh(UNWATCHED, unwatched);
+        // The bucket is shallow, so that a burst is forgotten after one pause.
+        let level = (self.empty_at.saturating_sub(now) + added).min(PAUSE + PAUSE / 2);
+        self.empty_at = now + level;
+        if changes > 0 && level > PAUSE { PAUSE } else { Duration::ZERO }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Polls and pauses in one second in which a change comes every `micros`.
+    fn polls(micros: u64, is_watched: bool) -> (usize, usize) {
+        let (mut pace, mut asked_at, mut changes, mut counts) = (Pace::default(), Duration::ZERO, 0, (0, 0));
+        for now in (0..1_000_000 / micros).map(|number| Duration::from_micros(number * micros)) {
+            changes += 1;
+            if now >= asked_at {
+                let pause = pace.pause_after(changes, if is_watched { 0 } else { changes }, now);
+                (asked_at, changes, counts) =
+                    (now + pause, 0, (counts.0 + 1, counts.1 + usize::from(!pause.is_zero())));
+            }
+        }
+        counts
+    }
+
+    #[test]
+    fn only_a_busy_feed_is_polled_with_pauses() {
+        assert_eq!(polls(400, true), (2500, 0));
+        assert_eq!(polls(2000, false), (500, 0));
+        assert!(polls(50, true).0 < 300 && polls(400, false).0 < 300);
+    }
+
+    #[test]
+    fn a_burst_costs_one_pause() {
+        let mut pace = Pace::default();
+        assert_eq!(pace.pause_after(2000, 0, Duration::ZERO), PAUSE);
+        assert_eq!(pace.pause_after(1, 0, PAUSE), Duration::ZERO);
+    }
+}
