@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 
 pub use backup::{BackupDocument, BackupRequest};
 pub use data::{BatchOperation, BatchRequest, BatchResponse, BatchResult, ListDocument, ListItem};
+pub use data::{CommonPrefix, CountDocument, DelimitedListDocument};
 pub use health::{
     Advice, Availability, Condition, ConditionKind, HealthDocument, HealthEvent, HintBacklog, NextFailure, NodeHealth,
     NodeReport, Severity, Transfer, TransferReport, Verdict,

@@ -9,6 +9,7 @@ mod fairness;
 mod fake;
 mod gateway;
 mod health;
+mod listings;
 mod openapi;
 mod operation;
 mod page;

@@ -22,6 +22,49 @@ pub struct ListDocument {
     pub hint: Option<String>,
 }
 
+/// One page of keys and common prefixes: `GET /v1/kv?delimiter=/`. It also reads a page without a delimiter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct DelimitedListDocument {
+    /// Live keys without the delimiter after the prefix, in byte order.
+    pub items: Vec<ListItem>,
+    /// The common prefixes of the other live keys, in byte order.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub prefixes: Vec<CommonPrefix>,
+    /// Opaque; pass it as `cursor` for the next page. Absent at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// A possible reason for an empty result, if the query looks like a mistake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}
+
+/// The start of one or more keys, up to and including the first delimiter after the prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct CommonPrefix {
+    /// Percent-encoded, as the `prefix` parameter takes it.
+    pub prefix: String,
+    /// The prefix as plain text; absent if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+}
+
+/// The number of live keys in a range; not a snapshot: `GET /v1/kv?count`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct CountDocument {
+    /// Keys that this request counted.
+    pub count: u64,
+    /// Present if keys remain: pass it as `cursor`, and add up the counts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// A possible reason for a count of zero, if the query looks like a mistake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}
+
 /// A listed key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

@@ -2,7 +2,13 @@
 //!
 //! A listing is not a snapshot: keys written between pages may or may not appear. A page ends early when its values
 //! exceed a size limit, so it can be shorter than `limit` and still have a `next`. With `form=records` a page includes
-//! everything stored with each key, for backup tools.
+//! everything stored with each key, for backup tools. `shape` reads the parameters `delimiter` and `count`, and `walk`
+//! serves them from several pages.
+
+#[cfg(test)]
+mod schema;
+mod shape;
+mod walk;
 
 use std::time::Instant;
 
@@ -13,18 +19,21 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use protocol::key::Key;
 use protocol::record::{Content, Record};
+use serde::Serialize;
 
+use self::shape::Shape;
+use self::walk::Found;
 use super::query::{ListParameters, QueryError, encode_cursor};
 use super::state::Api;
 use super::{media, outcome};
 use crate::admission::{Ticket, Work};
-use crate::api::limits::{LARGEST_ANSWER_BYTES, MAX_ANSWER_VALUE_BYTES};
+use crate::api::limits::{LARGEST_ANSWER_BYTES, MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS};
 use crate::api::problem::Refused;
 use crate::api::response::{Answer, json};
-use crate::api::types::{ListDocument, ListItem, times};
+use crate::api::types::{CommonPrefix, CountDocument, DelimitedListDocument, ListDocument, ListItem, times};
 use crate::api::{KV_EPOCH, key_text};
 use crate::metrics::Operation;
-use crate::node::operation::{ListQuery, Listed};
+use crate::node::operation::ListQuery;
 use crate::node::service::NodeService;
 
 /// The parameter that says what is reported of each key.
@@ -37,7 +46,7 @@ const KEY_BYTES: usize = 16 * Key::MAX_BYTES;
 /// GET of a page of keys.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys), responses(
     (status = 200, description = "One page; follow `next` until it is absent. With `watch`, an event stream; `put` and `delete` events carry a page item",
-     content((ListDocument = "application/json"), (String = "text/event-stream")),
+     content((Listing = "application/json"), (String = "text/event-stream")),
      headers(("kv-epoch" = u64, description = "Ring epoch"))),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn list<S: NodeService>(
@@ -46,40 +55,79 @@ pub(super) async fn list<S: NodeService>(
     started: Instant,
     ticket: &mut Ticket,
 ) -> Result<Answer, Refused> {
-    let (reported, desired) = parameters(parts.uri.query())?;
-    if desired.is_empty() {
-        return Ok(json(StatusCode::OK, &ListDocument { items: Vec::new(), next: None, hint: None }));
-    }
+    let (Asked { reported, shape }, desired) = parameters(parts.uri.query())?;
     // How long a value is, only the value tells.
     let with_values = reported.values || reported.details;
-    let item_bytes = KEY_BYTES + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
-    let admitted_by = started + desired.timeout / 2;
-    api.shared.reserve(ticket, (desired.limit * item_bytes).min(LARGEST_ANSWER_BYTES), admitted_by).await?;
-    api.shared.start(ticket, Work::Bulk, started, admitted_by).await?;
     let query = ListQuery {
-        start: desired.start.into(),
-        end: desired.end.into(),
-        limit: desired.limit,
+        start: Bytes::copy_from_slice(&desired.start),
+        end: Bytes::copy_from_slice(&desired.end),
+        limit: if shape == Shape::Count { MAX_LIST_KEYS } else { desired.limit },
         with_values,
         consistency: desired.consistency,
         deadline: started + desired.timeout,
     };
-    let listed = api.node.list(query).await.map_err(|failed| outcome::failed_as(api, Operation::List, &failed))?;
-    let epoch = listed.epoch.0;
-    let mut page = page(listed, reported);
-    if page.items.is_empty() && page.next.is_none() && desired.plus {
-        page.hint = Some("a + in the query is a plus sign; a space is %20".to_owned());
+    if desired.is_empty() {
+        return Ok(json(StatusCode::OK, &document(&shape, Found::default(), reported, false)));
     }
-    let mut answer = json(StatusCode::OK, &page);
-    answer.headers_mut().insert(KV_EPOCH, HeaderValue::from(epoch));
+    let item_bytes = KEY_BYTES + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
+    let admitted_by = started + desired.timeout / 2;
+    api.shared.reserve(ticket, (query.limit * item_bytes).min(LARGEST_ANSWER_BYTES), admitted_by).await?;
+    api.shared.start(ticket, Work::Bulk, started, admitted_by).await?;
+    let read = |query| api.node.list(query);
+    let found = match &shape {
+        Shape::Keys => read(query).await.map(Found::from),
+        Shape::Delimited(delimiter) => walk::delimited(read, query, delimiter).await,
+        Shape::Count => walk::count(read, query).await,
+    };
+    let found = found.map_err(|failed| outcome::failed_as(api, Operation::List, &failed))?;
+    let epoch = HeaderValue::from(found.epoch);
+    let mut answer = json(StatusCode::OK, &document(&shape, found, reported, desired.plus));
+    answer.headers_mut().insert(KV_EPOCH, epoch);
     Ok(answer)
 }
 
-/// Reads the query of a listing: what is reported of each key, and which keys.
-pub(super) fn parameters(query: Option<&str>) -> Result<(Reported, ListParameters), QueryError> {
-    let (form, query) = Reported::by_form(query.unwrap_or_default())?;
+/// The response: keys, keys and common prefixes if there is a `delimiter`, or a `count`.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Listing {
+    Keys(ListDocument),
+    Delimited(DelimitedListDocument),
+    Count(CountDocument),
+}
+
+/// `has_plus` says whether a bound was written with a `+`, which may explain an empty result.
+fn document(shape: &Shape, found: Found, reported: Reported, has_plus: bool) -> Listing {
+    let Found { items, mut prefixes, count, next, .. } = found;
+    let is_empty = items.is_empty() && prefixes.is_empty() && count == 0 && next.is_none();
+    let hint = (is_empty && has_plus).then(|| "a + in the query is a plus sign; a space is %20".to_owned());
+    let (items, cut) = page(items, reported);
+    // The next page starts at the cut, and would repeat the prefixes after it.
+    prefixes.retain(|prefix| cut.as_ref().is_none_or(|cut| prefix[..] < cut[..]));
+    let next = cut.or(next).map(|key| encode_cursor(&key));
+    let common =
+        |prefix: Vec<u8>| CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() };
+    match shape {
+        Shape::Keys => Listing::Keys(ListDocument { items, next, hint }),
+        Shape::Delimited(_) => {
+            let prefixes = prefixes.into_iter().map(common).collect();
+            Listing::Delimited(DelimitedListDocument { items, prefixes, next, hint })
+        }
+        Shape::Count => Listing::Count(CountDocument { count, next, hint }),
+    }
+}
+
+/// The form of the response.
+pub(super) struct Asked {
+    reported: Reported,
+    shape: Shape,
+}
+
+/// Reads the query of a listing: the form of the response, and which keys.
+pub(super) fn parameters(query: Option<&str>) -> Result<(Asked, ListParameters), QueryError> {
+    let (shape, query) = Shape::parse(query.unwrap_or_default())?;
+    let (form, query) = Reported::by_form(&query)?;
     let desired = ListParameters::parse(Some(&query))?;
-    Ok((Reported { values: form.values || desired.values, ..form }, desired))
+    Ok((Asked { reported: Reported { values: form.values || desired.values, ..form }, shape }, desired))
 }
 
 /// What is reported of a key besides its ETag and when it ends.
@@ -117,18 +165,18 @@ impl Reported {
     }
 }
 
-fn page(listed: Listed, reported: Reported) -> ListDocument {
-    let (mut items, mut next, mut value_bytes) = (Vec::with_capacity(listed.items.len()), listed.next, 0);
-    for (key, record) in listed.items {
+/// The items that fit into a response, and the first key that does not.
+fn page(records: Vec<(Key, Record)>, reported: Reported) -> (Vec<ListItem>, Option<Bytes>) {
+    let (mut items, mut value_bytes) = (Vec::with_capacity(records.len()), 0);
+    for (key, record) in records {
         let length = if reported.values { record.value_bytes() } else { 0 };
         if !items.is_empty() && value_bytes + length > MAX_ANSWER_VALUE_BYTES {
-            next = Some(key.to_bytes());
-            break;
+            return (items, Some(key.to_bytes()));
         }
         value_bytes += length;
         items.extend(item(&key, record, reported));
     }
-    ListDocument { items, next: next.map(|key: Bytes| encode_cursor(&key)), hint: None }
+    (items, None)
 }
 
 fn item(key: &Key, record: Record, reported: Reported) -> Option<ListItem> {
@@ -151,7 +199,6 @@ fn item(key: &Key, record: Record, reported: Reported) -> Option<ListItem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::id::EpochNumber;
     use protocol::record::Value;
     use protocol::stamp::Stamp;
 
@@ -179,10 +226,10 @@ mod tests {
                 Value { bytes: Bytes::from_static(b"zip"), content_type, expires_at: Some(1_700_000_000_000_042) };
             let record = Record { stamp: Stamp { time: 1, writer: 10, rmw: 0 }, content: Content::Value(value) };
             let items = vec![(Key::parse(b"\xff".to_vec()).expect("a key"), record)];
-            let page = page(Listed { items, next: None, epoch: EpochNumber(1) }, reported);
+            let (items, _) = page(items, reported);
             let start = r#"{"key":"%FF","etag":"\"1-a-0\"""#;
             let end = r#","expires_at":"2023-11-14T22:13:20.000042Z"}"#;
-            let text = serde_json::to_string(&page.items[0]).expect("JSON");
+            let text = serde_json::to_string(&items[0]).expect("JSON");
             assert_eq!(text, format!("{start}{expected}{end}"));
         }
         let kind = r#""content_type":"t/x","content_encoding":"gzip""#;

@@ -1,0 +1,65 @@
+//! Reads the parameters that change the shape of a listing's response: `delimiter` and `count`.
+//!
+//! The other parameters are handed back unread.
+
+use protocol::key::Key;
+
+use crate::api::handlers::query::{QueryError, bad, for_each, parse_bytes, parse_flag};
+
+const PARAMETERS: &[&str] = &["delimiter", "count"];
+/// Parameters that describe a page, which a count does not have.
+const NOT_WITH_COUNT: [&str; 4] = ["delimiter", "limit", "values", "form"];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Shape {
+    Keys,
+    Delimited(Delimiter),
+    Count,
+}
+
+/// Groups the keys under a prefix.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Delimiter {
+    /// Never empty.
+    pub(super) bytes: Vec<u8>,
+    /// Length of the listing's prefix, in which the delimiter does not count.
+    pub(super) after: usize,
+}
+
+impl Delimiter {
+    /// The key up to and including its first delimiter after the prefix, if it has one.
+    pub(super) fn common_prefix<'a>(&self, key: &'a Key) -> Option<&'a [u8]> {
+        let at = key.as_bytes().get(self.after..)?.windows(self.bytes.len()).position(|part| part == self.bytes)?;
+        Some(&key.as_bytes()[..self.after + at + self.bytes.len()])
+    }
+}
+
+impl Shape {
+    /// The shape, and the query without its parameters.
+    pub(super) fn parse(query: &str) -> Result<(Self, String), QueryError> {
+        fn split(pair: &str) -> (&str, &str) {
+            pair.split_once('=').unwrap_or((pair, ""))
+        }
+        let value_of = |wanted: &str| query.split('&').map(split).find(|(name, _)| *name == wanted).map(|it| it.1);
+        let (own, others): (Vec<&str>, Vec<&str>) =
+            query.split('&').partition(|pair| PARAMETERS.contains(&split(pair).0));
+        let mut shape = Self::Keys;
+        for_each(&own.join("&"), PARAMETERS, |name, value| {
+            if name == "delimiter" {
+                let bytes = parse_bytes(name, value)?;
+                if !(1..=Key::MAX_BYTES).contains(&bytes.len()) {
+                    return Err(bad(name, value, "1 to 1024 bytes long"));
+                }
+                let after = parse_bytes("prefix", value_of("prefix").unwrap_or_default())?.len();
+                shape = Self::Delimited(Delimiter { bytes, after });
+            } else if parse_flag(name, value)? {
+                if let Some((other, value)) = NOT_WITH_COUNT.into_iter().find_map(|it| Some((it, value_of(it)?))) {
+                    return Err(bad(other, value, "allowed with count; remove one of them"));
+                }
+                shape = Self::Count;
+            }
+            Ok(())
+        })?;
+        Ok((shape, others.join("&")))
+    }
+}

@@ -1,0 +1,248 @@
+//! Counts keys, and groups them by a delimiter, by reading ordinary pages one after another.
+//!
+//! Replicas need to know of neither, so both work while some run an older release. After a page that ends inside a common
+//! prefix, the next one starts behind that prefix. Pages stay small while most of their keys are skipped, so the cost
+//! follows the result. A walk ends with a cursor after half of its time, or if a page fails after it has made progress.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use protocol::key::Key;
+use protocol::record::{Content, Record};
+
+use super::shape::Delimiter;
+use crate::api::handlers::query::key_after_prefix;
+use crate::api::limits::MAX_ANSWER_VALUE_BYTES;
+use crate::node::operation::{Failed, ListQuery, Listed};
+use crate::runtime::clock;
+
+/// Keys that a page reads for each entry that it is expected to yield. So many cost less than another round trip.
+const KEYS_PER_ENTRY: usize = 16;
+/// Keys between two pauses. A node that needs no peer would otherwise keep its event loop for the whole walk.
+const KEYS_PER_TURN: usize = 8192;
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// The result of a listing of any shape.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) items: Vec<(Key, Record)>,
+    pub(super) prefixes: Vec<Vec<u8>>,
+    /// Only of a count.
+    pub(super) count: u64,
+    /// Where the next request starts; none at the end of the range.
+    pub(super) next: Option<Bytes>,
+    /// The ring's epoch at the last page.
+    pub(super) epoch: u64,
+}
+
+impl From<Listed> for Found {
+    fn from(listed: Listed) -> Self {
+        Self { items: listed.items, next: listed.next, epoch: listed.epoch.0, ..Self::default() }
+    }
+}
+
+/// Reads the pages of one walk.
+struct Pages<R> {
+    read: R,
+    ends_at: Instant,
+    is_first: bool,
+    keys_in_turn: usize,
+}
+
+impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<Listed, Failed>>> Pages<R> {
+    fn new(read: R, deadline: Instant) -> Self {
+        let now = clock::monotonic_now();
+        Self { read, ends_at: now + deadline.saturating_duration_since(now) / 2, is_first: true, keys_in_turn: 0 }
+    }
+
+    /// The next page; none if the walk has to end before it. `may_end` says that the walk has made progress.
+    async fn next(&mut self, query: ListQuery, may_end: bool) -> Result<Option<Listed>, Failed> {
+        let may_end = !std::mem::take(&mut self.is_first) && may_end;
+        if self.keys_in_turn >= KEYS_PER_TURN {
+            self.keys_in_turn = 0;
+            clock::sleep(PAUSE).await;
+        }
+        if may_end && clock::monotonic_now() >= self.ends_at {
+            return Ok(None);
+        }
+        self.keys_in_turn += query.limit + 4 * KEYS_PER_ENTRY;
+        match (self.read)(query).await {
+            Err(_) if may_end => Ok(None),
+            page => page.map(Some),
+        }
+    }
+}
+
+/// Counts the live keys of a range, `query.limit` at a time.
+pub(super) async fn count<F>(read: impl Fn(ListQuery) -> F, query: ListQuery) -> Result<Found, Failed>
+where
+    F: Future<Output = Result<Listed, Failed>>,
+{
+    let mut pages = Pages::new(read, query.deadline);
+    let mut found = Found { next: Some(query.start.clone()), ..Found::default() };
+    while let Some(start) = found.next.clone()
+        && let Some(page) = pages.next(ListQuery { start, ..query.clone() }, true).await?
+    {
+        found.count += page.items.len() as u64;
+        (found.next, found.epoch) = (page.next, page.epoch.0);
+    }
+    Ok(found)
+}
+
+/// Up to `query.limit` keys and common prefixes.
+pub(super) async fn delimited<F>(
+    read: impl Fn(ListQuery) -> F,
+    query: ListQuery,
+    delimiter: &Delimiter,
+) -> Result<Found, Failed>
+where
+    F: Future<Output = Result<Listed, Failed>>,
+{
+    let mut pages = Pages::new(read, query.deadline);
+    let mut walk = Grouping::new(&query, delimiter);
+    while let Some(ask) = walk.ask() {
+        let has_moved = ask.start != query.start;
+        let Some(page) = pages.next(ask, has_moved).await? else { break };
+        walk.take(page);
+    }
+    Ok(walk.found)
+}
+
+/// Decides which pages a listing with a delimiter reads. It finds keys without their values first, so that no value
+/// under a common prefix is read.
+struct Grouping<'a> {
+    query: &'a ListQuery,
+    delimiter: &'a Delimiter,
+    found: Found,
+    value_bytes: usize,
+    /// Keys of the next page of names.
+    batch: usize,
+    /// The end of the run of plain keys whose values are read next.
+    run_end: Option<Bytes>,
+}
+
+impl<'a> Grouping<'a> {
+    fn new(query: &'a ListQuery, delimiter: &'a Delimiter) -> Self {
+        let found = Found { next: Some(query.start.clone()), ..Found::default() };
+        Self { query, delimiter, found, value_bytes: 0, batch: 2 * KEYS_PER_ENTRY, run_end: None }
+    }
+
+    /// Entries that still fit.
+    fn room(&self) -> usize {
+        self.query.limit - self.found.items.len() - self.found.prefixes.len()
+    }
+
+    fn ask(&self) -> Option<ListQuery> {
+        let start = self.found.next.clone().filter(|_| self.room() > 0 && self.value_bytes < MAX_ANSWER_VALUE_BYTES)?;
+        Some(match self.run_end.clone() {
+            Some(end) => ListQuery { start, end, limit: self.room(), ..self.query.clone() },
+            None => {
+                ListQuery { start, limit: self.batch.min(self.query.limit), with_values: false, ..self.query.clone() }
+            }
+        })
+    }
+
+    fn take(&mut self, page: Listed) {
+        let (run_end, room) = (self.run_end.take(), self.room());
+        let lacks_values = self.query.with_values && run_end.is_none();
+        let mut next = page.next.or(run_end);
+        let mut items = page.items.into_iter().peekable();
+        while let Some((key, mut record)) = items.next() {
+            if self.room() == 0 {
+                next = Some(key.to_bytes());
+                break;
+            }
+            if let Some(prefix) = self.delimiter.common_prefix(&key) {
+                while items.next_if(|(other, _)| other.as_bytes().starts_with(prefix)).is_some() {}
+                if next.as_ref().is_some_and(|next| next.starts_with(prefix)) {
+                    next = key_after_prefix(prefix).map(Bytes::from);
+                }
+                self.found.prefixes.push(prefix.to_vec());
+            } else if lacks_values {
+                let run = items.map(|(other, _)| other).take_while(|it| self.delimiter.common_prefix(it).is_none());
+                self.run_end = Some([run.last().as_ref().unwrap_or(&key).as_bytes(), &[0]].concat().into());
+                next = Some(key.to_bytes());
+                break;
+            } else {
+                // Copies, because slices would keep the message of every page in memory.
+                if let Content::Value(value) = &mut record.content {
+                    value.bytes = Bytes::copy_from_slice(&value.bytes);
+                }
+                self.value_bytes += record.value_bytes();
+                self.found.items.push((key.detached(), record));
+            }
+        }
+        self.batch = (room - self.room()).max(2) * KEYS_PER_ENTRY;
+        self.found.next = next.filter(|next| self.query.end.is_empty() || *next < self.query.end);
+        self.found.epoch = page.epoch.0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+    use protocol::id::EpochNumber;
+    use protocol::quorum::Consistency;
+    use protocol::record::Value;
+    use protocol::stamp::Stamp;
+
+    use super::*;
+
+    /// Lists all pages from a node that cuts its own at `most` keys. Returns the entries and the number of keys read.
+    fn entries(
+        keys: &BTreeSet<Vec<u8>>,
+        delimiter: &Delimiter,
+        (limit, most): (usize, usize),
+        with_values: bool,
+    ) -> (Vec<Vec<u8>>, usize) {
+        let (mut entries, mut read, mut next) = (Vec::new(), 0, Some(Bytes::new()));
+        while let Some(start) = next {
+            let (consistency, deadline) = (Consistency::Quorum, clock::monotonic_now());
+            let query = ListQuery { start, end: Bytes::new(), limit, with_values, consistency, deadline };
+            let mut walk = Grouping::new(&query, delimiter);
+            while let Some(ask) = walk.ask() {
+                let bytes = Bytes::from_static(if ask.with_values { b"v" } else { b"" });
+                let content = Content::Value(Value { bytes, content_type: None, expires_at: None });
+                let item = |key: &Vec<u8>| {
+                    (Key::parse(key.clone()).expect("a key"), Record { stamp: Stamp::ZERO, content: content.clone() })
+                };
+                let mut range =
+                    keys.range(ask.start.to_vec()..).take_while(|key| ask.end.is_empty() || key[..] < ask.end[..]);
+                let items: Vec<_> = range.by_ref().take(ask.limit.min(most)).map(item).collect();
+                assert!(!ask.with_values || items.iter().all(|(key, _)| delimiter.common_prefix(key).is_none()));
+                read += items.len();
+                walk.take(Listed { items, next: range.next().map(|key| key.clone().into()), epoch: EpochNumber(1) });
+            }
+            assert!(walk.found.items.iter().all(|(_, record)| record.value_bytes() == usize::from(with_values)));
+            entries.extend(walk.found.items.iter().map(|(key, _)| key.as_bytes().to_vec()).chain(walk.found.prefixes));
+            next = walk.found.next;
+        }
+        entries.sort();
+        (entries, read)
+    }
+
+    proptest! {
+        #[test]
+        fn each_key_or_its_common_prefix_is_listed_once(
+            keys in btree_set(vec(prop_oneof![Just(0u8), Just(b'/'), Just(255)], 1..5), 0..60),
+            bytes in vec(prop_oneof![Just(b'/'), Just(255u8)], 1..3),
+            sizes in (1usize..50, 1usize..50),
+            with_values: bool,
+        ) {
+            let cut = |key: &Vec<u8>| (1..=key.len()).map(|end| &key[..end]).find(|it| it.ends_with(&bytes)).unwrap_or(key).to_vec();
+            let expected: BTreeSet<Vec<u8>> = keys.iter().map(cut).collect();
+            let (found, _) = entries(&keys, &Delimiter { bytes, after: 0 }, sizes, with_values);
+            prop_assert_eq!(found, Vec::from_iter(expected));
+        }
+    }
+
+    #[test]
+    fn keys_under_a_common_prefix_are_skipped_unread() {
+        let keys = (0..20_000).map(|number| format!("{}/{number}", number % 10).into_bytes()).collect();
+        let (found, read) = entries(&keys, &Delimiter { bytes: b"/".to_vec(), after: 0 }, (1000, 1000), false);
+        assert_eq!((found.len(), read), (10, 10 * 2 * KEYS_PER_ENTRY));
+    }
+}
