@@ -198,7 +198,11 @@ impl Committer {
             match draft.add(&operation.mutation) {
                 Ok(Outcome::InBatch) => answers.push((operation, Ok(()))),
                 Ok(Outcome::Durable) => durable.push((operation, Ok(()))),
-                Err(error) => answers.push((operation, Err(error))),
+                Err(error) => {
+                    // The count starts a scrub. Without one, a job that retries this change would fail for a day.
+                    shared.counters.damaged_reads.fetch_add(u64::from(error == WriteError::Damaged), Ordering::Relaxed);
+                    answers.push((operation, Err(error)));
+                }
             }
         }
         for (target, partition) in std::mem::take(&mut *shared.unhinted.lock()) {

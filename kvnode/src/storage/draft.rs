@@ -406,6 +406,7 @@ fn failed(error: engine::Error) -> WriteError {
     match error {
         engine::Error::Full => WriteError::DiskFull,
         engine::Error::Closed => WriteError::Closed,
+        engine::Error::Damaged { .. } => WriteError::Damaged,
         other => WriteError::Failed { reason: other.to_string().into() },
     }
 }
