@@ -149,7 +149,7 @@ impl Storage {
                 let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| more));
                 self.submit(Mutation::Forget { rows }, Kind::External, Some(Box::new(done)));
             }
-            Err(error) => done(Err(WriteError::Failed { reason: error.to_string().into() })),
+            Err(error) => done(Err(self.scan_error(error))),
         }
     }
 
@@ -168,7 +168,7 @@ impl Storage {
         for found in self.shared().store.scan(&start, &end).take(limit) {
             let (row, stored) = match found {
                 Ok(found) => found,
-                Err(error) => return done(Err(WriteError::Failed { reason: error.to_string().into() })),
+                Err(error) => return done(Err(self.scan_error(error))),
             };
             count += 1;
             looked.last = (count == limit).then(|| keyspace::key_of_row(&row)).flatten();
@@ -203,7 +203,7 @@ impl Storage {
         for found in self.shared().store.scan(&start, &end).take(limit) {
             let (row, stored) = match found {
                 Ok(found) => found,
-                Err(error) => return done(Err(WriteError::Failed { reason: error.to_string().into() })),
+                Err(error) => return done(Err(self.scan_error(error))),
             };
             count += 1;
             let key = keyspace::key_of_row(&row);
@@ -220,6 +220,15 @@ impl Storage {
         }
         let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| last));
         self.submit(Mutation::Drop { tombstones, votes_before }, Kind::External, Some(Box::new(done)));
+    }
+
+    /// The error of a change whose rows could not be scanned. An unreadable block is counted, which starts a scrub.
+    fn scan_error(&self, error: crate::storage::engine::Error) -> WriteError {
+        match self.shared().read_error(crate::storage::chunk::JoinError::Engine(error)) {
+            ReadError::Damaged => WriteError::Damaged,
+            ReadError::Closed => WriteError::Closed,
+            ReadError::Failed { reason } => WriteError::Failed { reason },
+        }
     }
 
     /// Answers once everything that was accepted before is durable.
