@@ -3,7 +3,7 @@
 //! The sets of dead and draining peers are snapshots of gossip, refreshed by `ring::adoption`, so that the request path
 //! reads them without a lock.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,6 +14,15 @@ use super::gossip::GossipHandle;
 use crate::peer::client::PeerPool;
 use crate::peer::greeting::LocalIdentity;
 
+/// Why gossip does not vouch for a peer.
+#[derive(Clone, Copy)]
+pub(in crate::node) enum Absence {
+    /// It is reported as dead or left.
+    Dead,
+    /// It is in the ring, but gossip has no record of it, and so will never declare it dead.
+    Unseen,
+}
+
 /// The state of the `membership` group.
 pub(in crate::node) struct Members {
     pub(in crate::node) id: NodeId,
@@ -22,8 +31,7 @@ pub(in crate::node) struct Members {
     pub(super) peers: PeerPool,
     pub(in crate::node) local: Arc<LocalIdentity>,
     pub(in crate::node) gossip: GossipHandle,
-    /// Peers that gossip reports as dead or left. Nothing is sent to them.
-    dead_peers: ArcSwap<HashSet<NodeId>>,
+    absent_peers: ArcSwap<HashMap<NodeId, Absence>>,
     /// Draining peers still receive writes; other work goes elsewhere if it can.
     draining_peers: ArcSwap<HashSet<NodeId>>,
     /// The other nodes of the ring. If there are any, this node does not trust its clock alone.
@@ -41,7 +49,7 @@ impl Members {
         local: Arc<LocalIdentity>,
         gossip: GossipHandle,
     ) -> Self {
-        let (dead_peers, draining_peers, ring_peers) = Default::default();
+        let (absent_peers, draining_peers, ring_peers) = Default::default();
         Self {
             id,
             name,
@@ -49,27 +57,32 @@ impl Members {
             peers,
             local,
             gossip,
-            dead_peers,
+            absent_peers,
             draining_peers,
             ring_peers,
             draining: AtomicBool::new(false),
         }
     }
 
-    /// Whether a node is worth sending to: gossip reports it neither as dead nor as left.
+    /// Whether a node is worth sending to: gossip does not report it as dead or left, and knows it unless it is connected.
     pub(in crate::node) fn is_usable(&self, node: NodeId) -> bool {
-        !self.dead_peers.load().contains(&node)
+        match self.absent_peers.load().get(&node) {
+            None => true,
+            Some(Absence::Dead) => false,
+            Some(Absence::Unseen) => self.peers.is_connected(node),
+        }
     }
 
     pub(in crate::node) fn is_peer_draining(&self, node: NodeId) -> bool {
         self.draining_peers.load().contains(&node)
     }
 
-    /// Replaces both sets, and reconnects at once to peers that are no longer dead.
-    pub(in crate::node) fn set_liveness(&self, dead: HashSet<NodeId>, draining: HashSet<NodeId>) {
+    /// Replaces both sets, and reconnects at once to peers that are no longer absent.
+    pub(in crate::node) fn set_liveness(&self, absent: HashMap<NodeId, Absence>, draining: HashSet<NodeId>) {
         self.draining_peers.store(Arc::new(draining));
-        let before = self.dead_peers.swap(Arc::new(dead));
-        for node in before.iter().filter(|node| self.is_usable(**node)) {
+        let absent = Arc::new(absent);
+        let before = self.absent_peers.swap(Arc::clone(&absent));
+        for node in before.keys().filter(|node| !absent.contains_key(*node)) {
             self.peers.nudge(*node);
         }
     }

@@ -4,7 +4,7 @@
 //! the hash and made durable before it is used. A node adopts only higher epochs of its own cluster. A node without a
 //! ring adopts only an epoch that includes it.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use protocol::ring::epoch::{Kind, RingEpoch};
 use super::state::RingState;
 use super::{cleanup, history};
 use crate::node::membership::gossip::MemberRecord;
+use crate::node::membership::members::Absence;
 use crate::node::operation::MemberState;
 use crate::peer::client::PeerAddress;
 use crate::peer::{Class, PeerReply, PeerRequest};
@@ -108,14 +109,14 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
 fn refresh_peers(state: &Arc<RingState>) {
     let members = state.members.gossip.members();
     let this = state.id;
-    let (mut dead, mut draining) = (HashSet::new(), HashSet::new());
+    let (mut absent, mut draining) = (HashMap::new(), HashSet::new());
     let mut peers: Vec<PeerAddress> = Vec::new();
     let ring = state.replica.ring();
     let replaced = |record: &MemberRecord| is_replaced(ring.as_deref(), record);
     for record in members.iter().filter(|record| record.member.id != this && !replaced(record)) {
         let id = record.member.id;
         match record.member_state() {
-            MemberState::Dead | MemberState::Left => drop(dead.insert(id)),
+            MemberState::Dead | MemberState::Left => absent.extend([(id, Absence::Dead)]),
             MemberState::Draining => drop(draining.insert(id)),
             MemberState::Alive | MemberState::Suspect => {}
         }
@@ -125,6 +126,7 @@ fn refresh_peers(state: &Arc<RingState>) {
     let known: HashSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     for node in ring.iter().flat_map(|ring| ring.nodes().to_vec()) {
         if node.id != this && !known.contains(&node.id) {
+            absent.insert(node.id, Absence::Unseen);
             peers.push(PeerAddress { id: node.id, name: node.name.clone(), address: node.peer.to_string() });
         }
     }
@@ -133,7 +135,7 @@ fn refresh_peers(state: &Arc<RingState>) {
     let address = local.addresses.peer.to_string();
     peers.retain(|peer| peer.name != local.name || peer.address != address);
     state.peers.set_peers(peers);
-    state.members.set_liveness(dead, draining);
+    state.members.set_liveness(absent, draining);
 }
 
 /// Whether a member is gone for good, because another id has its name in the ring.

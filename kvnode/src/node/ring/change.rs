@@ -87,9 +87,7 @@ pub(super) async fn everybody_follows(
     lost: Option<NodeId>,
     new: &[NodeId],
 ) -> Result<(), String> {
-    // An id that gossip has not seen since this node started is never declared dead, so it must not be waited for.
-    let members = state.members.gossip.members();
-    let is_up = |node: NodeId| state.members.is_usable(node) && members.iter().any(|it| it.member.id == node);
+    let is_up = |node: NodeId| state.members.is_usable(node);
     let others = ring.nodes().iter().map(|node| node.id).filter(|node| Some(*node) != lost && is_up(*node));
     let deadline = clock::monotonic_now() + ROUND;
     let mut answers: FuturesUnordered<_> = others
