@@ -13,6 +13,7 @@ use super::state::Gc;
 use crate::node::membership::clocks;
 use crate::node::replica::local::successor;
 use crate::runtime::clock;
+use crate::storage::WriteError;
 
 /// From one look to the next, and how long a value is over before it goes.
 const EVERY: Duration = Duration::from_secs(3600);
@@ -55,7 +56,14 @@ async fn empty(gc: &Arc<Gc>, ended_by: u64) -> Option<bool> {
                 storage.empty_ended(partition, &from, AT_ONCE, ended_by, move |outcome| drop(done.send(outcome)));
             };
             gc.tasks.run_blocking("expiry", look).await?;
-            let looked = looked.await.ok()?.ok()?;
+            let looked = match looked.await.ok()? {
+                Err(WriteError::Damaged) => {
+                    tracing::warn!(%partition, "expiry skips the rest of a corrupt partition until the store is rebuilt");
+                    ending = true;
+                    break;
+                }
+                looked => looked.ok()?,
+            };
             ending |= looked.ending;
             let Some(last) = looked.last else { break };
             start = successor(last.as_bytes());

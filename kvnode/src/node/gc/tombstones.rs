@@ -28,7 +28,7 @@ use crate::node::replica::local::successor;
 use crate::node::ring::change;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
-use crate::storage::VotesBefore;
+use crate::storage::{VotesBefore, WriteError};
 
 /// How often to see whether something is to be done.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -153,7 +153,14 @@ async fn drop_page(
             .drop_tombstones(partition, &start, AT_ONCE, votes_before, may_go, move |outcome| drop(done.send(outcome)));
     };
     gc.tasks.run_blocking("tombstone gc", look).await?;
-    dropped.await.ok()?.ok()
+    match dropped.await.ok()? {
+        // A tombstone that stays is harmless, but an unfinished run holds up the other partitions and anti-entropy.
+        Err(WriteError::Damaged) => {
+            tracing::warn!(%partition, "tombstone GC skips the rest of a corrupt partition until the store is rebuilt");
+            Some(None)
+        }
+        last => last.ok(),
+    }
 }
 
 /// Half of the time belongs to others.

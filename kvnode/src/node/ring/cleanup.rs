@@ -42,10 +42,12 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
 /// Removes all that the ring gives to others; none if it did not come to the end.
 async fn clean(state: &Arc<RingState>, ring: &RingEpoch) -> Option<()> {
     let partitions = (0..ring.partitioner().count()).map(PartitionId);
+    let mut is_clean = true;
     for partition in partitions.filter(|partition| !ring.is_replica(*partition, state.id)) {
-        empty(state, ring, partition).await?;
+        // A corrupt row stays until the store is replaced. The other partitions give their space back meanwhile.
+        is_clean &= empty(state, ring, partition).await.is_some();
     }
-    Some(())
+    is_clean.then_some(())
 }
 
 /// Reads which partitions an earlier process left stale.

@@ -100,7 +100,9 @@ pub enum Kept {
     #[error("this node has no ring")]
     NoRing,
     /// They are away, or damaged too.
-    #[error("the other copies of partition {0} cannot all be read")]
+    #[error(
+        "the other copies of partition {0} cannot all be read; start the nodes that are down, with an empty store if theirs is lost"
+    )]
     Needed(PartitionId),
     /// Too few complete copies would be left, or the voters did not agree.
     #[error("cannot remove it from the ring: {0}")]

@@ -89,10 +89,9 @@ fn two_lost_stores_are_replaced_after_a_restart_of_all_nodes() {
     assert_eq!(counts.get("forced recoveries"), None);
 }
 
-/// In these plans a paused node runs for a few milliseconds, just when the health request arrives.
+/// c1 runs for moments that fall between the samples of the health check, and responds to health requests in them.
 #[test]
 fn a_node_that_responds_between_two_pauses_may_count_as_healthy() {
-    for seed in [4191, 4844] {
-        assert_passes(Plan::random(seed));
-    }
+    let steps = [Pause(C1), WaitMillis(290), Resume(C1), WaitMillis(10)].repeat(60);
+    assert_passes(scripted(IDLE, &steps));
 }

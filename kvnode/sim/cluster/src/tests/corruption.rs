@@ -1,0 +1,70 @@
+//! Background jobs that meet a corrupt row or an unreadable block on their own node.
+//!
+//! No client reads the keys, so only the job can notice. The seed picks the row, and each test checks that its situation
+//! was reached.
+
+use super::*;
+
+const WRITTEN: [Step; 3] = [PutCold(A1), SwapCold(A1), WaitMillis(3000)];
+const FAULTS_END: &str = "all faults end";
+
+/// The trace of a run on four nodes that passes.
+#[track_caller]
+fn trace_of(seed: u64, steps: &[Step]) -> Vec<String> {
+    let plan = Plan { seed, members: 4, hosts: 4, ..scripted(IDLE, &[&WRITTEN, steps].concat()) };
+    let outcome = run::execute(plan, Detail::Logs);
+    assert_eq!((&outcome.violations[..], outcome.counts.get("forced recoveries")), (&[][..], None), "seed {seed}");
+    outcome.trace
+}
+
+/// Whether the trace has lines with these texts, in this order.
+fn has_in_order(trace: &[String], texts: &[&str]) -> bool {
+    let mut lines = trace.iter();
+    texts.iter().all(|text| lines.any(|line| line.contains(text)))
+}
+
+#[test]
+fn a_move_finishes_when_the_stale_partition_of_its_receiver_is_corrupt() {
+    for fault in [Corrupt(C2), BreakBlock(C2)] {
+        let trace = trace_of(1, &[Remove(C2), AwaitStableRing, fault, Add(C2), AwaitStableRing, Compact]);
+        assert!(has_in_order(&trace, &["Add(3)", "[c2] ERROR the store can no longer be trusted"]), "{fault:?}");
+    }
+}
+
+/// GC waits until every node has deleted the partitions that moved away.
+#[test]
+fn tombstone_gc_finishes_when_a_partition_that_moved_away_is_corrupt() {
+    for fault in [Corrupt(C2), BreakBlock(C2)] {
+        let trace =
+            trace_of(1, &[Pause(C2), WaitMillis(15_000), Drain(C2), AwaitStableRing, fault, Resume(C2), Compact]);
+        assert!(has_in_order(&trace, &["Resume(3)", "[c2] ERROR the store can no longer be trusted"]), "{fault:?}");
+    }
+}
+
+/// a1 has no room for a second store. The full repair before GC does not read votes.
+#[test]
+fn tombstone_gc_finishes_on_a_store_that_is_kept_with_a_corrupt_vote() {
+    let steps =
+        [DeleteCold(A1), Disk(A1, Fault::NearlyFull), WaitMillis(2000), Corrupt(A1), Compact, WaitMillis(25_000)];
+    let trace = (1..20).map(|seed| trace_of(seed, &steps)).find(|trace| has_in_order(trace, &["corrupted row p"]));
+    let expected = ["[a1] WARN tombstone GC skips", "[a1] INFO tombstone GC finished", FAULTS_END];
+    assert!(has_in_order(&trace.expect("a seed corrupts a vote"), &expected));
+}
+
+#[test]
+fn expiry_continues_behind_an_unreadable_block() {
+    let hours = [SuspendSeconds(3700), WaitMillis(3000)].repeat(3);
+    let steps = [&[PutCold(A1), Disk(A1, Fault::NearlyFull), WaitMillis(2000), BreakBlock(A1)], &hours[..]].concat();
+    let expected = ["[a1] WARN expiry skips", "a1 syncs k/cold", FAULTS_END];
+    assert!((1..20).any(|seed| has_in_order(&trace_of(seed, &steps), &expected)));
+}
+
+/// After the restart gossip does not know c2, so it never declares it dead.
+#[test]
+fn a_move_past_a_corrupt_record_does_not_wait_for_a_removed_node_that_gossip_never_saw() {
+    let restart = [Corrupt(A1), KillAll, Start(A1), Start(B1), Start(C1), WaitMillis(5000)];
+    let steps = [&restart[..], &[Remove(C2), WaitMillis(20_000)]].concat();
+    let trace = (1..20).map(|seed| trace_of(seed, &steps)).find(|trace| has_in_order(trace, &["copied past"]));
+    let expected = ["copied past", "this node has copied all its partitions", FAULTS_END];
+    assert!(has_in_order(&trace.expect("a seed corrupts a partition that moves"), &expected));
+}
