@@ -12,7 +12,10 @@ pub use kvnode_api::limits::{
     MAX_LIST_KEYS, MAX_LIST_VALUES, MAX_TIMEOUT,
 };
 
-/// Operations of one batch that run at once: enough to overlap syncs, too few to starve other clients.
+/// Operations of all large batches that run together on a node: enough to fill its commits, few enough to leave most
+/// of the queues of stores and peer connections to other requests.
+pub(super) const MAX_BATCHED_OPERATIONS: usize = 2048;
+/// Operations of one batch that run at once if they cannot run together with the rest. Each may read the largest value.
 pub const BATCH_CONCURRENCY: usize = 16;
 /// How long a body may take to arrive: 1 MiB at 100 KiB/s.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(10);

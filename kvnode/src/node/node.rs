@@ -14,11 +14,12 @@ use super::admin::{
     Bootstrap, BootstrapError, Bootstrapped, Check, ClusterView, EpochView, LeaseError, Recovered, RingChange,
     RingChangeError, RingChanged,
 };
-use super::coordinator::{dispatch, explain};
+use super::coordinator::{batch, dispatch, explain};
 use super::groups::Groups;
 use super::lease;
 use super::operation::{
-    Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue, Wrote,
+    BatchItem, BatchOutcome, Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue,
+    Wrote,
 };
 use super::replica::{claim, saved_feed};
 use super::ring::{adoption, bootstrap, history, rebalance, recovery};
@@ -88,16 +89,21 @@ impl Node {
 }
 
 impl NodeService for Node {
-    async fn get(&self, key: Key, options: Options) -> Result<Got, Failed> {
-        dispatch::get(&self.groups.coordinator, key, options).await
+    // Not `async`: another future around these would hold a second copy of the arguments.
+    fn get(&self, key: Key, options: Options) -> impl Future<Output = Result<Got, Failed>> + Send {
+        dispatch::get(&self.groups.coordinator, key, options)
     }
 
-    async fn put(&self, key: Key, value: PutValue, options: Options) -> Result<Wrote, Failed> {
-        dispatch::put(&self.groups.coordinator, key, Some(value), options).await
+    fn put(&self, key: Key, value: PutValue, options: Options) -> impl Future<Output = Result<Wrote, Failed>> + Send {
+        dispatch::put(&self.groups.coordinator, key, Some(value), options)
     }
 
-    async fn delete(&self, key: Key, options: Options) -> Result<Wrote, Failed> {
-        dispatch::put(&self.groups.coordinator, key, None, options).await
+    fn delete(&self, key: Key, options: Options) -> impl Future<Output = Result<Wrote, Failed>> + Send {
+        dispatch::put(&self.groups.coordinator, key, None, options)
+    }
+
+    async fn batch(&self, items: Vec<BatchItem>, options: Options) -> Vec<Option<BatchOutcome>> {
+        batch::run(&self.groups.coordinator, items, options).await
     }
 
     async fn write_if(&self, key: Key, write: ConditionalWrite, options: Options) -> Result<Changed, Failed> {

@@ -59,6 +59,26 @@ pub enum Changed {
     },
 }
 
+/// An operation of a batch that can share messages with the others.
+#[derive(Debug, Clone)]
+pub enum BatchItem {
+    /// Reads a key.
+    Get(Key),
+    /// Writes a key without a condition, or deletes it if there is no value.
+    Write(Key, Option<PutValue>),
+}
+
+/// How a [`BatchItem`] ended.
+#[derive(Debug, Clone)]
+pub enum BatchOutcome {
+    /// The result of a get.
+    Got(Got),
+    /// The receipt of a write.
+    Wrote(Wrote),
+    /// The failure of either.
+    Failed(Failed),
+}
+
 /// A successful read.
 #[derive(Debug, Clone)]
 pub struct Got {

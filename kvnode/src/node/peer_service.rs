@@ -1,7 +1,7 @@
 //! Dispatches each request from a peer to the group that handles it.
 //!
 //! It runs in the connection's reader task and must not block: storage replies through callbacks, and scans and
-//! forwarded operations get their own tasks. A request with another epoch, or for a partition that this node does not
+//! some forwarded operations get their own tasks. A request with another epoch, or for a partition that this node does not
 //! hold, is refused.
 
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::coordinator::dispatch;
 use super::groups::Groups;
 use super::node::Node;
 use super::repair::anti_entropy;
-use super::replica::fence;
 use super::replica::scans::Scanned;
+use super::replica::{fence, many};
 use super::ring::{bootstrap, change};
 use super::status::report;
 use crate::admission::{PAGE_BYTES, Transfer};
@@ -35,6 +35,7 @@ impl PeerService for Node {
         members.gossip.evidence(from.id);
         match request {
             PeerRequest::Register { epoch, request } => self.register(epoch, request, respond),
+            PeerRequest::Many(requests) => self.register_many(requests, respond),
             PeerRequest::Forward { epoch, operation } => self.forwarded(epoch, operation, deadline, respond),
             PeerRequest::ForwardUntil { until, epoch, operation } => {
                 // The frame may have been queued past its deadline, which is given on the sender's clock.
@@ -68,10 +69,7 @@ impl PeerService for Node {
 
 impl Node {
     fn forwarded(&self, epoch: EpochNumber, operation: Operation, deadline: Instant, respond: Responder) {
-        let coordinator = Arc::clone(&self.groups.coordinator);
-        self.groups.parts.tasks.spawn_to_end("forwarded", async move {
-            respond(dispatch::accept(&coordinator, epoch, operation, deadline).await);
-        });
+        dispatch::accept(&self.groups.coordinator, epoch, operation, deadline, respond);
     }
 
     fn register(&self, epoch: EpochNumber, request: Request, respond: Responder) {
@@ -80,6 +78,16 @@ impl Node {
             replica.observe(record.stamp);
         }
         fence::carry_out(replica, epoch, request, Origin::Client, move |reply| respond(PeerReply::Register(reply)));
+    }
+
+    fn register_many(&self, requests: Vec<(EpochNumber, Request)>, respond: Responder) {
+        let replica = &self.groups.replica;
+        for (_, request) in &requests {
+            if let Request::Write { record, .. } = request {
+                replica.observe(record.stamp);
+            }
+        }
+        many::carry_out(replica, requests, move |replies| respond(PeerReply::Many(replies)));
     }
 
     fn changes(&self, since: Since, wait_millis: u32, respond: Responder) {

@@ -11,7 +11,8 @@ use protocol::key::Key;
 use protocol::lease;
 
 use super::operation::{
-    Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue, Wrote,
+    BatchItem, BatchOutcome, Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue,
+    Wrote,
 };
 use super::watch::{Notices, WatchError, WatchQuery};
 use crate::admission::{Account, Capacity};
@@ -36,6 +37,15 @@ pub trait NodeService: Clone + Send + Sync + 'static {
         write: ConditionalWrite,
         options: Options,
     ) -> impl Future<Output = Result<Changed, Failed>> + Send;
+    /// Runs operations together, and returns an outcome for each. `None` means that nothing was changed, and that the
+    /// caller must run the operation on its own. That is all that the default does.
+    fn batch(
+        &self,
+        items: Vec<BatchItem>,
+        _options: Options,
+    ) -> impl Future<Output = Vec<Option<BatchOutcome>>> + Send {
+        std::future::ready(vec![None; items.len()])
+    }
     /// One page of keys in order.
     fn list(&self, query: ListQuery) -> impl Future<Output = Result<Listed, Failed>> + Send;
     /// What changes under a prefix, until the client goes away or is to ask another node.

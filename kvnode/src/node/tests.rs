@@ -43,6 +43,11 @@ pub(super) async fn start_alone() -> Groups {
 
 /// Starts any node of [`rings`].
 pub(super) async fn start_alone_as(number: u32, zone: &str) -> Groups {
+    Groups::start(parts(number, zone, &Zone::new()).await, Capacity::new(1 << 30, 0)).expect("an empty store")
+}
+
+/// The parts of a node with a certificate of this CA.
+pub(super) async fn parts(number: u32, zone: &str, authority: &Zone) -> Parts {
     let RingNode { id, name, zone, .. } = node(number, zone);
     let tasks = Tasks::new();
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("bound");
@@ -68,17 +73,16 @@ pub(super) async fn start_alone_as(number: u32, zone: &str) -> Groups {
         remember: Box::new(|_| {}),
     };
     let local = Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id }, None));
-    let parts = Parts {
+    Parts {
         id,
         writer: 1,
         storage: Storage::open(storage::Config::in_memory(MemoryStore::new())).expect("opens"),
-        peers: PeerPool::new(Zone::new().tls(name.as_str()), Arc::clone(&local), tasks.clone(), Limits::default()),
+        peers: PeerPool::new(authority.tls(name.as_str()), Arc::clone(&local), tasks.clone(), Limits::default()),
         local,
         gossip: Gossip::start(setup, &tasks).expect("in range"),
         metrics: Metrics::new(),
         tasks,
         name,
         zone,
-    };
-    Groups::start(parts, Capacity::new(1 << 30, 0)).expect("an empty store")
+    }
 }

@@ -41,6 +41,12 @@ impl Ground {
         left.saturating_add(i64::try_from(clock.uncertainty).unwrap_or(i64::MAX))
     }
 
+    /// The time from `now` to the next multiple of a period; never zero.
+    pub(super) fn until_multiple_of(self, period: Duration, now: Instant) -> Duration {
+        let past = now.saturating_duration_since(self.0).as_nanos() % period.as_nanos();
+        period - Duration::from_nanos(u64::try_from(past).unwrap_or(0))
+    }
+
     /// This node's own clock.
     pub(super) fn own(self) -> Reading {
         let earliest = clock::monotonic_now();

@@ -55,6 +55,8 @@ pub enum PeerRequest {
         /// The question.
         request: register::Request,
     },
+    /// At most [`MAX_MANY`] of those in one message, each with its epoch. Only for peers that speak wire version 4.
+    Many(Vec<(EpochNumber, register::Request)>),
     /// A client operation, handed once to a replica that coordinates it. Never forwarded again.
     Forward {
         /// Epoch under which the target was chosen.
@@ -113,6 +115,9 @@ pub enum PeerRequest {
 
 /// Most records in one [`PeerRequest::WriteMany`]: with 1 KiB values about 128 KiB, well under a frame.
 pub const MAX_WRITE_MANY: usize = 128;
+
+/// Most requests in one [`PeerRequest::Many`]: a whole batch.
+pub const MAX_MANY: usize = 128;
 
 /// A forwarded client operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -205,6 +210,8 @@ impl ScanRequest {
 pub enum PeerReply {
     /// To `Register`.
     Register(register::Reply),
+    /// To `Many`, in the order of the requests. `None` stands for a value that did not fit.
+    Many(Vec<Option<register::Reply>>),
     /// To `Forward`.
     Forward(ForwardReply),
     /// To `WriteMany`: all durable.

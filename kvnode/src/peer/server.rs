@@ -357,7 +357,8 @@ fn release(queue: &mut Queue<State>) {
 /// no write: one that nobody hears of keeps lower ballots away, and nothing else.
 fn may_be_large(reply: &PeerReply) -> bool {
     match reply {
-        PeerReply::Register(reply) => matches!(reply, Reply::Record(_) | Reply::Promised { accepted: Some(_), .. }),
+        PeerReply::Register(reply) => has_content(reply),
+        PeerReply::Many(replies) => replies.iter().flatten().any(has_content),
         PeerReply::Forward(reply) => matches!(reply, ForwardReply::Got(_)),
         PeerReply::WrittenMany | PeerReply::Pace(_) | PeerReply::Refused(_) => false,
         PeerReply::Scanned { .. }
@@ -370,10 +371,18 @@ fn may_be_large(reply: &PeerReply) -> bool {
     }
 }
 
+fn has_content(reply: &Reply) -> bool {
+    matches!(reply, Reply::Record(_) | Reply::Promised { accepted: Some(_), .. })
+}
+
 /// A refusal in place of a reply with content that cannot be sent, of the kind its caller expects.
 fn refusal_like(reply: &PeerReply, refusal: Refusal) -> PeerReply {
     match reply {
         PeerReply::Register(_) => PeerReply::Register(Reply::Refused(refusal)),
+        PeerReply::Many(replies) => {
+            let small = |reply: &Reply| if has_content(reply) { Reply::Refused(refusal) } else { reply.clone() };
+            PeerReply::Many(replies.iter().map(|reply| reply.as_ref().map(small)).collect())
+        }
         PeerReply::Forward(_) => PeerReply::Forward(ForwardReply::Failed(OperationFailure {
             kind: FailureKind::Overloaded,
             may_be_applied: false,
@@ -400,6 +409,7 @@ fn not_done(request: &PeerRequest, refusal: Refusal, kind: FailureKind) -> PeerR
 fn concerns_data(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Register { .. }
+        | PeerRequest::Many(_)
         | PeerRequest::Forward { .. }
         | PeerRequest::ForwardUntil { .. }
         | PeerRequest::WriteMany { .. }
@@ -506,6 +516,8 @@ mod tests {
         ] {
             assert_eq!(sent_when_full(&outcome), outcome);
         }
+        let shared = |first| PeerReply::Many(vec![Some(first), Some(Reply::Written), None]);
+        assert_eq!(sent_when_full(&shared(Reply::Record(None))), shared(Reply::Refused(Refusal::Overloaded)));
         let content = PeerReply::Epoch(Bytes::from_static(b"ring"));
         assert_eq!(sent_when_full(&content), PeerReply::Refused(Refusal::Overloaded));
     }

@@ -1,7 +1,8 @@
 //! Batches: up to 100 gets, puts, deletes and renewals in one request. A batch is not atomic.
 //!
-//! The operations run with bounded concurrency under one deadline, and the batch counts as one operation in flight. Each
-//! operation has its own status; the batch fails as a whole only if its body cannot be parsed.
+//! The operations run under one deadline, and the batch counts as one operation in flight. Gets, puts and deletes run
+//! all at once, so that they share their messages to the replicas. Renewals, and operations that the node hands back,
+//! follow a few at a time. Each operation has its own status; the batch fails as a whole only if its body is invalid.
 
 mod named;
 mod renew;
@@ -12,7 +13,7 @@ use std::num::NonZeroU32;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{future, stream};
 use http::StatusCode;
 use http::request::Parts;
 
@@ -31,12 +32,14 @@ use crate::api::session::Session;
 use crate::api::tokens::Role;
 use crate::api::types::{BatchOperation, BatchRequest, BatchResponse, BatchResult};
 use crate::metrics::Operation;
-use crate::node::operation::{Options, PutValue, Wrote};
+use crate::node::operation::{BatchItem, BatchOutcome, Got, Options, PutValue, Wrote};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
 /// A body is in memory as it came, parsed, and decoded.
 const BODY_COPIES: usize = 3;
+/// Memory of an operation in flight besides its value: its state machine, its requests and its result.
+const OPERATION_BYTES: usize = 4096;
 
 /// POST of a batch; role read if it only gets, else write.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data),
@@ -70,12 +73,7 @@ pub(super) async fn batch<S: NodeService>(
         api.shared.access.require(Role::Write, &parts.headers)?;
     }
     let prefix = audit::deleted_prefix(parts, &request.operations)?;
-    let is_named = request.operations.iter().any(|operation| {
-        matches!(
-            operation,
-            BatchOperation::Put { operation: Some(_), .. } | BatchOperation::Delete { operation: Some(_), .. }
-        )
-    });
+    let is_named = request.operations.iter().any(has_name);
     let shed = |refused| conditional::shed(is_named, refused);
     shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(shed)?;
     // Afterwards its answer has to be given, however long: it tells what was written.
@@ -83,12 +81,18 @@ pub(super) async fn batch<S: NodeService>(
         return Err(shed(shared.unread()));
     }
     let now = clock::monotonic_now();
-    let bytes = body_bytes + answer_bytes(&request.operations, shared.limits.max_value_bytes);
+    let bytes = body_bytes
+        + OPERATION_BYTES * request.operations.len()
+        + answer_bytes(&request.operations, shared.limits.max_value_bytes);
     shared.reserve(&mut ticket, bytes, query.admitted_by(now)).await.map_err(shed)?;
     shared.start(&mut ticket, Work::Bulk, now, query.admitted_by(now)).await.map_err(shed)?;
     let options = kv::options_of(&query, now);
-    let results: Vec<BatchResult> = stream::iter(request.operations)
-        .map(|operation| run(api, operation, options))
+    let stages = run_together(api, request.operations, options, &mut ticket).await;
+    let results: Vec<BatchResult> = stream::iter(stages)
+        .map(|stage| match stage {
+            Stage::Done(result) => future::Either::Left(std::future::ready(result)),
+            Stage::Waiting(operation) => future::Either::Right(Box::pin(run(api, operation, options))),
+        })
         .buffered(BATCH_CONCURRENCY)
         .scan(0, |value_bytes, result| std::future::ready(Some(cut(value_bytes, result))))
         .collect()
@@ -97,6 +101,107 @@ pub(super) async fn batch<S: NodeService>(
         audit::describe_deletes(parts, &prefix, &results);
     }
     Ok(session.outbox.report(json(StatusCode::OK, &BatchResponse { results }), ticket))
+}
+
+/// Where an operation of a batch stands.
+enum Stage {
+    Waiting(BatchOperation),
+    Done(BatchResult),
+}
+
+/// Runs the operations that need little memory, all at once.
+async fn run_together<S: NodeService>(
+    api: &Api<S>,
+    operations: Vec<BatchOperation>,
+    options: Options,
+    ticket: &mut Ticket,
+) -> Vec<Stage> {
+    // A small batch does not queue behind large ones.
+    let permits = u32::try_from(operations.len()).ok().filter(|_| operations.len() > BATCH_CONCURRENCY);
+    let _room = match permits {
+        None => None,
+        Some(permits) => match clock::until(options.deadline, api.shared.batched.acquire_many(permits)).await {
+            None => return operations.into_iter().map(|operation| Stage::Done(shed(api, operation))).collect(),
+            room => room,
+        },
+    };
+    let (mut items, mut shared, mut conditional, mut stages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (index, operation) in operations.into_iter().enumerate() {
+        if is_conditional(&operation) {
+            conditional.push(async move { (index, Stage::Done(Box::pin(run(api, operation, options)).await)) });
+        } else if let Some(item) = item_of(api, &operation, ticket) {
+            items.push(item);
+            shared.push((index, operation));
+        } else {
+            stages.push((index, Stage::Waiting(operation)));
+        }
+    }
+    let (outcomes, changed) = future::join(api.node.batch(items, options), future::join_all(conditional)).await;
+    stages.extend(changed);
+    stages.extend(shared.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
+        Some(outcome) => (index, Stage::Done(result_of(api, operation, outcome))),
+        None => (index, Stage::Waiting(operation)),
+    }));
+    stages.sort_unstable_by_key(|(index, _)| *index);
+    stages.into_iter().map(|(_, stage)| stage).collect()
+}
+
+/// Whether it is a put or a delete with a condition or an idempotency key.
+fn is_conditional(operation: &BatchOperation) -> bool {
+    match operation {
+        BatchOperation::Put { if_match, if_none_match, operation, .. } => {
+            if_match.is_some() || if_none_match.is_some() || operation.is_some()
+        }
+        BatchOperation::Delete { if_match, operation, .. } => if_match.is_some() || operation.is_some(),
+        BatchOperation::Get { .. } | BatchOperation::Renew { .. } => false,
+    }
+}
+
+/// An operation without a condition as the node takes it; `None` for a renewal, or if it is invalid.
+fn item_of<S: NodeService>(api: &Api<S>, operation: &BatchOperation, ticket: &mut Ticket) -> Option<BatchItem> {
+    Some(match operation {
+        BatchOperation::Get { key } => BatchItem::Get(kv::parse_key(key).ok()?),
+        BatchOperation::Delete { key, .. } => BatchItem::Write(kv::parse_key(key).ok()?, None),
+        BatchOperation::Put { key, value, content_type, content_encoding, ttl, .. } => {
+            let kind = (content_type.as_deref(), content_encoding.as_deref());
+            let (key, value) = (kv::parse_key(key).ok()?, value_of(api, value, kind, ttl.as_deref()).ok()?);
+            let bytes = body::tie(value.bytes, ticket, &api.shared.bodies);
+            BatchItem::Write(key, Some(PutValue { bytes, ..value }))
+        }
+        BatchOperation::Renew { .. } => return None,
+    })
+}
+
+fn key_and_kind(operation: BatchOperation) -> (String, Operation) {
+    match operation {
+        BatchOperation::Get { key } => (key, Operation::Get),
+        BatchOperation::Delete { key, .. } => (key, Operation::Delete),
+        BatchOperation::Put { key, .. } | BatchOperation::Renew { key, .. } => (key, Operation::Put),
+    }
+}
+
+fn result_of<S: NodeService>(api: &Api<S>, operation: BatchOperation, outcome: BatchOutcome) -> BatchResult {
+    let (key, kind) = key_and_kind(operation);
+    let result = match outcome {
+        BatchOutcome::Got(got) => found(got),
+        BatchOutcome::Wrote(wrote) => Ok(stored(&wrote, matches!(kind, Operation::Put))),
+        BatchOutcome::Failed(failed) => Err(outcome::failed_as(api, kind, &failed)),
+    };
+    conclude(api, key, matches!(kind, Operation::Get), result)
+}
+
+/// The result of an operation whose batch found no room before its deadline.
+fn shed<S: NodeService>(api: &Api<S>, operation: BatchOperation) -> BatchResult {
+    let refused = conditional::shed(has_name(&operation), Refused::overloaded("operations"));
+    let (key, kind) = key_and_kind(operation);
+    conclude(api, key, matches!(kind, Operation::Get), Err(refused))
+}
+
+fn has_name(operation: &BatchOperation) -> bool {
+    matches!(
+        operation,
+        BatchOperation::Put { operation: Some(_), .. } | BatchOperation::Delete { operation: Some(_), .. }
+    )
 }
 
 /// The memory that the values which these operations read may take.
@@ -142,6 +247,16 @@ async fn run<S: NodeService>(api: &Api<S>, operation: BatchOperation, options: O
             (key, result)
         }
     };
+    conclude(api, key, is_read, result)
+}
+
+/// Counts an operation, and gives its result the key.
+fn conclude<S: NodeService>(
+    api: &Api<S>,
+    key: String,
+    is_read: bool,
+    result: Result<BatchResult, Refused>,
+) -> BatchResult {
     let has_failed = result.as_ref().is_err_and(|refused| refused.kind().status.is_server_error());
     api.shared.metrics.batched(is_read, has_failed);
     match result {
@@ -152,7 +267,10 @@ async fn run<S: NodeService>(api: &Api<S>, operation: BatchOperation, options: O
 
 async fn get<S: NodeService>(api: &Api<S>, key: &str, options: Options) -> Result<BatchResult, Refused> {
     let got = api.node.get(kv::parse_key(key)?, options).await;
-    let got = got.map_err(|failed| outcome::failed_as(api, Operation::Get, &failed))?;
+    found(got.map_err(|failed| outcome::failed_as(api, Operation::Get, &failed))?)
+}
+
+fn found(got: Got) -> Result<BatchResult, Refused> {
     let Some((stamp, value)) = got.value else {
         return Err(
             Refused::new(KEY_ABSENT, "it was never written, was deleted or has expired").with_epoch(got.epoch.0)
@@ -204,7 +322,11 @@ async fn write<S: NodeService>(
             wrote.map_err(|failed| outcome::failed_as(api, Operation::Delete, &failed))?
         }
     };
-    Ok(written(&wrote, if is_put && !wrote.replaced { StatusCode::CREATED } else { StatusCode::NO_CONTENT }))
+    Ok(stored(&wrote, is_put))
+}
+
+fn stored(wrote: &Wrote, is_put: bool) -> BatchResult {
+    written(wrote, if is_put && !wrote.replaced { StatusCode::CREATED } else { StatusCode::NO_CONTENT })
 }
 
 fn written(wrote: &Wrote, status: StatusCode) -> BatchResult {

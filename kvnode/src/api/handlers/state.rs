@@ -15,7 +15,7 @@ use super::audit::AuditLog;
 use super::auth::Access;
 use super::slow::SlowLog;
 use crate::admission::{Account, Capacity, Connections, Refusal, Ticket, Work};
-use crate::api::limits::{Gate, Limits, REQUEST_BYTES};
+use crate::api::limits::{Gate, Limits, MAX_BATCHED_OPERATIONS, REQUEST_BYTES};
 use crate::api::outbox::Outbox;
 use crate::api::problem::{RATE_LIMITED, Refused};
 use crate::api::session::Session;
@@ -45,6 +45,8 @@ pub(in crate::api) struct Shared {
     pub(in crate::api) bodies: Gate,
     /// Bytes of answers that clients have not taken yet.
     pub(in crate::api) answers: Gate,
+    /// One permit for each operation of a large batch in flight.
+    pub(super) batched: tokio::sync::Semaphore,
     pub(super) slow: SlowLog,
     pub(super) audit: AuditLog,
     /// Drawn at start, so that request names of two runs differ.
@@ -67,6 +69,7 @@ impl<S: NodeService> Api<S> {
             requests: Gate::new(usize::MAX),
             bodies: Gate::new(usize::MAX),
             answers: Gate::new(usize::MAX),
+            batched: tokio::sync::Semaphore::new(MAX_BATCHED_OPERATIONS),
             audit: AuditLog::default(),
             slow: SlowLog::new(limits.slow_request),
             limits,

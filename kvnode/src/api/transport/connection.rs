@@ -114,15 +114,15 @@ async fn run<S: NodeService>(
         () = session.connection.evicted() => return Err(EVICTED.into()),
     };
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-    let visit = Visit { api, session, activity: Arc::default(), tasks: tasks.clone(), came_late, is_h2 };
+    let visit = Arc::new(Visit { api, session, activity: Arc::default(), tasks: tasks.clone(), came_late, is_h2 });
     let stream = Observed::new(stream, Arc::clone(&visit.activity), !is_h2);
     if is_h2 {
         let ending = Notify::new();
-        let answer = |request| visit.clone().answer(request, visit.begin());
+        let answer = |request| Arc::clone(&visit).answer(request, visit.begin());
         let connection = Box::pin(http2::serve(stream, &ending, tasks, answer));
         supervise(connection, |_| ending.notify_one(), &visit, &limits, tasks).await
     } else {
-        let connection = http1().serve_connection(TokioIo::new(Explained::new(stream)), visit.clone());
+        let connection = http1().serve_connection(TokioIo::new(Explained::new(stream)), Http1(Arc::clone(&visit)));
         supervise(connection, conn::http1::Connection::graceful_shutdown, &visit, &limits, tasks).await
     }
 }
@@ -190,7 +190,6 @@ where
 }
 
 /// One connection of a client: calls the API for each request of it, and says when it is over.
-#[derive(Clone)]
 struct Visit<S> {
     api: Api<S>,
     session: Arc<Session>,
@@ -216,7 +215,7 @@ impl<S: NodeService> Visit<S> {
         Busy::begin(&self.activity)
     }
 
-    async fn answer<B>(self, request: Request<B>, busy: Busy) -> Answer
+    async fn answer<B>(self: Arc<Self>, request: Request<B>, busy: Busy) -> Answer
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Display,
@@ -266,12 +265,15 @@ impl<S: NodeService> Visit<S> {
     }
 }
 
-impl<S: NodeService> Service<Request<Incoming>> for Visit<S> {
+/// A visit as hyper calls it.
+struct Http1<S>(Arc<Visit<S>>);
+
+impl<S: NodeService> Service<Request<Incoming>> for Http1<S> {
     type Response = Response<Outgoing>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
-        Box::pin(self.clone().answer(request, self.begin()).map(|answer| Ok(Outgoing::of(answer))))
+        Box::pin(Arc::clone(&self.0).answer(request, self.0.begin()).map(|answer| Ok(Outgoing::of(answer))))
     }
 }

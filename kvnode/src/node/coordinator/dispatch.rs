@@ -7,15 +7,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::Either;
 use protocol::id::EpochNumber;
 use protocol::key::Key;
 use protocol::record::Record;
 use protocol::register::Refusal;
 
+use super::flight::Target;
+use super::route::Route;
 use super::state::Coordinator;
 use super::{conditional, expired, forward, listing, request, write};
 use crate::node::operation::{Changed, ConditionalWrite, Failed, Got, ListQuery, Listed, Options, PutValue, Wrote};
-use crate::peer::{FailureKind, ForwardReply, Operation, OperationFailure, PeerReply};
+use crate::peer::{FailureKind, ForwardReply, Operation, OperationFailure, PeerReply, Responder};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -33,7 +36,7 @@ pub(in crate::node) async fn get(coordinator: &Arc<Coordinator>, key: Key, optio
         if !worth_repeating(coordinator, &result, began, options) {
             return result.map(|(epoch, record)| request::got(coordinator, epoch, record));
         }
-        clock::sleep(PAUSE).await;
+        Box::pin(clock::sleep(PAUSE)).await;
     }
 }
 
@@ -46,7 +49,7 @@ pub(in crate::node) async fn list(coordinator: &Arc<Coordinator>, query: ListQue
         if !worth_repeating(coordinator, &result, began, options) {
             return result;
         }
-        clock::sleep(PAUSE).await;
+        Box::pin(clock::sleep(PAUSE)).await;
     }
 }
 
@@ -60,11 +63,11 @@ pub(in crate::node) async fn put(
     let intent = value.map(|value| write::intent_of(coordinator, value)).transpose()?;
     let began = clock::monotonic_now();
     loop {
-        let result = write_once(coordinator, key.clone(), intent.clone(), options).await;
+        let result = write_once(coordinator, coordinator.route(&key)?, key.clone(), intent.clone(), options).await;
         if !worth_repeating(coordinator, &result, began, options) {
             return result;
         }
-        clock::sleep(PAUSE).await;
+        Box::pin(clock::sleep(PAUSE)).await;
     }
 }
 
@@ -99,12 +102,31 @@ async fn attempt_write_if(
         if !worth_repeating(coordinator, &result, began, options) {
             return result;
         }
-        clock::sleep(PAUSE).await;
+        Box::pin(clock::sleep(PAUSE)).await;
     }
 }
 
 /// One attempt to read a key's record, which may be a tombstone or expired.
 pub(in crate::node) async fn read_once(
+    coordinator: &Arc<Coordinator>,
+    key: Key,
+    options: Options,
+) -> Result<(EpochNumber, Option<Record>), Failed> {
+    let (epoch, reading) = {
+        let route = coordinator.route(&key)?;
+        (route.epoch_number(), route.includes_self().then(|| request::read(coordinator, route, key.clone(), options)))
+    };
+    if let Some(reading) = reading {
+        let (record, version) = reading.await?;
+        if !request::needs_settling(coordinator, version, options) {
+            return Ok((epoch, record));
+        }
+    }
+    // Boxed, so that the future of an ordinary read stays small.
+    Box::pin(read_expired_or_forward(coordinator, key, options)).await
+}
+
+async fn read_expired_or_forward(
     coordinator: &Arc<Coordinator>,
     key: Key,
     options: Options,
@@ -119,17 +141,18 @@ pub(in crate::node) async fn read_once(
     Ok((epoch, record))
 }
 
-async fn write_once(
+fn write_once(
     coordinator: &Arc<Coordinator>,
+    route: Route,
     key: Key,
     intent: write::Intent,
     options: Options,
-) -> Result<Wrote, Failed> {
-    let route = coordinator.route(&key)?;
+) -> impl Future<Output = Result<Wrote, Failed>> {
     if route.includes_self() {
-        write::write(coordinator, route, key, write::Writing::New(intent), options).await
+        Either::Left(write::write(coordinator, route, key, write::Writing::New(intent), options))
     } else {
-        forward::write(coordinator, &route, key, intent, options).await
+        // Boxed, so that the future of an ordinary write stays small.
+        Either::Right(Box::pin(async move { forward::write(coordinator, &route, key, intent, options).await }))
     }
 }
 
@@ -144,45 +167,44 @@ fn worth_repeating<T>(coordinator: &Coordinator, result: &Result<T, Failed>, beg
 }
 
 /// Carries out an operation that another node forwarded.
-pub(in crate::node) async fn accept(
+pub(in crate::node) fn accept(
     coordinator: &Arc<Coordinator>,
     epoch: EpochNumber,
     operation: Operation,
     deadline: Instant,
-) -> PeerReply {
+    respond: Responder,
+) {
     let key = match &operation {
         Operation::Get { key, .. } | Operation::Write { key, .. } | Operation::Change { key, .. } => key.clone(),
     };
     let route = match coordinator.route(&key) {
         Ok(route) if route.epoch_number() == epoch && route.includes_self() => route,
         Ok(route) if route.epoch_number() != epoch => {
-            return PeerReply::Refused(Refusal::WrongEpoch { current: route.epoch_number() });
+            return respond(PeerReply::Refused(Refusal::WrongEpoch { current: route.epoch_number() }));
         }
         _ => {
             let failure =
                 OperationFailure { kind: FailureKind::NotReplica, may_be_applied: false, required: 1, received: 0 };
-            return PeerReply::Forward(ForwardReply::Failed(failure));
+            return respond(PeerReply::Forward(ForwardReply::Failed(failure)));
         }
     };
-    PeerReply::Forward(match operation {
-        Operation::Get { consistency, .. } => {
-            let options = Options { consistency, deadline };
-            match expired::read(coordinator, route, key, options).await {
-                Ok(record) => ForwardReply::Got(record),
-                Err(failed) => ForwardReply::Failed(failed.failure),
-            }
-        }
+    let (respond, owned) = (move |reply| respond(PeerReply::Forward(reply)), Arc::clone(coordinator));
+    let failed = |failed: Failed| ForwardReply::Failed(failed.failure);
+    match operation {
+        Operation::Get { consistency, .. } => coordinator.tasks.spawn_to_end("forwarded", async move {
+            let read = expired::read(&owned, route, key, Options { consistency, deadline }).await;
+            respond(read.map_or_else(failed, ForwardReply::Got));
+        }),
         Operation::Write { consistency, value, .. } => {
-            let options = Options { consistency, deadline };
-            match write::write(coordinator, route, key, write::Writing::New(value), options).await {
-                Ok(wrote) => ForwardReply::Wrote { stamp: wrote.stamp, replaced: wrote.replaced, acked: wrote.acked },
-                Err(failed) => ForwardReply::Failed(failed.failure),
-            }
+            let target = Target::new(coordinator, route, key, Options { consistency, deadline });
+            let wrote = |Wrote { stamp, replaced, acked, .. }| ForwardReply::Wrote { stamp, replaced, acked };
+            let answer = move |result: Result<Wrote, Failed>| respond(result.map_or_else(failed, wrote));
+            write::write_then(target, write::Writing::New(value), answer);
         }
-        Operation::Change { consistency, change, .. } => {
-            conditional::accept(coordinator, route, key, change, Options { consistency, deadline }).await
-        }
-    })
+        Operation::Change { consistency, change, .. } => coordinator.tasks.spawn_to_end("forwarded", async move {
+            respond(conditional::accept(&owned, route, key, change, Options { consistency, deadline }).await);
+        }),
+    }
 }
 
 #[cfg(test)]

@@ -1,21 +1,26 @@
 //! Coordinates client operations: finds the replicas of a key and runs a quorum protocol against them.
 //!
 //! Reading order: `dispatch` (the entry points), `state`, `route` and `routing` (which replicas, in which order),
-//! `request` (the driver and reads), `write`, `conditional`, `forward`, `listing`, `explain`. `failure`, `hedging`,
-//! `inbox` and `key_queue` support them.
+//! `flight` (an operation in flight), `outbox` (its messages), `schedule` (its timers), `request` (reads and votes),
+//! `write`, `batch`, `conditional`, `forward`, `listing`, `explain`. `failure`, `hedging` and `key_queue` support them.
 
+pub(super) mod batch;
 mod conditional;
 pub(super) mod dispatch;
 mod expired;
 pub(super) mod explain;
 mod failure;
+mod flight;
 mod forward;
 mod hedging;
-mod inbox;
 mod key_queue;
 pub(super) mod listing;
+mod outbox;
 mod request;
 mod route;
 mod routing;
+mod schedule;
 pub(super) mod state;
+#[cfg(test)]
+mod tests;
 mod write;

@@ -11,14 +11,17 @@ use parking_lot::{Mutex, RwLock};
 use protocol::id::{NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::register::Refusal;
+use protocol::register::replicas::ReplicaIndex;
 use protocol::ring::epoch::RingEpoch;
 use protocol::stamp::Stamp;
 
 use super::failure::no_ring;
 use super::hedging::{AVOIDED_FOR, Budget};
 use super::key_queue::KeyQueues;
+use super::outbox::Links;
 use super::route::Route;
 use super::routing::Candidate;
+use super::schedule::Schedule;
 use crate::metrics::Metrics;
 use crate::node::membership::members::Members;
 use crate::node::operation::Failed;
@@ -60,6 +63,8 @@ pub(in crate::node) struct Coordinator {
     pub(super) metrics: Metrics,
     pub(super) members: Arc<Members>,
     pub(super) replica: Arc<Replica>,
+    pub(super) links: Arc<Links>,
+    pub(super) schedule: Arc<Schedule>,
     pub(super) hedges: Budget,
     pub(super) key_queues: KeyQueues,
     pub(super) settled: Settled,
@@ -71,6 +76,8 @@ pub(in crate::node) struct Coordinator {
 
 impl Coordinator {
     pub(in crate::node) fn new(parts: &Parts, members: &Arc<Members>, replica: &Arc<Replica>) -> Self {
+        let peers = parts.peers.clone();
+        let links = Arc::new(Links { id: parts.id, peers, members: Arc::clone(members), replica: Arc::clone(replica) });
         Self {
             id: parts.id,
             storage: parts.storage.clone(),
@@ -79,6 +86,8 @@ impl Coordinator {
             metrics: parts.metrics.clone(),
             members: Arc::clone(members),
             replica: Arc::clone(replica),
+            schedule: Arc::new(Schedule::new(Arc::clone(&links), parts.tasks.clone())),
+            links,
             hedges: Budget::default(),
             key_queues: KeyQueues::default(),
             settled: Settled::default(),
@@ -92,6 +101,12 @@ impl Coordinator {
         if matches!(refusal, Refusal::WrongEpoch { .. }) {
             *self.epochs_differed.lock() = Some(clock::monotonic_now());
         }
+    }
+
+    /// Whether a message to this replica would leave this node now.
+    pub(super) fn can_send_to(&self, route: &Route, replica: ReplicaIndex) -> bool {
+        let node = route.node(replica);
+        route.is_self(replica) || (self.members.is_usable(node) && self.peers.is_connected(node))
     }
 
     /// Whether new work should go to this peer rather than to another.

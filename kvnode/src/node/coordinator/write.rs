@@ -1,20 +1,22 @@
 //! Coordinates a write, and stores hints for the replicas that missed it.
 //!
-//! The write runs in its own task, so it completes even if the client disconnects. If the ring changes during the
-//! write, the same record is sent again under the new epoch.
+//! The write is a `flight`, so it completes even if the client disconnects. If the ring changes during the write, the
+//! same record is sent again under the new epoch.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol::key::Key;
 use protocol::record::{Content, Record, Value};
-use protocol::register::Refusal;
-use protocol::register::put::{self, Put};
-use protocol::register::replicas::{Failure, Kind};
+use protocol::register::put::{Progress, Put};
+use protocol::register::replicas::{Ask, Event, Failure, Kind};
+use protocol::register::{Refusal, Request};
 use tokio::sync::oneshot;
 
 use super::failure;
-use super::request::{Driver, Load, failed};
+use super::flight::{self, Machine, Next, Sends, Target};
+use super::outbox::{Outbox, Sharing};
+use super::request::{Load, failed, request_for};
 use super::route::Route;
 use super::state::Coordinator;
 use crate::node::membership::clocks;
@@ -23,6 +25,11 @@ use crate::node::replica::fence;
 use crate::peer::{FailureKind, OperationFailure};
 use crate::runtime::clock;
 use crate::storage::Origin;
+
+/// How long a write is repeated that a replica refused because it is being rebuilt.
+const REBUILT_WITHIN: Duration = Duration::from_secs(1);
+/// Between two tries.
+const AFTER_REFUSAL: Duration = Duration::from_millis(10);
 
 /// What to write: a value with an absolute expiry, or a tombstone.
 pub(super) type Intent = Option<Value>;
@@ -51,97 +58,177 @@ pub(super) enum Writing {
     Chosen(Record),
 }
 
-/// Writes a key as coordinator; this node must be one of its replicas.
-pub(super) async fn write(
+/// Writes a key as coordinator. The write starts at once, and the future only waits for its result.
+pub(super) fn write(
     coordinator: &Arc<Coordinator>,
     route: Route,
     key: Key,
     writing: Writing,
     options: Options,
-) -> Result<Wrote, Failed> {
-    let (answer, answered) = oneshot::channel();
-    let failed_route = route.clone();
-    let driver = Driver::new(Arc::clone(coordinator), route, key, options, Origin::Client);
-    coordinator.tasks.spawn_to_end("write", drive_write(driver, writing, answer));
-    answered.await.unwrap_or_else(|_| {
-        // The task ended without an answer: only when the process is going down.
-        Err(failed(&failed_route, Failure { kind: Kind::Deadline, may_be_applied: true, required: 0, received: 0 }))
-    })
+) -> impl Future<Output = Result<Wrote, Failed>> + use<> {
+    // The channel closes without a result only when the process is going down.
+    let ((answer, answered), unknown) = (oneshot::channel(), failure::too_late(&route, true));
+    write_then(Target::new(coordinator, route, key, options), writing, move |result| drop(answer.send(result)));
+    async move { answered.await.unwrap_or(Err(unknown)) }
 }
 
-/// How a client's write stands.
-struct Standing {
+/// Takes the result of a write, on any thread. It must not block.
+pub(super) trait Answer: FnOnce(Result<Wrote, Failed>) + Send + 'static {}
+
+impl<F: FnOnce(Result<Wrote, Failed>) + Send + 'static> Answer for F {}
+
+/// Starts a write that shares its messages with the others of this turn of the event loop.
+pub(super) fn write_then(target: Target, writing: Writing, answer: impl Answer) {
+    let (schedule, mut outbox) = (Arc::clone(&target.coordinator.schedule), Outbox::new());
+    start(target, writing, answer, &mut outbox);
+    schedule.defer(outbox);
+}
+
+/// Starts a write, and leaves its first requests in the outbox.
+pub(super) fn start(target: Target, writing: Writing, answer: impl Answer, outbox: &mut Outbox) {
+    let (asked, zones, consistency) = (target.route.asked(), target.route.zones(), target.options.consistency);
+    let mut sends = Sends::new();
+    let (machine, progress, content) = match writing {
+        Writing::New(intent) => {
+            let (machine, progress) = Put::start(asked, zones, consistency, &mut sends);
+            (machine, progress, Some(intent.map_or(Content::Tombstone, Content::Value)))
+        }
+        Writing::Chosen(record) => {
+            let mut machine = Put::of_chosen(asked, zones, consistency);
+            let progress = send_record(&mut machine, record, &target, &mut sends);
+            (machine, progress, None)
+        }
+    };
+    let (is_chosen, answer) = (content.is_none(), Some(answer));
+    let writer = Writer { machine, content, answer, is_chosen, replaced: false, sent_before: false, overtaken: None };
+    writer.launch(progress, target, sends, outbox);
+}
+
+fn send_record(machine: &mut Put, record: Record, target: &Target, sends: &mut Sends) -> Progress {
+    machine.write(record, |replica| target.coordinator.can_send_to(&target.route, replica), sends)
+}
+
+struct Writer<A> {
+    machine: Put,
     /// Until it has its stamp.
     content: Option<Content>,
     /// Until the client has its answer.
-    answer: Option<oneshot::Sender<Result<Wrote, Failed>>>,
+    answer: Option<A>,
+    /// A vote chose the record, under this epoch only: another one may have chosen otherwise.
+    is_chosen: bool,
     replaced: bool,
     /// It was sent under an earlier epoch too.
     sent_before: bool,
-    /// A vote chose the record, under this epoch only: another one may have chosen otherwise.
-    is_chosen: bool,
+    /// The refusal because of which it waits for the next epoch. If it is set at the end, the write starts again.
+    overtaken: Option<Failure>,
 }
 
-async fn drive_write(mut driver: Driver, writing: Writing, answer: oneshot::Sender<Result<Wrote, Failed>>) {
-    let is_chosen = matches!(writing, Writing::Chosen(_));
-    let (mut machine, mut progress, content) = begin_write(&mut driver, writing);
-    let mut standing = Standing { content, answer: Some(answer), replaced: false, sent_before: false, is_chosen };
-    while let Some(record) = settle(&mut driver, &mut machine, progress, &mut standing).await {
-        // The ring changed in the middle: the same record again, and only acknowledgements of the new epoch count.
-        let Ok(route) = driver.coordinator.route(&driver.key) else { return };
-        if route.epoch.floor().has_passed(record.stamp) {
-            // What was deleted after it may be forgotten by now, and must not come back.
-            return reply(&mut standing.answer, Err(failure::too_late(&route, true)));
-        }
-        driver = driver.under(route);
-        standing.sent_before = true;
-        machine = Put::of_chosen(driver.route.asked(), driver.route.zones(), driver.options.consistency);
-        progress = driver.write(&mut machine, record);
+impl<A: Answer> Writer<A> {
+    fn launch(mut self, progress: Progress, target: Target, mut sends: Sends, outbox: &mut Outbox) {
+        self.advance(progress, &target, &mut sends);
+        flight::start(target, self, sends, Sharing::Allowed, outbox);
     }
-    // Nobody may have a chosen record yet when the ring changes, and a vote in the next epoch may then choose another
-    // one. So it is spread only if a replica has it: whoever is rebuilt gets it from there.
-    if !is_chosen || machine.acknowledged().next().is_some() {
-        leave_hints(&driver, &machine);
-    }
-}
 
-/// Drives a write until no reply is awaited any more; or gives the record back if the client has no answer yet and the
-/// ring changed.
-async fn settle(
-    driver: &mut Driver,
-    machine: &mut Put,
-    mut progress: put::Progress,
-    standing: &mut Standing,
-) -> Option<Record> {
-    loop {
-        if let put::Progress::NeedStamp { highest } = progress {
-            standing.replaced = clocks::is_live(&driver.coordinator.members, highest);
-            if let Some(content) = standing.content.take() {
-                let floor = driver.route.epoch.floor().below_new();
-                let stamp = driver.coordinator.replica.issue_stamp(highest.stamp.max(floor));
-                progress = driver.write(machine, Record { stamp, content });
+    fn advance(&mut self, mut progress: Progress, target: &Target, sends: &mut Sends) -> Next {
+        if let Progress::NeedStamp { highest } = progress {
+            self.replaced = clocks::is_live(&target.coordinator.members, highest);
+            if let Some(content) = self.content.take() {
+                let floor = target.route.epoch.floor().below_new();
+                let stamp = target.coordinator.replica.issue_stamp(highest.stamp.max(floor));
+                progress = send_record(&mut self.machine, Record { stamp, content }, target, sends);
             }
         }
         match progress {
-            put::Progress::Pending | put::Progress::NeedStamp { .. } => {}
-            put::Progress::Done => reply(&mut standing.answer, Ok(receipt(driver, machine, standing.replaced))),
-            put::Progress::Failed(failure) => {
-                let unanswered = machine.record().filter(|_| standing.answer.is_some() && !standing.is_chosen);
-                if let Some(record) = unanswered.cloned().filter(|_| is_overtaken(failure))
-                    && driver.ring_has_moved_on(failure).await
-                {
-                    return Some(record);
-                }
-                let may_be_applied = failure.may_be_applied || standing.sent_before;
-                reply(&mut standing.answer, Err(driver.failed(Failure { may_be_applied, ..failure })));
+            Progress::Pending | Progress::NeedStamp { .. } => {}
+            Progress::Done => self.reply(Ok(receipt(&target.route, &self.machine, self.replaced))),
+            Progress::Failed(failure)
+                if is_overtaken(failure) && self.machine.record().is_some() && !self.is_chosen =>
+            {
+                self.overtaken = Some(failure);
+                return Next::WakeAt(clock::monotonic_now() + AFTER_REFUSAL);
             }
+            Progress::Failed(failure) => self.fail(failure, &target.route),
         }
-        driver.dispatch(Load::Record(machine.record()));
-        if machine.is_settled() {
-            return None;
+        self.next()
+    }
+
+    fn next(&self) -> Next {
+        if self.machine.is_settled() && self.overtaken.is_none() { Next::Finish } else { Next::Event }
+    }
+
+    /// Responds, once; the client may be gone.
+    fn reply(&mut self, result: Result<Wrote, Failed>) {
+        if let Some(answer) = self.answer.take() {
+            answer(result);
         }
-        let event = driver.next().await;
-        progress = machine.on_event(event, &mut driver.sends);
+    }
+
+    fn fail(&mut self, failure: Failure, route: &Route) {
+        self.overtaken = None;
+        let may_be_applied = failure.may_be_applied || self.sent_before;
+        self.reply(Err(failed(route, Failure { may_be_applied, ..failure })));
+    }
+
+    /// Sends the same record under the current epoch. Only acknowledgements of that epoch count.
+    fn restart(mut self, record: Record, before: &Target, outbox: &mut Outbox) {
+        let route = before.coordinator.route(&before.key).ok();
+        // What was deleted after a record below the floor may be forgotten by now, and must not come back.
+        let Some(route) = route.filter(|route| !route.epoch.floor().has_passed(record.stamp)) else {
+            return self.reply(Err(failure::too_late(&before.route, true)));
+        };
+        let target = Target::new(&before.coordinator, route, before.key.clone(), before.options);
+        let (target, mut sends) = (Target { started_at: before.started_at, ..target }, Sends::new());
+        self.machine = Put::of_chosen(target.route.asked(), target.route.zones(), target.options.consistency);
+        (self.sent_before, self.overtaken) = (true, None);
+        let progress = send_record(&mut self.machine, record, &target, &mut sends);
+        self.launch(progress, target, sends, outbox);
+    }
+}
+
+impl<A: Answer> Machine for Writer<A> {
+    const ORIGIN: Origin = Origin::Client;
+
+    fn on_event(&mut self, event: Event, target: &Target, sends: &mut Sends) -> Next {
+        if let Some(failure) = self.overtaken.filter(|_| matches!(event, Event::Deadline)) {
+            self.fail(failure, &target.route);
+        }
+        let progress = self.machine.on_event(event, sends);
+        self.advance(progress, target, sends)
+    }
+
+    /// Waits until this node has the epoch by which it was refused, and the others had a moment to follow theirs.
+    fn on_wake(&mut self, now: Instant, target: &Target) -> Next {
+        let Some(failure) = self.overtaken else { return self.next() };
+        match failure.kind {
+            Kind::Refused(Refusal::WrongEpoch { current }) if target.coordinator.replica.epoch_number() < current => {
+                Next::WakeAt(now + AFTER_REFUSAL)
+            }
+            Kind::Refused(Refusal::Rebuilding) if now >= target.started_at + REBUILT_WITHIN => {
+                self.fail(failure, &target.route);
+                self.next()
+            }
+            _ => Next::Finish,
+        }
+    }
+
+    fn request(&self, ask: Ask, target: &Target) -> Request {
+        request_for(ask, &target.route, &target.key, Load::Record(self.machine.record()))
+    }
+
+    /// The record goes to all replicas.
+    fn may_hedge(&self) -> bool {
+        self.content.is_some()
+    }
+
+    fn finish(self, target: &Target, outbox: &mut Outbox) {
+        if let Some(record) = self.overtaken.and(self.machine.record()).cloned() {
+            return self.restart(record, target, outbox);
+        }
+        // Nobody may have a chosen record yet when the ring changes, and a vote in the next epoch may then choose
+        // another one. So it is spread only if a replica has it: a rebuilt node gets it from there.
+        if !self.is_chosen || self.machine.acknowledged().next().is_some() {
+            leave_hints(target, &self.machine);
+        }
     }
 }
 
@@ -150,48 +237,25 @@ fn is_overtaken(failure: Failure) -> bool {
     matches!(failure.kind, Kind::Refused(Refusal::WrongEpoch { .. } | Refusal::Rebuilding))
 }
 
-fn begin_write(driver: &mut Driver, writing: Writing) -> (Put, put::Progress, Option<Content>) {
-    let (asked, zones) = (driver.route.asked(), driver.route.zones());
-    match writing {
-        Writing::New(intent) => {
-            let (machine, progress) = Put::start(asked, zones, driver.options.consistency, &mut driver.sends);
-            (machine, progress, Some(intent.map_or(Content::Tombstone, Content::Value)))
-        }
-        Writing::Chosen(record) => {
-            let mut machine = Put::of_chosen(asked, zones, driver.options.consistency);
-            let progress = driver.write(&mut machine, record);
-            (machine, progress, None)
-        }
-    }
-}
-
-/// Sends the answer, once; the client may be gone.
-fn reply(answer: &mut Option<oneshot::Sender<Result<Wrote, Failed>>>, result: Result<Wrote, Failed>) {
-    if let Some(answer) = answer.take() {
-        drop(answer.send(result));
-    }
-}
-
-fn receipt(driver: &Driver, machine: &Put, replaced: bool) -> Wrote {
+fn receipt(route: &Route, machine: &Put, replaced: bool) -> Wrote {
     Wrote {
         stamp: machine.record().map(|record| record.stamp).unwrap_or_default(),
         replaced,
-        acked: machine.acknowledged().filter_map(|replica| driver.route.name(replica)).collect(),
-        replicas_total: driver.route.preference().len(),
+        acked: machine.acknowledged().filter_map(|replica| route.name(replica)).collect(),
+        replicas_total: route.preference().len(),
         zones_acked: machine.zones_acknowledged(),
-        epoch: driver.route.epoch_number(),
+        epoch: route.epoch_number(),
     }
 }
 
-/// Sees to it that whoever missed a write gets it.
-fn leave_hints(driver: &Driver, machine: &Put) {
+/// Stores a hint for each replica that missed a write.
+fn leave_hints(Target { coordinator, route, key, .. }: &Target, machine: &Put) {
     let Some(record) = machine.record() else { return };
-    let (coordinator, partition) = (&driver.coordinator, driver.route.partition);
     for replica in machine.missed() {
-        if driver.route.is_self(replica) {
-            fence::catch_up(&coordinator.replica, partition, &driver.key, record);
+        if route.is_self(replica) {
+            fence::catch_up(&coordinator.replica, route.partition, key, record);
         } else {
-            coordinator.storage.add_hint(driver.route.node(replica), partition, &driver.key, record);
+            coordinator.storage.add_hint(route.node(replica), route.partition, key, record);
         }
     }
 }
@@ -204,7 +268,6 @@ mod tests {
     use protocol::id::EpochNumber;
     use protocol::quorum::Consistency;
     use protocol::register::Reply;
-    use protocol::register::replicas::{Ask, Event};
 
     /// A coordinator that adopts the next epoch between its question for stamps and its own write refuses itself, while
     /// the others still take the write. Without the catch-up one of three copies would miss it for good.
@@ -218,24 +281,24 @@ mod tests {
         let options =
             Options { consistency: Consistency::Quorum, deadline: clock::monotonic_now() + Duration::from_secs(9) };
         let route = coordinator.route(&key).expect("a ring");
-        let mut driver = Driver::new(Arc::clone(&coordinator), route.clone(), key.clone(), options, Origin::Client);
+        let (target, mut sends) = (Target::new(&coordinator, route.clone(), key.clone(), options), Sends::new());
         let mut machine = Put::of_chosen(route.asked(), route.zones(), options.consistency);
         let record = Record {
             stamp: coordinator.replica.issue_stamp(protocol::stamp::Stamp::ZERO),
             content: Content::Tombstone,
         };
-        machine.write(record.clone(), |_| true, &mut driver.sends);
+        machine.write(record.clone(), |_| true, &mut sends);
         adopt(&node.ring, next).await.expect("adopted");
 
         let mut progress = Vec::new();
-        for send in std::mem::take(&mut driver.sends) {
+        for send in std::mem::take(&mut sends) {
             let refusal = Refusal::WrongEpoch { current: EpochNumber(2) };
             let reply = if route.is_self(send.to) { Reply::Refused(refusal) } else { Reply::Written };
             let event = Event::Reply { from: send.to, ask: Ask::Write, reply };
-            progress.push(machine.on_event(event, &mut driver.sends));
+            progress.push(machine.on_event(event, &mut sends));
         }
-        assert!(progress.contains(&put::Progress::Done), "two of three have it: {progress:?}");
-        leave_hints(&driver, &machine);
+        assert!(progress.contains(&Progress::Done), "two of three have it: {progress:?}");
+        leave_hints(&target, &machine);
         let merged = async {
             while coordinator.storage.latest_version(route.partition, &key).expect("readable").stamp != record.stamp {
                 clock::sleep(Duration::from_millis(5)).await;

@@ -417,6 +417,8 @@ impl Handler<State> for Caller {
 
     fn tick(&mut self, port: &Port<State>, progress: Progress) -> Result<Duration, End> {
         let Progress { now, received, blocked_since } = progress;
+        // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
+        let sweep = self.shared.ground.until_multiple_of(SWEEP, now);
         let busy = self.end_expired(port, now) || blocked_since.is_some();
         if self.looks && self.looked.is_none_or(|last| now - last >= LOOK) {
             self.ping(port, now);
@@ -427,7 +429,7 @@ impl Handler<State> for Caller {
                 self.ping(port, now);
             }
             let idle = if self.looks { LOOK } else { IDLE_TICK };
-            return Ok(if self.pinged.is_some() { SWEEP } else { idle });
+            return Ok(if self.pinged.is_some() { sweep } else { idle });
         }
         let since = *self.waiting_since.get_or_insert(now);
         let quiet = now - since.max(received);
@@ -437,7 +439,7 @@ impl Handler<State> for Caller {
         if quiet >= self.silence / 2 && self.pinged.is_none() {
             self.ping(port, now);
         }
-        Ok(SWEEP)
+        Ok(sweep)
     }
 
     fn busy_tick(&self) -> Option<Duration> {

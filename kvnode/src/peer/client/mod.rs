@@ -11,7 +11,7 @@ mod lane;
 mod once;
 mod pending;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -130,7 +130,7 @@ pub struct PeerStatistics {
 #[derive(Clone)]
 pub struct PeerPool {
     shared: Arc<Shared>,
-    peers: Arc<ArcSwap<HashMap<NodeId, Peer>>>,
+    peers: Arc<ArcSwap<BTreeMap<NodeId, Peer>>>,
     changing: Arc<Mutex<()>>,
 }
 
@@ -248,7 +248,7 @@ impl PeerPool {
     pub fn set_peers(&self, desired: Vec<PeerAddress>) {
         let _changing = self.changing.lock();
         let before = self.peers.load_full();
-        let mut after = HashMap::with_capacity(desired.len());
+        let mut after = BTreeMap::new();
         for address in desired {
             let id = address.id;
             let kept = before.get(&id).filter(|peer| peer.facts.address == address).cloned();

@@ -40,6 +40,8 @@ pub const CHANGES: u16 = 3;
 pub const DIGESTS: u16 = 3;
 /// The first layout in which nodes report on their own health.
 pub const REPORTS: u16 = 4;
+/// The first layout in which requests to a replica share a message.
+pub const MANY: u16 = 4;
 /// The oldest layout this release still speaks: that of the release before it.
 pub const OLDEST_WIRE_VERSION: u16 = 1;
 

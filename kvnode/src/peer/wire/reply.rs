@@ -17,7 +17,7 @@ use super::record::{
     put_version, record, stamp, version,
 };
 use super::{Malformed, Reader, TooLarge, decode_all};
-use crate::peer::{FailureKind, ForwardReply, OperationFailure, PeerReply};
+use crate::peer::{FailureKind, ForwardReply, MAX_MANY, OperationFailure, PeerReply};
 
 const RECORD: u8 = 1;
 const VERSION: u8 = 2;
@@ -43,6 +43,9 @@ const DIGESTS: u8 = 19;
 const PACE: u8 = 20;
 // From wire version 4 on.
 const REPORT: u8 = 21;
+const MANY: u8 = 32;
+/// In place of a tag inside [`MANY`].
+const LEFT_OUT: u8 = 0;
 
 fn failure_number(kind: FailureKind) -> u8 {
     match kind {
@@ -77,6 +80,7 @@ fn failure_kind(number: u8) -> Option<FailureKind> {
 pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarge> {
     match reply {
         PeerReply::Register(reply) => return put_register(out, reply),
+        PeerReply::Many(replies) => return put_many(out, replies),
         PeerReply::Forward(reply) => return put_forward(out, reply),
         PeerReply::Scanned { items, more } => return put_scanned(out, items, *more),
         PeerReply::Changes(page) => {
@@ -104,16 +108,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
 /// Reads one reply back; refuses bytes after its end.
 pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
     decode_all(body, |reader| match reader.u8("reply tag")? {
-        RECORD => optional_record(reader).map(|record| PeerReply::Register(Reply::Record(record))),
-        VERSION => version(reader).map(|version| PeerReply::Register(Reply::Version(version))),
-        WRITTEN => Ok(PeerReply::Register(Reply::Written)),
-        REGISTER_REFUSED => refusal(reader).map(|refusal| PeerReply::Register(Reply::Refused(refusal))),
-        PROMISED => {
-            let newest = version(reader)?;
-            Ok(PeerReply::Register(Reply::Promised { newest, accepted: accepted(reader)?.map(Box::new) }))
-        }
-        ACCEPTED => Ok(PeerReply::Register(Reply::Accepted)),
-        OUTBID => ballot(reader).map(|promised| PeerReply::Register(Reply::Outbid { promised })),
+        MANY => many(reader),
         FORWARD_NOT_MET => version(reader).map(|version| PeerReply::Forward(ForwardReply::NotMet(version))),
         FORWARD_GOT => optional_record(reader).map(|record| PeerReply::Forward(ForwardReply::Got(record))),
         FORWARD_WROTE => forward_wrote(reader).map(PeerReply::Forward),
@@ -128,8 +123,47 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),
         REFUSED => refusal(reader).map(PeerReply::Refused),
-        _ => Err(Malformed { what: "reply tag" }),
+        tag => register(reader, tag).map(PeerReply::Register),
     })
+}
+
+fn register(reader: &mut Reader, tag: u8) -> Result<Reply, Malformed> {
+    match tag {
+        RECORD => optional_record(reader).map(Reply::Record),
+        VERSION => version(reader).map(Reply::Version),
+        WRITTEN => Ok(Reply::Written),
+        REGISTER_REFUSED => refusal(reader).map(Reply::Refused),
+        PROMISED => Ok(Reply::Promised { newest: version(reader)?, accepted: accepted(reader)?.map(Box::new) }),
+        ACCEPTED => Ok(Reply::Accepted),
+        OUTBID => ballot(reader).map(|promised| Reply::Outbid { promised }),
+        _ => Err(Malformed { what: "reply tag" }),
+    }
+}
+
+fn put_many(out: &mut BytesMut, replies: &[Option<Reply>]) -> Result<(), TooLarge> {
+    let count = u16::try_from(replies.len()).ok().filter(|_| replies.len() <= MAX_MANY);
+    out.put_u8(MANY);
+    out.put_u16(count.ok_or(TooLarge { what: "list of replies" })?);
+    for reply in replies {
+        match reply {
+            Some(reply) => put_register(out, reply)?,
+            None => out.put_u8(LEFT_OUT),
+        }
+    }
+    Ok(())
+}
+
+fn many(reader: &mut Reader) -> Result<PeerReply, Malformed> {
+    let what = "list of replies";
+    let count = usize::from(reader.u16(what)?);
+    if count > MAX_MANY {
+        return Err(Malformed { what });
+    }
+    let reply = |reader: &mut Reader| match reader.u8("reply tag")? {
+        LEFT_OUT => Ok(None),
+        tag => register(reader, tag).map(Some),
+    };
+    reader.items(count, 1, what, reply).map(PeerReply::Many)
 }
 
 fn put_opaque(out: &mut BytesMut, tag: u8, body: &[u8]) {

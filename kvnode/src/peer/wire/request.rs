@@ -14,7 +14,7 @@ use super::digests::{put_roots, roots};
 use super::proposal::{ballot, change, proposal, put_ballot, put_change, put_proposal};
 use super::record::{KEY_BYTES, RECORD_BYTES, key, optional_value, put_key, put_optional_value, put_record, record};
 use super::{Malformed, Reader, TooLarge, decode_all, put_u16_length};
-use crate::peer::{MAX_WRITE_MANY, Operation, PeerRequest, ScanRequest};
+use crate::peer::{MAX_MANY, MAX_WRITE_MANY, Operation, PeerRequest, ScanRequest};
 
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
@@ -39,11 +39,13 @@ const DIGESTS: u8 = 18;
 const PACE: u8 = 19;
 // From wire version 4 on.
 const REPORT: u8 = 20;
+const MANY: u8 = 31;
 
 /// Appends a request. On an error `out` holds a part of it, which the caller cuts off.
 pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
     match request {
         PeerRequest::Register { epoch, request } => put_register(out, *epoch, request),
+        PeerRequest::Many(requests) => put_many(out, requests),
         PeerRequest::Forward { epoch, operation } => put_forward(out, *epoch, operation),
         PeerRequest::ForwardUntil { until, epoch, operation } => {
             out.put_u8(FORWARD_UNTIL);
@@ -90,7 +92,10 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
 /// Reads one request back; refuses bytes after its end.
 pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
     decode_all(body, |reader| match reader.u8("request tag")? {
-        tag @ (READ..=WRITE | PREPARE | ACCEPT) => register(reader, tag),
+        tag @ (READ..=WRITE | PREPARE | ACCEPT) => {
+            register(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })
+        }
+        MANY => many(reader),
         tag @ (FORWARD_GET | FORWARD_WRITE | FORWARD_CHANGE) => {
             forward(reader, tag).map(|(epoch, operation)| PeerRequest::Forward { epoch, operation })
         }
@@ -143,7 +148,7 @@ fn put_register(out: &mut BytesMut, epoch: EpochNumber, request: &Request) -> Re
     Ok(())
 }
 
-fn register(reader: &mut Reader, tag: u8) -> Result<PeerRequest, Malformed> {
+fn register(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, Request), Malformed> {
     let epoch = epoch(reader)?;
     let partition = partition(reader)?;
     let key = key(reader)?;
@@ -153,9 +158,31 @@ fn register(reader: &mut Reader, tag: u8) -> Result<PeerRequest, Malformed> {
         LATEST_VERSION => Request::LatestVersion { partition, key },
         PREPARE => Request::Prepare { partition, key, ballot: ballot(reader)? },
         ACCEPT => Request::Accept { partition, key, ballot: ballot(reader)?, proposal: proposal(reader)? },
-        _ => Request::Write { partition, key, record: record(reader)? },
+        WRITE => Request::Write { partition, key, record: record(reader)? },
+        _ => return Err(Malformed { what: "request tag" }),
     };
-    Ok(PeerRequest::Register { epoch, request })
+    Ok((epoch, request))
+}
+
+fn put_many(out: &mut BytesMut, requests: &[(EpochNumber, Request)]) -> Result<(), TooLarge> {
+    let count = u16::try_from(requests.len()).ok().filter(|_| requests.len() <= MAX_MANY);
+    out.put_u8(MANY);
+    out.put_u16(count.ok_or(TooLarge { what: "list of requests" })?);
+    requests.iter().try_for_each(|(epoch, request)| put_register(out, *epoch, request))
+}
+
+fn many(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
+    let what = "list of requests";
+    let count = usize::from(reader.u16(what)?);
+    if count > MAX_MANY {
+        return Err(Malformed { what });
+    }
+    let request = |reader: &mut Reader| {
+        let tag = reader.u8("request tag")?;
+        register(reader, tag)
+    };
+    // Each has a tag, an epoch, a partition and a key.
+    reader.items(count, 1 + 8 + 2 + KEY_BYTES, what, request).map(PeerRequest::Many)
 }
 
 fn put_forward(out: &mut BytesMut, epoch: EpochNumber, operation: &Operation) -> Result<(), TooLarge> {

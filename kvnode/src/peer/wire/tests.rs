@@ -464,3 +464,20 @@ proptest! {
         prop_assert!(decode_welcome(bytes).is_err());
     }
 }
+
+#[test]
+fn golden_shared_messages() {
+    let lookup = Request::LatestVersion { partition: PartitionId(1), key: Key::parse("k").expect("a key") };
+    let request = PeerRequest::Many(vec![(EpochNumber(7), lookup)]);
+    let reply = PeerReply::Many(vec![Some(Reply::Written), None, Some(Reply::Refused(Refusal::DiskFull))]);
+    let (mut request_bytes, mut reply_bytes) = (BytesMut::new(), BytesMut::new());
+    encode_request(&mut request_bytes, &request).expect("small");
+    encode_reply(&mut reply_bytes, &reply).expect("small");
+    assert_eq!(hex::encode(&request_bytes), "1f0001030000000000000007000100016b");
+    assert_eq!(hex::encode(&reply_bytes), "20000303000404");
+    assert_eq!(decode_request(request_bytes.clone().freeze()), Ok(request));
+    assert_eq!(decode_reply(reply_bytes.freeze()), Ok(reply));
+    // Only requests to a replica can be inside, so messages do not nest.
+    request_bytes[3] = request_bytes[0];
+    assert_eq!(decode_request(request_bytes.freeze()), Err(Malformed { what: "request tag" }));
+}

@@ -1,0 +1,237 @@
+//! An operation in flight: a `protocol::register` state machine that the callbacks of its replies drive.
+//!
+//! It has no task and no timer. `outbox` brings it the replies, on whichever thread they arrive, and `schedule` its
+//! hedge and its deadline. So it runs to its end whether or not its client still waits. Every request produces exactly
+//! one event, and the deadline ends the operation in any case.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
+use protocol::key::Key;
+use protocol::register::replicas::{self, Ask, Event, MAX_ASKED, ReplicaIndex};
+use protocol::register::{Reply, Request};
+
+use super::hedging::{self, Why};
+use super::outbox::{Letter, Operation, Outbox, Sender, Sharing};
+use super::route::Route;
+use super::state::Coordinator;
+use crate::node::operation::Options;
+use crate::storage::Origin;
+
+/// The requests that a state machine asks for.
+pub(super) type Sends = Vec<replicas::Send>;
+
+/// What an operation is about.
+pub(super) struct Target {
+    pub(super) coordinator: Arc<Coordinator>,
+    pub(super) route: Route,
+    pub(super) key: Key,
+    pub(super) options: Options,
+    pub(super) started_at: Instant,
+    /// Set for the operations of a batch: whether it has paid for a hedge. They share messages, so one pays for all.
+    pub(super) batch: Option<Arc<AtomicBool>>,
+}
+
+impl Target {
+    /// An operation that starts now and is not part of a batch.
+    pub(super) fn new(coordinator: &Arc<Coordinator>, route: Route, key: Key, options: Options) -> Self {
+        let started_at = crate::runtime::clock::monotonic_now();
+        Self { coordinator: Arc::clone(coordinator), route, key, options, started_at, batch: None }
+    }
+
+    /// When to ask one more replica; `None` if nobody but this node will be asked.
+    fn hedge_at(&self) -> Option<Instant> {
+        let other = self.route.first_other()?;
+        let delay = match self.batch {
+            // Latencies are those of single reads, which say little about a shared message.
+            Some(_) => hedging::CEILING,
+            None => hedging::delay(self.coordinator.peers.latency(other).map(|latency| latency.p95)),
+        };
+        Some(self.started_at + delay)
+    }
+
+    fn pay_for_hedge(&self, why: Why) -> bool {
+        if self.batch.as_ref().is_some_and(|has_paid| has_paid.load(Ordering::Relaxed)) {
+            return true;
+        }
+        let is_paid = self.coordinator.hedges.spend(why);
+        if is_paid {
+            self.coordinator.metrics.hedged.inc();
+            self.batch.iter().for_each(|has_paid| has_paid.store(true, Ordering::Relaxed));
+        }
+        is_paid
+    }
+}
+
+/// What an operation waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Next {
+    /// The next event.
+    Event,
+    /// That, or this time for [`Machine::on_wake`].
+    WakeAt(Instant),
+    /// Nothing.
+    Finish,
+}
+
+/// The part of an operation that differs between reads, writes and votes. No method may block.
+pub(super) trait Machine: Send + Sized + 'static {
+    /// On whose behalf it writes.
+    const ORIGIN: Origin;
+    /// Takes an event. [`Event::Deadline`] is the last one.
+    fn on_event(&mut self, event: Event, target: &Target, sends: &mut Sends) -> Next;
+    /// The time of [`Next::WakeAt`] has come.
+    fn on_wake(&mut self, _now: Instant, _target: &Target) -> Next {
+        Next::Event
+    }
+    /// The request for one of its questions.
+    fn request(&self, ask: Ask, target: &Target) -> Request;
+    /// Whether there may be a replica that it has not asked.
+    fn may_hedge(&self) -> bool;
+    /// Ends it. No lock is held, and shutdown still waits.
+    fn finish(self, target: &Target, outbox: &mut Outbox);
+}
+
+struct Flight<M> {
+    target: Target,
+    sharing: Sharing,
+    state: Mutex<State<M>>,
+}
+
+struct State<M> {
+    /// `None` once it has finished.
+    machine: Option<M>,
+    sends: Sends,
+    /// By replica index: whether a reply is outstanding.
+    awaited: [bool; MAX_ASKED],
+    hedge_at: Option<Instant>,
+    wake_at: Option<Instant>,
+    slot: usize,
+}
+
+impl<M> State<M> {
+    fn due(&self, deadline: Instant) -> Instant {
+        [self.hedge_at, self.wake_at].into_iter().flatten().fold(deadline, Instant::min)
+    }
+}
+
+/// Puts a machine in flight, and its first requests into the outbox. The caller must send that.
+pub(super) fn start<M: Machine>(target: Target, machine: M, sends: Sends, sharing: Sharing, outbox: &mut Outbox) {
+    if sends.is_empty() {
+        return machine.finish(&target, outbox);
+    }
+    target.coordinator.hedges.earn();
+    let hedge_at = if machine.may_hedge() { target.hedge_at() } else { None };
+    let state = State { machine: Some(machine), sends, awaited: [false; MAX_ASKED], hedge_at, wake_at: None, slot: 0 };
+    let flight = Arc::new(Flight { target, sharing, state: Mutex::new(state) });
+    let (target, mut state) = (&flight.target, flight.state.lock());
+    let due = state.due(target.options.deadline);
+    state.slot = target.coordinator.schedule.add(Arc::<Flight<M>>::clone(&flight), target.started_at, due);
+    flight.post(&mut state, sharing, outbox);
+}
+
+impl<M: Machine> Flight<M> {
+    fn post(self: &Arc<Self>, state: &mut State<M>, sharing: Sharing, outbox: &mut Outbox) {
+        let (Some(machine), target) = (&state.machine, &self.target) else { return };
+        for replicas::Send { to, ask } in state.sends.drain(..) {
+            state.awaited[to.index()] = true;
+            outbox.push(Letter {
+                node: target.route.node(to),
+                epoch: target.route.epoch_number(),
+                request: machine.request(ask, target),
+                deadline: target.options.deadline,
+                origin: M::ORIGIN,
+                sharing,
+                sender: Sender { operation: Arc::<Self>::clone(self), replica: to, ask },
+            });
+        }
+    }
+
+    /// Sends what the machine asked for, and finishes it or sets its next time.
+    fn proceed(self: &Arc<Self>, mut state: MutexGuard<'_, State<M>>, next: Next, outbox: &mut Outbox) {
+        let schedule = &self.target.coordinator.schedule;
+        match next {
+            Next::Event => self.post(&mut state, self.sharing, outbox),
+            Next::WakeAt(at) => {
+                state.wake_at = Some(at);
+                schedule.set_due(state.slot, state.due(self.target.options.deadline));
+                self.post(&mut state, self.sharing, outbox);
+            }
+            Next::Finish => {
+                let (Some(machine), slot) = (state.machine.take(), state.slot) else { return };
+                drop(state);
+                machine.finish(&self.target, outbox);
+                schedule.remove(slot);
+            }
+        }
+    }
+
+    /// The time to hedge has come: whether the budget allows it. If not, it is tried again later.
+    fn hedge(&self, state: &mut State<M>, now: Instant) -> bool {
+        let Target { coordinator, route, started_at, .. } = &self.target;
+        state.hedge_at = None;
+        if !state.machine.as_ref().is_some_and(M::may_hedge) {
+            return false;
+        }
+        let why = if now >= *started_at + hedging::CEILING { Why::Stalled } else { Why::Late };
+        if !self.target.pay_for_hedge(why) {
+            state.hedge_at = Some(now + hedging::CEILING);
+            return false;
+        }
+        let is_late = |replica: &&ReplicaIndex| state.awaited[replica.index()] && !route.is_self(**replica);
+        if let Some(replica) = route.preference().iter().find(is_late).filter(|_| why == Why::Stalled) {
+            coordinator.avoid(route.node(*replica));
+        }
+        true
+    }
+
+    fn feed(&self, state: &mut State<M>, event: Event) -> Next {
+        let Some(machine) = &mut state.machine else { return Next::Finish };
+        machine.on_event(event, &self.target, &mut state.sends)
+    }
+}
+
+impl<M: Machine> Operation for Flight<M> {
+    fn on_event(self: Arc<Self>, event: Event, outbox: &mut Outbox) {
+        if let Event::Reply { reply: Reply::Refused(refusal), .. } = &event {
+            self.target.coordinator.was_refused(*refusal);
+        }
+        let mut state = self.state.lock();
+        if let Event::Reply { from, .. } | Event::Unreached { from, .. } = &event {
+            state.awaited[from.index()] = false;
+        }
+        let next = self.feed(&mut state, event);
+        self.proceed(state, next, outbox);
+    }
+
+    fn on_left_out(self: Arc<Self>, replica: ReplicaIndex, ask: Ask, outbox: &mut Outbox) {
+        let mut state = self.state.lock();
+        if self.sharing == Sharing::Always {
+            // Its batch has no memory for many large values at once, and repeats it later.
+            return self.proceed(state, Next::Finish, outbox);
+        }
+        state.sends.push(replicas::Send { to: replica, ask });
+        self.post(&mut state, Sharing::Never, outbox);
+    }
+
+    fn on_due(self: Arc<Self>, now: Instant, outbox: &mut Outbox) {
+        let (mut state, deadline) = (self.state.lock(), self.target.options.deadline);
+        let next = if now >= deadline {
+            self.feed(&mut state, Event::Deadline);
+            Next::Finish
+        } else if state.wake_at.take_if(|at| *at <= now).is_some() {
+            state.machine.as_mut().map_or(Next::Finish, |machine| machine.on_wake(now, &self.target))
+        } else if state.hedge_at.is_some_and(|at| at <= now) && self.hedge(&mut state, now) {
+            self.feed(&mut state, Event::Hedge)
+        } else {
+            Next::Event
+        };
+        // The slot of a finished operation may belong to another one by now.
+        if next == Next::Event && state.machine.is_some() {
+            self.target.coordinator.schedule.set_due(state.slot, state.due(deadline));
+        }
+        self.proceed(state, next, outbox);
+    }
+}

@@ -1,0 +1,168 @@
+//! One task and one timer for all operations in flight on this node.
+//!
+//! The task calls an operation when its hedge or its deadline is due, also if the local disk hangs. It also sends the
+//! writes and votes that were started in one turn of the event loop together, so that they share messages. It runs only
+//! while there are operations, and shutdown waits for it, so a write can finish and store its hints.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::outbox::{Links, Operation, Outbox};
+use crate::runtime::clock;
+use crate::runtime::tasks::Tasks;
+
+/// The resolution of the timer.
+const SHORTEST_SLEEP: Duration = Duration::from_millis(1);
+/// How long the task may outlive the last operation, and so delay a shutdown.
+const LONGEST_SLEEP: Duration = Duration::from_millis(50);
+
+/// The operations in flight. Admission and the limits of peer connections bound their number.
+pub(super) struct Schedule {
+    links: Arc<Links>,
+    tasks: Tasks,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    slots: Vec<Option<(Instant, Arc<dyn Operation>)>>,
+    free: Vec<usize>,
+    deferred: Outbox,
+    /// `None` while the task does not run.
+    sweep_at: Option<Instant>,
+}
+
+/// Drops the operations if the task is dropped before its end. They refer to the schedule, and would never be freed.
+struct Running(Option<Arc<Schedule>>);
+
+impl Running {
+    fn finish(&mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(schedule) = &self.0 {
+            let abandoned = std::mem::take(&mut *schedule.state.lock());
+            drop(abandoned);
+        }
+    }
+}
+
+impl Schedule {
+    pub(super) fn new(links: Arc<Links>, tasks: Tasks) -> Self {
+        Self { links, tasks, state: Mutex::default(), changed: Notify::new() }
+    }
+
+    /// Registers an operation and returns its slot. Call it on the runtime, or while another operation is registered.
+    pub(super) fn add(self: &Arc<Self>, operation: Arc<dyn Operation>, now: Instant, due: Instant) -> usize {
+        let mut state = self.state.lock();
+        let slot = state.free.pop().unwrap_or(state.slots.len());
+        if slot == state.slots.len() {
+            state.slots.push(None);
+        }
+        state.slots[slot] = Some((due, operation));
+        if state.sweep_at.is_some() {
+            self.sweep_by(&mut state, due);
+            return slot;
+        }
+        state.sweep_at = Some(due.min(now + LONGEST_SLEEP));
+        drop(state);
+        let (schedule, mut running) = (Arc::clone(self), Running(Some(Arc::clone(self))));
+        self.tasks.spawn_to_end("operations", async move {
+            schedule.run().await;
+            running.finish();
+        });
+        slot
+    }
+
+    /// Changes when an operation is called next.
+    pub(super) fn set_due(&self, slot: usize, due: Instant) {
+        let mut state = self.state.lock();
+        if let Some(Some(entry)) = state.slots.get_mut(slot) {
+            entry.0 = due;
+            self.sweep_by(&mut state, due);
+        }
+    }
+
+    /// Removes a finished operation.
+    pub(super) fn remove(&self, slot: usize) {
+        let mut state = self.state.lock();
+        let removed = state.slots.get_mut(slot).and_then(Option::take);
+        if removed.is_some() {
+            state.free.push(slot);
+        }
+        drop(state);
+    }
+
+    /// Sends requests after the tasks that are ready now have added theirs.
+    pub(super) fn defer(&self, mut outbox: Outbox) {
+        // Local lookups gain nothing from waiting, and would all run on one thread.
+        let mut at_once: Outbox = outbox.extract_if(.., |it| it.node == self.links.id && it.is_lookup()).collect();
+        let mut state = self.state.lock();
+        if state.sweep_at.is_none() {
+            at_once.append(&mut outbox);
+        } else if state.deferred.is_empty() {
+            state.deferred = outbox;
+            self.changed.notify_one();
+        } else {
+            state.deferred.append(&mut outbox);
+        }
+        drop(state);
+        self.links.send(at_once);
+    }
+
+    fn sweep_by(&self, state: &mut State, due: Instant) {
+        // The slack keeps a stream of slightly earlier times from resetting the timer for each.
+        if state.sweep_at.is_some_and(|at| due + SHORTEST_SLEEP < at) {
+            state.sweep_at = Some(due);
+            self.changed.notify_one();
+        }
+    }
+
+    fn sweep_at(&self) -> Option<Instant> {
+        self.state.lock().sweep_at
+    }
+
+    async fn run(&self) {
+        while let Some(at) = self.sweep_at() {
+            let mut timer = pin!(clock::sleep_until(at));
+            while self.sweep_at() == Some(at) {
+                let deferred = std::mem::take(&mut self.state.lock().deferred);
+                self.links.send(deferred);
+                tokio::select! {
+                    biased;
+                    () = &mut timer => if self.sweep() { break } else { return },
+                    () = self.changed.notified() => {}
+                }
+            }
+        }
+    }
+
+    /// Calls the operations that are due. Returns false if none is left, and the task must end.
+    fn sweep(&self) -> bool {
+        let now = clock::monotonic_now();
+        let (due, mut outbox) = {
+            let mut state = self.state.lock();
+            let due = state.slots.iter().flatten().filter(|(due, _)| *due <= now);
+            let due: Vec<_> = due.map(|(_, operation)| Arc::clone(operation)).collect();
+            (due, std::mem::take(&mut state.deferred))
+        };
+        due.into_iter().for_each(|operation| operation.on_due(now, &mut outbox));
+        self.links.send(outbox);
+        let mut state = self.state.lock();
+        let next = state.slots.iter().flatten().map(|(due, _)| *due).min();
+        if next.is_none() && state.deferred.is_empty() {
+            *state = State::default();
+            return false;
+        }
+        state.sweep_at = Some(next.unwrap_or(now).clamp(now + SHORTEST_SLEEP, now + LONGEST_SLEEP));
+        true
+    }
+}

@@ -1,0 +1,70 @@
+//! Executes the requests of a shared message, and collects their replies into one.
+//!
+//! Each request passes the fence, the disk guard and the change feed on its own, as a client's request, and gets its
+//! own reply. Replies that would make the message too large are left out, and the coordinator asks for them again.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use protocol::id::EpochNumber;
+use protocol::record::Record;
+use protocol::register::{Reply, Request};
+
+use super::fence;
+use super::state::Replica;
+use crate::storage::Origin;
+
+/// The largest value that is read or written through a shared message. A larger one gains nothing from sharing.
+pub(in crate::node) const MAX_VALUE_BYTES: usize = 16 << 10;
+/// Bytes of values after which no more are read. With the last value and all metadata the reply still fits a frame.
+const MAX_READ_BYTES: usize = 1 << 20;
+
+struct Collected<F> {
+    replies: Vec<Option<Reply>>,
+    missing: usize,
+    read_bytes: usize,
+    done: Option<F>,
+}
+
+/// Calls `done` exactly once, on any thread, with the replies in the order of the requests.
+pub(in crate::node) fn carry_out<F>(replica: &Arc<Replica>, requests: Vec<(EpochNumber, Request)>, done: F)
+where
+    F: FnOnce(Vec<Option<Reply>>) + Send + 'static,
+{
+    let missing = requests.len();
+    if missing == 0 {
+        return done(Vec::new());
+    }
+    let collected = Collected { replies: vec![None; missing], missing, read_bytes: 0, done: Some(done) };
+    let collected = Arc::new(Mutex::new(collected));
+    for (index, (epoch, request)) in requests.into_iter().enumerate() {
+        if matches!(request, Request::Read { .. }) && collected.lock().read_bytes >= MAX_READ_BYTES {
+            collect(&collected, index, None);
+            continue;
+        }
+        let collected = Arc::clone(&collected);
+        fence::carry_out(replica, epoch, request, Origin::Client, move |reply| collect(&collected, index, Some(reply)));
+    }
+}
+
+fn collect<F: FnOnce(Vec<Option<Reply>>)>(collected: &Mutex<Collected<F>>, index: usize, reply: Option<Reply>) {
+    let mut all = collected.lock();
+    let (record, max_bytes) = match &reply {
+        Some(Reply::Record(record)) => (record.as_ref(), MAX_VALUE_BYTES),
+        // Asking for a promise again costs a ballot, so it may have any size while there is room.
+        Some(Reply::Promised { accepted: Some(accepted), .. }) => (accepted.proposal.record.as_ref(), usize::MAX),
+        _ => (None, 0),
+    };
+    let bytes = record.map_or(0, Record::value_bytes);
+    let fits = bytes == 0 || (bytes <= max_bytes && all.read_bytes < MAX_READ_BYTES);
+    all.read_bytes += bytes;
+    all.replies[index] = reply.filter(|_| fits);
+    all.missing -= 1;
+    if all.missing == 0 {
+        let (replies, done) = (std::mem::take(&mut all.replies), all.done.take());
+        drop(all);
+        if let Some(done) = done {
+            done(replies);
+        }
+    }
+}
