@@ -12,6 +12,8 @@ use crate::metrics::Operation;
 
 /// What precedes a key in a path.
 pub(super) const KEY_PREFIX: &str = "/v1/kv/";
+/// What precedes the name of a Terraform state in a path.
+pub(super) const STATE_PREFIX: &str = "/v1/terraform/";
 
 /// What a request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +46,30 @@ pub(in crate::api) enum Action {
     OpenApi,
     /// A file of the page at `/ui/`; no part of the API that clients are made for.
     Page,
+    Terraform(StateAction),
+}
+
+/// A request of Terraform's `http` backend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::api) enum StateAction {
+    Read,
+    Write,
+    Delete,
+    Lock,
+    Unlock,
+}
+
+impl StateAction {
+    fn of(method: &Method) -> Result<Self, Refused> {
+        match method.as_str() {
+            "GET" | "HEAD" => Ok(Self::Read),
+            "POST" => Ok(Self::Write),
+            "DELETE" => Ok(Self::Delete),
+            "LOCK" => Ok(Self::Lock),
+            "UNLOCK" => Ok(Self::Unlock),
+            _ => Err(Refused::method_not_allowed(method, "GET, HEAD, POST, DELETE, LOCK, UNLOCK")),
+        }
+    }
 }
 
 /// Paths without a parameter, with their one action; each takes GET (and HEAD) or POST.
@@ -84,6 +110,9 @@ impl Action {
                 _ => Err(Refused::method_not_allowed(method, "GET, HEAD, PUT, DELETE")),
             };
         }
+        if path.starts_with(STATE_PREFIX) {
+            return StateAction::of(method).map(Self::Terraform);
+        }
         let fixed = FIXED.iter().find(|(fixed, _)| *fixed == path).map(|(_, action)| action);
         let page = ui::holds(path).then_some(&Self::Page);
         let action = fixed.or(page).ok_or_else(Refused::no_such_resource)?;
@@ -104,7 +133,8 @@ impl Action {
         match self {
             Self::Livez | Self::Readyz | Self::Version | Self::Page => None,
             Self::Metrics => Some(Role::Metrics),
-            Self::RecordBackup => Some(Role::Read),
+            Self::RecordBackup | Self::Terraform(StateAction::Read) => Some(Role::Read),
+            Self::Terraform(_) => Some(Role::Write),
             Self::Put | Self::Delete => Some(Role::Write),
             _ if matches!(self.operation(), Operation::Admin) => Some(Role::Admin),
             _ => Some(Role::Read),
@@ -113,7 +143,7 @@ impl Action {
 
     /// Whether it is an operation of a client on keys.
     pub(super) fn is_on_keys(self) -> bool {
-        matches!(self, Self::Get | Self::Put | Self::Delete | Self::List | Self::Batch)
+        matches!(self, Self::Get | Self::Put | Self::Delete | Self::List | Self::Batch | Self::Terraform(_))
     }
 
     /// What it is counted as.
@@ -124,6 +154,9 @@ impl Action {
             Self::Delete => Operation::Delete,
             Self::List => Operation::List,
             Self::Batch => Operation::Batch,
+            Self::Terraform(StateAction::Read) => Operation::Get,
+            Self::Terraform(StateAction::Delete) => Operation::Delete,
+            Self::Terraform(_) => Operation::Put,
             Self::Cluster
             | Self::Health
             | Self::Ring

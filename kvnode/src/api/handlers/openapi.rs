@@ -210,6 +210,7 @@ impl Modify for BearerToken {
         super::kv::get, super::kv::put, super::kv::delete, super::list::list, super::batch::batch,
         super::cluster::cluster, super::cluster::ring, super::cluster::nodes, super::cluster::partitions,
         super::cluster::bootstrap, super::cluster::drain, super::cluster::undrain, super::cluster::lease,
+        super::terraform::read, super::terraform::write, super::terraform::delete,
         super::backup::record, super::ring::change, super::ring::force_recovery,
         super::health::health, super::ring::history, super::load::load, super::repair::repair, super::repair::compact,
         super::probes::livez, super::probes::readyz, super::probes::metrics, super::probes::version, super::probes::openapi,

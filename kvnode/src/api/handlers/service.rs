@@ -70,6 +70,7 @@ impl<S: NodeService> Api<S> {
         let client = *names.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
         let (operation, answered) = match (resolved, fit) {
             (Ok(action), Ok(())) => {
+                super::auth::accept_basic(action, &mut parts.headers);
                 let entry = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
                 (action.operation(), entry.finish(self.act(action, parts, body, started, session).await))
             }
@@ -115,6 +116,9 @@ impl<S: NodeService> Api<S> {
             Action::Delete => kv::delete(self, &parts, started, &mut caller.ticket).await,
             // Boxed, so that what is rare does not make the future of every request larger.
             Action::Batch => Box::pin(batch::batch(self, &parts, body, caller.ticket, caller.rate, session)).await,
+            Action::Terraform(asked) => {
+                Box::pin(super::terraform::respond(self, asked, &parts, body, caller.ticket, session)).await
+            }
             _ => Box::pin(self.act_rarely(action, &parts, body, caller, session)).await,
         }
     }
@@ -221,7 +225,7 @@ impl<S: NodeService> Api<S> {
             Action::Version => probes::version(parts),
             Action::OpenApi => probes::openapi(parts),
             Action::Page => ui::file(parts.uri.path(), ui::Server::Node).ok_or_else(Refused::no_such_resource),
-            Action::Get | Action::List | Action::Put | Action::Delete | Action::Batch => {
+            Action::Get | Action::List | Action::Put | Action::Delete | Action::Batch | Action::Terraform(_) => {
                 Err(Refused::no_such_resource())
             }
         }?;

@@ -33,5 +33,6 @@ fn every_resource_is_described_and_nothing_else() {
     let fixed = FIXED.iter().map(|(path, action)| format!("{} {path}", if action.is_post() { "post" } else { "get" }));
     let keyed =
         ["get", "head", "put", "delete"].map(|method| ["{key}", ""].map(|key| format!("{method} /v1/kv/{key}")));
-    assert_eq!(described, fixed.chain(keyed.into_iter().flatten()).collect());
+    let states = ["get", "post", "delete"].map(|method| format!("{method} /v1/terraform/{{name}}"));
+    assert_eq!(described, fixed.chain(states).chain(keyed.into_iter().flatten()).collect());
 }
