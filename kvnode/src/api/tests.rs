@@ -15,6 +15,7 @@ mod operation;
 mod page;
 mod requests;
 mod sockets;
+mod terraform;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use kvnode_api::headers::KV_DELETE_PREFIX;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-use super::action::{Action, FIXED};
+use super::action::{Action, FIXED, StateAction};
 use super::auth::Access;
 use crate::api::key_text;
 use crate::api::problem::{INVALID_HEADER, Refused};
@@ -28,7 +28,7 @@ use crate::runtime::clock;
 pub const TARGET: &str = "kvnode::audit";
 /// Lines of one kind that may be written at once.
 const BURST: u32 = 100;
-/// After a burst, one line of that kind for each such interval: at most 50 lines a second in all.
+/// After a burst, one line of that kind for each such interval: at most 60 lines a second in all.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Longest text that is taken from a request, in characters.
 const MAX_TEXT: usize = 512;
@@ -42,12 +42,13 @@ enum Kind {
     PrefixDelete,
     /// Any other batch with several deletes.
     BatchDelete,
+    ForcedUnlock,
     Denied,
 }
 
 /// The rate limits of one node's audit log.
 #[derive(Default)]
-pub(super) struct AuditLog([Mutex<Limit>; 5]);
+pub(super) struct AuditLog([Mutex<Limit>; 6]);
 
 /// The generic cell rate algorithm, which is a token bucket in one timestamp.
 #[derive(Default)]
@@ -96,7 +97,7 @@ pub(super) struct Entry<'a> {
     action: Action,
     client: IpAddr,
     authorization: Option<HeaderValue>,
-    /// Set for admin requests and batches, until their line is written.
+    /// Set for admin requests, batches and unlocks, until their line is written.
     notes: Option<Arc<Notes>>,
 }
 
@@ -116,7 +117,8 @@ impl AuditLog {
             Operation::Batch if parts.headers.contains_key(KV_DELETE_PREFIX) => Some(Kind::PrefixDelete),
             _ => None,
         };
-        let notes = (kind.is_some() || action == Action::Batch).then(|| {
+        let may_need_line = matches!(action, Action::Batch | Action::Terraform(StateAction::Unlock));
+        let notes = (kind.is_some() || may_need_line).then(|| {
             let token = token_name(access, authorization.as_ref());
             let notes = Arc::new(Notes { token, client, line: Mutex::new(Line { kind, ..Line::default() }) });
             parts.extensions.insert(Arc::clone(&notes));
@@ -167,6 +169,7 @@ impl Entry<'_> {
         let action = match line.kind {
             Some(Kind::PrefixDelete) => "delete-prefix",
             Some(Kind::BatchDelete) => "delete-batch",
+            Some(Kind::ForcedUnlock) => "force-unlock",
             _ => name(self.action),
         };
         let (detail, reason) = (line.detail.as_deref().map(plain), reason.map(plain));
@@ -210,6 +213,14 @@ fn plain(text: &str) -> String {
 /// Adds what was asked for to the request's line.
 pub(super) fn describe(parts: &Parts, detail: impl FnOnce() -> String) {
     note(parts, |line| line.detail = Some(detail()));
+}
+
+/// Marks the unlock of a Terraform state as one that does not come from the holder.
+pub(super) fn forced_unlock(parts: &Parts, key: &[u8]) {
+    note(parts, |line| {
+        line.kind = Some(Kind::ForcedUnlock);
+        line.detail = Some(format!("key_sha256 {}", hex::encode(Sha256::digest(key))));
+    });
 }
 
 fn note(parts: &Parts, change: impl FnOnce(&mut Line)) {

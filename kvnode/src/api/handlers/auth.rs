@@ -1,6 +1,7 @@
 //! Authentication and authorization: checks a bearer token (RFC 6750) against the role that an action needs.
 //!
 //! The token set can be replaced while the node serves. There are no client certificates and no user accounts.
+//! Only the Terraform routes also accept the token as the password of Basic authentication (RFC 7617).
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -8,8 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, header};
 
+use super::action::Action;
 use super::forwarded::Proxies;
 use crate::api::problem::{FORBIDDEN, NOT_AUTHENTICATED, Refused};
 use crate::api::tokens::{Role, Terms, Tokens};
@@ -149,6 +153,27 @@ fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
     let value = headers.get(header::AUTHORIZATION)?.as_bytes();
     let (scheme, token) = value.split_at_checked("Bearer ".len())?;
     scheme.eq_ignore_ascii_case(b"Bearer ").then_some(token.trim_ascii())
+}
+
+/// Turns Basic credentials into a bearer token on the Terraform routes, whose client can send nothing else.
+///
+/// No response has a Basic challenge. A browser therefore never asks for these credentials, and never attaches them to
+/// requests that another site makes it send.
+pub(super) fn accept_basic(action: Action, headers: &mut HeaderMap) {
+    if matches!(action, Action::Terraform(_))
+        && let Some(bearer) = headers.get(header::AUTHORIZATION).and_then(password_as_bearer)
+    {
+        headers.insert(header::AUTHORIZATION, bearer);
+    }
+}
+
+fn password_as_bearer(authorization: &HeaderValue) -> Option<HeaderValue> {
+    let (scheme, encoded) = authorization.as_bytes().split_at_checked("Basic ".len())?;
+    let credentials = STANDARD.decode(encoded.trim_ascii()).ok().filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    let password = credentials.splitn(2, |byte| *byte == b':').nth(1)?;
+    let mut bearer = HeaderValue::from_bytes(&[b"Bearer ", password.trim_ascii()].concat()).ok()?;
+    bearer.set_sensitive(true);
+    Some(bearer)
 }
 
 fn not_authenticated(detail: impl Into<Cow<'static, str>>, challenge: &'static str) -> Refused {

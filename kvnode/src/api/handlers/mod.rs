@@ -3,7 +3,7 @@
 //! `service` is the entry point. It routes (`action`), validates (`headers`, `query`), authorizes (`auth`, `scope`) and
 //! calls a handler: `kv`, `conditional`, `list`, `batch` and `events` for keys; `cluster`, `ring`, `repair` and `load` for
 //! operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` logs who did what. Handlers share `state`,
-//! and those of keys get a ticket of the token's account (`accounts`).
+//! and those of keys get a ticket of the token's account (`accounts`). `terraform` is the state backend.
 
 mod accounts;
 pub(super) mod action;
@@ -37,5 +37,6 @@ mod scope;
 pub mod service;
 mod slow;
 mod state;
+mod terraform;
 mod timestamps;
 pub mod ui;

@@ -7,7 +7,7 @@
 use http::request::Parts;
 
 use super::action::Action;
-use super::{auth, events, kv, list};
+use super::{auth, events, kv, list, terraform};
 use crate::api::key_text;
 use crate::api::problem::{FORBIDDEN, Refused};
 use crate::api::types::BatchOperation;
@@ -22,6 +22,7 @@ pub(super) fn limit(action: Action, parts: &mut Parts, prefix: Vec<u8>) -> Resul
         Action::Get | Action::Put | Action::Delete => kv::key_of(parts)?.as_bytes().starts_with(&prefix),
         Action::List if events::is_asked(parts) => events::prefix_of(parts)?.starts_with(&prefix),
         Action::List => list::parameters(parts.uri.query())?.1.is_within(&prefix),
+        Action::Terraform(_) => terraform::key_of(parts)?.as_bytes().starts_with(&prefix),
         // A backup with such a token is never of all keys.
         Action::RecordBackup => false,
         // A batch is judged once its body is there; the others tell nothing of keys, or the role keeps them.

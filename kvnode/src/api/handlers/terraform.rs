@@ -1,0 +1,299 @@
+//! The `http` state backend of Terraform and OpenTofu, at `/v1/terraform/NAME`.
+//!
+//! A state and its lock are one value (`stored`) under the key `terraform/NAME`. Every change reads that value, applies
+//! `rules`, and writes the result on the condition that the value is unchanged. A write can therefore never succeed
+//! after its lock was lost. `upload` receives states.
+
+mod rules;
+mod stored;
+mod upload;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode, header};
+use protocol::key::Key;
+use protocol::quorum::Consistency;
+use protocol::stamp::Stamp;
+
+use self::rules::{Change, Verdict};
+use self::stored::{HEADER_BYTES, Lock, MAX_INFO_BYTES, Stored};
+use super::action::{STATE_PREFIX, StateAction};
+#[cfg(test)]
+use super::openapi;
+use super::outcome::failed_as;
+use super::state::Api;
+use super::{audit, kv};
+use crate::admission::{Ticket, Work};
+use crate::api::body::{self, Upload};
+use crate::api::key_text;
+use crate::api::limits::DEFAULT_TIMEOUT;
+use crate::api::problem::{
+    DEADLINE, INVALID_BODY, INVALID_HEADER, INVALID_KEY, INVALID_QUERY, KEY_ABSENT, Refused, TOO_LARGE,
+    UPGRADE_UNFINISHED,
+};
+use crate::api::response::{Answer, json, typed};
+use crate::api::session::Session;
+use crate::api::types::Outcome;
+use crate::metrics::Operation;
+use crate::node::operation::{Changed, Condition, ConditionalWrite, MemberState, Options, PutValue};
+use crate::node::service::NodeService;
+use crate::runtime::clock;
+
+/// What precedes the name of a state in its key.
+const KEY_PREFIX: &str = "terraform/";
+/// Longest lock id in bytes. Terraform's are UUIDs.
+const MAX_ID_BYTES: usize = 128;
+/// Memory of a compressor or decompressor.
+const CODEC_BYTES: usize = 512 * 1024;
+/// How often a change is tried. Each conflict means that another client's change succeeded.
+const ATTEMPTS: usize = 16;
+/// How many of those attempts may fail for lack of replicas. Terraform itself retries only twice.
+const FAILURES: usize = 3;
+const AFTER_FAILURE: Duration = Duration::from_millis(100);
+
+/// Handles any request for a state.
+pub(super) async fn respond<S: NodeService>(
+    api: &Api<S>,
+    asked: StateAction,
+    parts: &Parts,
+    body: Upload<'_>,
+    mut ticket: Ticket,
+    session: &Session,
+) -> Result<Answer, Refused> {
+    let (key, id) = (key_of(parts)?, lock_id_of(parts, asked)?);
+    refuse_unsupported_headers(parts, asked)?;
+    api.shared.reserve(&mut ticket, working_memory(api), soon()).await?;
+    let answer = match asked {
+        StateAction::Read => read(api, key, &mut ticket).await,
+        StateAction::Write => write(api, key, id, parts, body, &mut ticket).await,
+        StateAction::Delete => delete(api, key, id, &mut ticket).await,
+        StateAction::Lock => {
+            let lock = lock_of(&body::read(body, MAX_INFO_BYTES).await?)?;
+            refuse_during_upgrade(api)?;
+            apply(api, key, Change::Lock(lock), &mut ticket).await
+        }
+        StateAction::Unlock => {
+            let info = body::read(body, MAX_INFO_BYTES).await?;
+            let lock = (!info.is_empty()).then(|| lock_of(&info)).transpose()?;
+            // A holder repeats its whole lock info. OpenTofu's force-unlock sends only the id.
+            if lock.as_ref().is_none_or(|lock| lock.info["Who"].as_str().is_none_or(str::is_empty)) {
+                audit::forced_unlock(parts, key.as_bytes());
+            }
+            apply(api, key, lock.map_or(Change::ForceUnlock, |lock| Change::Unlock(lock.id)), &mut ticket).await
+        }
+    }?;
+    // A change has happened by now, so only a read can still be refused.
+    if asked == StateAction::Read {
+        session.outbox.room_for(&answer).map_err(|_| api.shared.unread())?;
+    }
+    Ok(session.outbox.report(answer, ticket))
+}
+
+/// Read a Terraform state.
+///
+/// These routes also accept Basic authentication with the token as password. The path has two more methods, which
+/// OpenAPI cannot describe: LOCK and UNLOCK, with Terraform's lock info as body. They return 200, or 423 with the lock
+/// info of the holder.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/terraform/{name}", operation_id = "getState", tag = "terraform",
+    params(("name" = String, Path, description = "Name of the state; its key is `terraform/NAME`")), responses(
+    (status = 200, description = "The state as it was written", content_type = "application/json"),
+    (status = 404, response = openapi::ProblemAnswer), (status = 409, response = openapi::ProblemAnswer),
+    (status = "default", response = openapi::ProblemAnswer))))]
+async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut Ticket) -> Result<Answer, Refused> {
+    api.shared.start(ticket, Work::Bulk, clock::monotonic_now(), soon()).await?;
+    let absent = || Refused::new(KEY_ABSENT, "no state has been written under this name");
+    let (_, value) = load(api, &key).await?.ok_or_else(absent)?;
+    Stored::parse(&value)?.compressed.ok_or_else(absent)?;
+    let length = stored::state_length(&value)?;
+    api.shared.reserve(ticket, value.len() + CODEC_BYTES + length, soon()).await?;
+    let mut answer = typed(StatusCode::OK, "application/json", stored::decompress(&value, length).await?);
+    answer.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    Ok(answer)
+}
+
+/// Write a Terraform state, as the holder of its lock.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/terraform/{name}", operation_id = "putState", tag = "terraform",
+    params(("name" = String, Path, description = "Name of the state"),
+           ("ID" = String, Query, description = "Id of the lock")),
+    request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
+        description = "The state: at most 16 MiB, and just under 1 MiB after compression. `Content-MD5` is verified"),
+    responses((status = 200, description = "Durable"), (status = 409, response = openapi::ProblemAnswer),
+    (status = "default", response = openapi::ProblemAnswer))))]
+async fn write<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    id: Option<String>,
+    parts: &Parts,
+    body: Upload<'_>,
+    ticket: &mut Ticket,
+) -> Result<Answer, Refused> {
+    let room = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
+    let written = async {
+        let state = upload::receive(body, &parts.headers, room).await?;
+        apply(api, key, Change::Write { id, state }, ticket).await
+    };
+    // Terraform shows its user only the status.
+    written.await.inspect_err(|refused| {
+        if matches!(refused.kind().status, StatusCode::CONFLICT | StatusCode::PAYLOAD_TOO_LARGE) {
+            tracing::warn!(reason = refused.detail(), "refused to write a Terraform state");
+        }
+    })
+}
+
+/// Delete a Terraform state that is unlocked, or as the holder of its lock.
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/terraform/{name}", operation_id = "deleteState", tag = "terraform",
+    params(("name" = String, Path, description = "Name of the state"),
+           ("ID" = Option<String>, Query, description = "Id of the lock, if the state is locked")),
+    responses((status = 200, description = "Durable"), (status = 409, response = openapi::ProblemAnswer),
+    (status = "default", response = openapi::ProblemAnswer))))]
+async fn delete<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    id: Option<String>,
+    ticket: &mut Ticket,
+) -> Result<Answer, Refused> {
+    apply(api, key, Change::Delete { id }, ticket).await
+}
+
+/// Applies a change, and starts again from the read after a conflict or a failure.
+async fn apply<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    mut change: Change,
+    ticket: &mut Ticket,
+) -> Result<Answer, Refused> {
+    api.shared.start(ticket, Work::Bulk, clock::monotonic_now(), soon()).await?;
+    let (mut failures, mut unknown) = (0, None);
+    for _ in 0..ATTEMPTS {
+        let refused = match attempt(api, &key, &mut change, ticket).await {
+            Ok(Some(answer)) => return Ok(answer),
+            Ok(None) => continue,
+            Err(refused) => refused,
+        };
+        failures += 1;
+        let is_last = failures == FAILURES || !matches!(refused.kind().status.as_u16(), 503 | 504);
+        // A later refusal does not undo an attempt that may have been applied.
+        if is_last {
+            return Err(unknown.unwrap_or(refused));
+        }
+        unknown = unknown.or((refused.outcome() == Outcome::Unknown).then_some(refused));
+        clock::sleep(AFTER_FAILURE).await;
+    }
+    Err(unknown.unwrap_or_else(|| Refused::new(DEADLINE, "other clients kept changing the state or its lock")))
+}
+
+/// Returns none if another client changed the value between the read and the write.
+async fn attempt<S: NodeService>(
+    api: &Api<S>,
+    key: &Key,
+    change: &mut Change,
+    ticket: &mut Ticket,
+) -> Result<Option<Answer>, Refused> {
+    // The value of an earlier attempt has taken its part of the ticket along.
+    api.shared.reserve(ticket, working_memory(api), soon()).await?;
+    let (condition, stored) = match load(api, key).await? {
+        Some((stamp, value)) => (Condition::OneOf(vec![stamp]), Stored::parse(&value)?),
+        None => (Condition::Absent, Stored::default()),
+    };
+    let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
+    let verdict = rules::decide(stored, change)?;
+    if let (Change::ForceUnlock, Some(id)) = (&*change, holder) {
+        // Another attempt must not release a lock that somebody has taken since.
+        *change = Change::Unlock(id);
+    }
+    let done = || Some(typed(StatusCode::OK, "text/plain", Bytes::new()));
+    let value = match verdict {
+        Verdict::Done => return Ok(done()),
+        Verdict::Held(lock) => return Ok(Some(json(StatusCode::LOCKED, &lock.info))),
+        Verdict::Remove => None,
+        Verdict::Store(stored) => {
+            let (bytes, max) = (stored.to_value(), api.shared.limits.max_value_bytes);
+            if bytes.len() > max {
+                return Err(Refused::new(
+                    TOO_LARGE,
+                    format!("the state and its lock exceed the {max} bytes of a value"),
+                ));
+            }
+            let bytes = body::tie(bytes, ticket, &api.shared.bodies);
+            Some(PutValue { bytes, content_type: Some("application/gzip".into()), ttl: None })
+        }
+    };
+    let changed = api.node.write_if(key.clone(), ConditionalWrite { condition, id: None, value }, quorum()).await;
+    let changed = changed.map_err(|failed| failed_as(api, Operation::Put, &failed))?;
+    Ok(matches!(changed, Changed::Wrote(_)).then(done).flatten())
+}
+
+async fn load<S: NodeService>(api: &Api<S>, key: &Key) -> Result<Option<(Stamp, Bytes)>, Refused> {
+    let got = api.node.get(key.clone(), quorum()).await.map_err(|failed| failed_as(api, Operation::Get, &failed))?;
+    Ok(got.value.map(|(stamp, value)| (stamp, value.bytes)))
+}
+
+/// The value as read and as written, and the upload in a vector that may have doubled.
+fn working_memory<S>(api: &Api<S>) -> usize {
+    4 * api.shared.limits.max_value_bytes + CODEC_BYTES
+}
+
+fn soon() -> std::time::Instant {
+    clock::monotonic_now() + DEFAULT_TIMEOUT
+}
+
+fn quorum() -> Options {
+    Options { consistency: Consistency::Quorum, deadline: soon() }
+}
+
+/// An older node answers a read with 404, which Terraform takes for an empty state. Behind a load balancer, a run that
+/// had the lock would then create all its resources again.
+fn refuse_during_upgrade<S: NodeService>(api: &Api<S>) -> Result<(), Refused> {
+    let view = api.node.view();
+    let mut others = view.nodes.iter().filter(|node| node.id != view.this);
+    let old = others.find(|node| {
+        !matches!(node.state, MemberState::Dead | MemberState::Left)
+            && ["0.1.", "0.2."].iter().any(|release| node.version.starts_with(release))
+    });
+    old.map_or(Ok(()), |node| {
+        let detail = format!("node {} runs release {}, which has no Terraform backend", node.name, node.version);
+        Err(Refused::new(UPGRADE_UNFINISHED, detail).with_hint("finish the upgrade of all nodes"))
+    })
+}
+
+/// The key of the state that a path names.
+pub(super) fn key_of(parts: &Parts) -> Result<Key, Refused> {
+    match parts.uri.path().strip_prefix(STATE_PREFIX).unwrap_or_default() {
+        "" => Err(Refused::new(INVALID_KEY, "the path has no name of a state").with_hint("use /v1/terraform/NAME")),
+        name => kv::parse_key(&format!("{KEY_PREFIX}{name}")),
+    }
+}
+
+/// The only parameter, `ID`, of a write or a delete.
+fn lock_id_of(parts: &Parts, asked: StateAction) -> Result<Option<String>, Refused> {
+    let Some(query) = parts.uri.query().filter(|query| !query.is_empty()) else { return Ok(None) };
+    let takes_id = matches!(asked, StateAction::Write | StateAction::Delete);
+    let id = query.strip_prefix("ID=").filter(|id| takes_id && !id.contains('&'));
+    let id = id.and_then(|id| String::from_utf8(key_text::decode(id.as_bytes()).ok()?.into_owned()).ok());
+    id.map(Some).ok_or_else(|| Refused::new(INVALID_QUERY, "the only parameter is ID, the lock id of a POST or DELETE"))
+}
+
+fn lock_of(body: &[u8]) -> Result<Lock, Refused> {
+    let info: serde_json::Value = body::parse_json(body)?;
+    let is_valid = |id: &&str| (1..=MAX_ID_BYTES).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
+    let Some(id) = info["ID"].as_str().filter(is_valid).map(str::to_owned) else {
+        let detail = format!("the lock info needs an ID of 1 to {MAX_ID_BYTES} visible ASCII characters");
+        return Err(Refused::new(INVALID_BODY, detail));
+    };
+    // Numbers can grow when they are written again.
+    if info.to_string().len() > MAX_INFO_BYTES {
+        return Err(Refused::new(TOO_LARGE, format!("the lock info may have at most {MAX_INFO_BYTES} bytes")));
+    }
+    Ok(Lock { id, info, serial: None })
+}
+
+/// These would change the meaning of a write, so they must not be ignored.
+fn refuse_unsupported_headers(parts: &Parts, asked: StateAction) -> Result<(), Refused> {
+    let names = ["content-encoding", "content-range", "if-match", "if-none-match", "if-unmodified-since"];
+    match names.into_iter().find(|name| asked != StateAction::Read && parts.headers.contains_key(*name)) {
+        Some(name) => Err(Refused::new(INVALID_HEADER, format!("{name} is not supported for a Terraform state"))),
+        None => Ok(()),
+    }
+}

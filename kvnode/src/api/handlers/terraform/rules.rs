@@ -1,0 +1,83 @@
+//! The locking rules of the Terraform backend, as a pure function of the stored state and a request.
+//!
+//! Terraform repeats a request after a broken connection or a 5xx, and sends no idempotency key. Every rule therefore
+//! recognises a request that has already taken effect, and reports it as a success.
+
+use super::stored::{Lock, Stored};
+use super::upload::State;
+use crate::api::problem::{LOCK_NOT_HELD, Refused, STALE_STATE};
+
+/// How many released locks are remembered, so that a repeated unlock succeeds after others have taken the lock.
+const RELEASED: usize = 4;
+
+/// A request that changes a state or its lock.
+#[derive(Debug)]
+pub(super) enum Change {
+    Lock(Lock),
+    /// Releases the lock with this id.
+    Unlock(String),
+    /// Releases whichever lock is held: Terraform's `force-unlock` does not send the id that the user typed.
+    ForceUnlock,
+    Write {
+        id: Option<String>,
+        state: State,
+    },
+    Delete {
+        id: Option<String>,
+    },
+}
+
+/// What to do about a request.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// The stored value is already as requested.
+    Done,
+    Store(Stored),
+    /// Delete the key.
+    Remove,
+    /// Another client holds the lock.
+    Held(Lock),
+}
+
+pub(super) fn decide(mut stored: Stored, change: &Change) -> Result<Verdict, Refused> {
+    match (change, stored.header.lock.take()) {
+        (Change::Lock(lock), None) => stored.header.lock = Some(lock.clone()),
+        (Change::Lock(lock), Some(held)) if lock.id == held.id => return Ok(Verdict::Done),
+        (Change::Unlock(_) | Change::ForceUnlock, None) => return Ok(Verdict::Done),
+        (Change::ForceUnlock, Some(_)) => {}
+        (Change::Unlock(id), Some(held)) if *id == held.id => {
+            stored.header.released.insert(0, held.id);
+            stored.header.released.truncate(RELEASED);
+        }
+        (Change::Unlock(id), Some(_)) if stored.header.released.contains(id) => return Ok(Verdict::Done),
+        (Change::Lock(_) | Change::Unlock(_), Some(held)) => return Ok(Verdict::Held(held)),
+        (Change::Write { id: Some(id), state }, Some(held)) if *id == held.id => {
+            // An attempt that was stuck in a paused node can arrive after its retry and after the next write.
+            if let Some((sent, last)) = state.serial.zip(held.serial).filter(|(sent, last)| sent < last) {
+                let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
+                return Err(Refused::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
+            }
+            stored.header.lock = Some(Lock { serial: state.serial.or(held.serial), ..held });
+            stored.compressed = Some(state.compressed.clone());
+        }
+        // Terraform's own DELETE has no lock id.
+        (Change::Delete { id: None }, None) => return Ok(Verdict::Remove),
+        (Change::Delete { id: Some(id) }, Some(held)) if *id == held.id => {
+            (stored.header.lock, stored.compressed) = (Some(held), None);
+        }
+        (Change::Write { id, .. } | Change::Delete { id }, held) => return Err(not_held(id.is_some(), held)),
+    }
+    Ok(Verdict::Store(stored))
+}
+
+fn not_held(has_id: bool, held: Option<Lock>) -> Refused {
+    let (detail, hint) = match (held, has_id) {
+        (Some(held), _) => (format!("the state is locked by {}", held.id), "wait for that run to finish"),
+        (None, true) => ("the lock was released or force-unlocked".to_owned(), "lock the state again"),
+        (None, false) => (
+            "the request has no lock id, and only the holder of the lock may write the state".to_owned(),
+            "set lock_address and unlock_address to the state's address, and do not use -lock=false",
+        ),
+    };
+    Refused::new(LOCK_NOT_HELD, detail).with_hint(hint)
+}

@@ -1,0 +1,105 @@
+//! Receives a Terraform state and compresses it as it arrives, so that the node never holds it uncompressed.
+//!
+//! `Content-MD5` is verified if the client sends it. The state is opaque except for its serial number: OpenTofu may
+//! have encrypted the rest.
+
+use std::io::Write;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::HeaderMap;
+use http_body_util::BodyExt;
+use md5::{Digest, Md5};
+
+use super::stored::{FIXED_HEADER, MAX_STATE_BYTES, SLICE_BYTES, give_way};
+use crate::api::body::Upload;
+use crate::api::problem::{BODY_TIMEOUT, INVALID_BODY, Refused, TOO_LARGE};
+use crate::runtime::clock;
+
+/// How long a state may take to arrive: the largest at about 270 KiB/s.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How far into a state its serial is looked for. Only two version fields precede it.
+const SERIAL_WITHIN: usize = 256;
+
+/// A state as it was received.
+#[derive(Debug, Clone)]
+pub(super) struct State {
+    /// The gzip file without its header.
+    pub(super) compressed: Bytes,
+    pub(super) serial: Option<u64>,
+}
+
+/// Reads a state that compresses to at most `room` bytes.
+pub(super) async fn receive(body: Upload<'_>, headers: &HeaderMap, room: usize) -> Result<State, Refused> {
+    let late = || Err(Refused::new(BODY_TIMEOUT, format!("it was not complete after {} s", TIMEOUT.as_secs())));
+    clock::until(clock::monotonic_now() + TIMEOUT, compress(body, headers, room)).await.unwrap_or_else(late)
+}
+
+async fn compress(body: Upload<'_>, headers: &HeaderMap, room: usize) -> Result<State, Refused> {
+    if body.size_hint().lower() > MAX_STATE_BYTES as u64 {
+        return Err(too_large(MAX_STATE_BYTES, "before"));
+    }
+    let (mut encoder, mut digest) = (GzEncoder::new(Vec::new(), Compression::default()), Md5::new());
+    let (mut beginning, mut length) = (Vec::new(), 0);
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| Refused::new(INVALID_BODY, format!("it is incomplete: {error}")))?;
+        let data = frame.into_data().unwrap_or_default();
+        beginning.extend(data.iter().take(SERIAL_WITHIN - beginning.len()));
+        for slice in data.chunks(SLICE_BYTES) {
+            if length / SLICE_BYTES < (length + slice.len()) / SLICE_BYTES {
+                give_way().await;
+            }
+            length += slice.len();
+            digest.update(slice);
+            encoder.write_all(slice).expect("invariant: a vector takes any write");
+            if length > MAX_STATE_BYTES {
+                return Err(too_large(MAX_STATE_BYTES, "before"));
+            }
+            if encoder.get_ref().len() > FIXED_HEADER.len() + room {
+                return Err(too_large(room, "after"));
+            }
+        }
+    }
+    if length == 0 {
+        return Err(Refused::new(INVALID_BODY, "the state is empty").with_hint("to remove a state, use DELETE"));
+    }
+    let digest = STANDARD.encode(digest.finalize());
+    if headers.get_all("content-md5").iter().any(|claimed| claimed.as_bytes() != digest.as_bytes()) {
+        return Err(Refused::new(INVALID_BODY, "the state does not match its content-md5").with_hint("send it again"));
+    }
+    let file = Bytes::from(encoder.finish().expect("invariant: a vector takes any write"));
+    let compressed = file.slice(FIXED_HEADER.len()..);
+    if compressed.len() > room {
+        return Err(too_large(room, "after"));
+    }
+    Ok(State { compressed, serial: serial_of(&beginning) })
+}
+
+fn too_large(limit: usize, when: &str) -> Refused {
+    let detail = format!("the Terraform state is too large: the limit is {limit} bytes {when} compression");
+    Refused::new(TOO_LARGE, detail).with_hint("the stored state is unchanged; split the configuration into several")
+}
+
+fn serial_of(beginning: &[u8]) -> Option<u64> {
+    let text = String::from_utf8_lossy(beginning);
+    let number = text.split_once("\"serial\":")?.1.trim_start();
+    number[..number.find(|letter: char| !letter.is_ascii_digit())?].parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_serial_is_read_only_if_it_is_complete() {
+        assert_eq!(serial_of(b"{\n  \"version\": 4,\n  \"serial\": 17,\n"), Some(17));
+        assert_eq!(serial_of(b"{\"serial\":2}"), Some(2));
+        for without in ["{\"serial\": 1", "{\"serial\": null}", "{}"] {
+            assert_eq!(serial_of(without.as_bytes()), None, "{without}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The Terraform backend with the requests that its clients send, their retries, and values that it did not write.
+
+use std::io::{Read, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use rand::{RngExt, SeedableRng};
+
+use super::fake::FakeNode;
+use super::{ABSENT, api, ask, limited_token, token, tokens};
+use crate::api::handlers::auth::Access;
+use crate::api::handlers::service::Api;
+use crate::api::limits::Limits;
+use crate::api::tokens::{Entry, Role, Tokens};
+use crate::metrics::Metrics;
+use crate::node::operation::FailureKind;
+
+const STATE: &str = "/v1/terraform/shop/prod";
+const KEY: &str = "/v1/kv/terraform/shop/prod";
+
+/// The fake's peers run release 0.1.0, so they must be down.
+fn node() -> FakeNode {
+    let node = FakeNode::default();
+    node.state.lock().alone = true;
+    node
+}
+
+fn info(id: &str) -> String {
+    format!(r#"{{"ID":"{id}","Who":"me@here"}}"#)
+}
+
+fn state(serial: u32) -> String {
+    format!(r#"{{"version": 4, "serial": {serial}}}"#)
+}
+
+fn basic(password: &str) -> String {
+    format!("Basic {}", STANDARD.encode(format!("terraform:{password}")))
+}
+
+/// Sends requests in order. Each is a method, a query, a body and the expected status.
+async fn check(api: &Api<FakeNode>, steps: &[(&str, &str, &str, u16)]) {
+    for (number, (method, query, body, expected)) in steps.iter().enumerate() {
+        let answered = ask(api, &format!("{method} {STATE}{query}"), &[], (*body).to_owned()).await;
+        assert_eq!(answered.status, *expected, "step {number}, {method} {query}: {}", answered.text());
+    }
+}
+
+async fn read(api: &Api<FakeNode>) -> String {
+    ask(api, &format!("GET {STATE}"), &[], "").await.text()
+}
+
+#[tokio::test]
+async fn only_the_holder_of_the_lock_writes() {
+    let api = api(&node(), Limits::default());
+    let (a, b) = (&*info("a"), &*info("b"));
+    check(&api, &[("GET", "", "", 404), ("POST", "", &state(1), 409), ("POST", "?ID=a", &state(1), 409)]).await;
+    check(&api, &[("LOCK", "", a, 200), ("GET", "", "", 404), ("POST", "?ID=a", &state(1), 200)]).await;
+    let refused = ask(&api, &format!("LOCK {STATE}"), &[], info("b")).await;
+    assert_eq!((refused.status.as_u16(), &*refused.text()), (423, a));
+    check(&api, &[("POST", "?ID=b", &state(2), 409), ("POST", "", &state(2), 409), ("UNLOCK", "", b, 423)]).await;
+    check(&api, &[("DELETE", "", "", 409), ("DELETE", "?ID=b", "", 409)]).await;
+    // Terraform's force-unlock has no body.
+    check(&api, &[("UNLOCK", "", "", 200), ("POST", "?ID=a", &state(2), 409), ("LOCK", "", b, 200)]).await;
+    check(&api, &[("POST", "?ID=a", &state(2), 409), ("UNLOCK", "", a, 423)]).await;
+    assert_eq!(read(&api).await, state(1));
+    check(&api, &[("DELETE", "?ID=b", "", 200), ("GET", "", "", 404), ("LOCK", "", a, 423)]).await;
+    check(&api, &[("UNLOCK", "", r#"{"ID":"b"}"#, 200), ("DELETE", "", "", 200)]).await;
+    assert_eq!(ask(&api, &format!("GET {KEY}"), &[], "").await.status, 404);
+}
+
+#[tokio::test]
+async fn retries_succeed_and_late_ones_change_nothing() {
+    let api = api(&node(), Limits::default());
+    let (a, b) = (&*info("a"), &*info("b"));
+    check(&api, &[("LOCK", "", a, 200), ("LOCK", "", a, 200), ("POST", "?ID=a", &state(1), 200)]).await;
+    check(&api, &[("POST", "?ID=a", &state(1), 200), ("POST", "?ID=a", &state(2), 200)]).await;
+    check(&api, &[("LOCK", "", a, 200), ("POST", "?ID=a", &state(1), 409)]).await;
+    assert_eq!(read(&api).await, state(2));
+    check(&api, &[("UNLOCK", "", a, 200), ("UNLOCK", "", a, 200), ("LOCK", "", b, 200), ("UNLOCK", "", a, 200)]).await;
+    // The lock is still b's, which may push an older state.
+    check(&api, &[("LOCK", "", a, 423), ("POST", "?ID=b", &state(1), 200)]).await;
+}
+
+#[tokio::test]
+async fn a_write_fails_if_its_lock_is_lost_during_the_upload() {
+    let api = api(&node(), Limits::default());
+    check(&api, &[("LOCK", "", &info("a"), 200), ("POST", "?ID=a", &state(1), 200)]).await;
+    // It has several slices, so the node turns to the other requests in between.
+    let large = state(2) + &" ".repeat(1 << 20);
+    let (write, takeover) = ([("POST", "?ID=a", &*large, 409)], [("UNLOCK", "", "", 200)]);
+    tokio::join!(check(&api, &write), check(&api, &takeover));
+    assert_eq!(read(&api).await, state(1));
+}
+
+#[tokio::test]
+async fn states_are_stored_as_gzip_within_the_limits() {
+    let api = api(&node(), Limits { max_value_bytes: 32 * 1024, ..Limits::default() });
+    let large = state(1) + &" ".repeat(300_000);
+    check(&api, &[("LOCK", "", &info("a"), 200), ("POST", "?ID=a", &large, 200)]).await;
+    let (value, mut unzipped) = (ask(&api, &format!("GET {KEY}"), &[], "").await.body, String::new());
+    flate2::read::GzDecoder::new(&value[..]).read_to_string(&mut unzipped).expect("gzip");
+    assert!(unzipped == large && value.len() < 1000);
+
+    let post = async |body: Vec<u8>| ask(&api, &format!("POST {STATE}?ID=a"), &[], body).await.problem();
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let expected = "413 too-large NotApplied: the Terraform state is too large: the limit is";
+    let noise = (0..25_000).map(|_| random.random()).collect();
+    assert_eq!(post(noise).await, format!("{expected} 24576 bytes after compression"));
+    assert_eq!(post(vec![b' '; (16 << 20) + 1]).await, format!("{expected} 16777216 bytes before compression"));
+    assert!(read(&api).await == large);
+    assert_eq!(api.shared.capacity.memory().0, 0);
+}
+
+#[tokio::test]
+async fn a_state_counts_against_the_memory_budget_until_it_is_sent() {
+    let api = api(&node(), Limits::default());
+    check(&api, &[("LOCK", "", &info("a"), 200), ("POST", "?ID=a", &" ".repeat(1 << 20), 200)]).await;
+    let unsent = ask(&api, &format!("GET {STATE}"), &[], "").await;
+    assert!(api.shared.capacity.memory().0 >= unsent.body.len() && unsent.body.len() == 1 << 20);
+    drop(unsent);
+    assert_eq!(api.shared.capacity.memory().0, 0);
+}
+
+#[tokio::test]
+async fn foreign_values_are_neither_served_nor_overwritten() {
+    let api = api(&node(), Limits::default());
+    let gzip = flate2::GzBuilder::new().comment(r#"{"lock":null,"released":[]}"#).operating_system(0xff);
+    let mut gzip = gzip.write(Vec::new(), flate2::Compression::default());
+    gzip.write_all(&[0; 100_000]).expect("written");
+    let whole = gzip.finish().expect("written");
+    let with_length = |length: u32| [&whole[..whole.len() - 4], &length.to_le_bytes()].concat();
+    for (value, expected) in [
+        (whole.clone(), 200),
+        (with_length(10), 409),
+        (with_length(100_001), 409),
+        (with_length(u32::MAX), 409),
+        (whole[..whole.len() / 2].to_vec(), 409),
+        (b"text".to_vec(), 409),
+    ] {
+        ask(&api, &format!("PUT {KEY}"), &[], Bytes::from(value)).await;
+        check(&api, &[("GET", "", "", expected)]).await;
+    }
+    check(&api, &[("LOCK", "", &info("a"), 409), ("DELETE", "", "", 409)]).await;
+}
+
+#[tokio::test]
+async fn bad_requests_change_nothing() {
+    let api = api(&node(), Limits::default());
+    check(&api, &[("LOCK", "", "", 400), ("LOCK", "", "[]", 400), ("LOCK", "", &info(&"a".repeat(129)), 400)]).await;
+    check(&api, &[("LOCK", "", &" ".repeat(5000), 413), ("PUT", "", "", 405), ("LOCK", "", &info("a"), 200)]).await;
+    check(&api, &[("POST", "?ID=a", "", 400), ("POST", "?id=a", "{}", 400), ("UNLOCK", "?ID=b", "", 400)]).await;
+    check(&api, &[("UNLOCK", "", "{}", 400), ("GET", "", "", 404)]).await;
+    assert_eq!(ask(&api, "GET /v1/terraform/", &[], "").await.status, 400);
+    let post = async |name, value| ask(&api, &format!("POST {STATE}?ID=a"), &[(name, value)], "{}").await.status;
+    assert_eq!(post("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==").await, 400);
+    assert_eq!(post("content-encoding", "gzip").await, 400);
+    assert_eq!(post("content-md5", "mZFLkyvTelC5g8XnyQrpOw==").await, 200);
+}
+
+#[tokio::test]
+async fn failures_and_old_nodes_never_look_like_an_empty_state() {
+    let node = FakeNode::default();
+    let api = api(&node, Limits::default());
+    let refused = ask(&api, &format!("LOCK {STATE}"), &[], info("a")).await.problem();
+    let expected = "503 upgrade-unfinished NotApplied: node c1 runs release 0.1.0, which has no Terraform backend";
+    assert_eq!(refused, expected);
+    node.state.lock().failure = Some((FailureKind::QuorumUnavailable, false));
+    check(&api, &[("GET", "", "", 503), ("UNLOCK", "", "", 503)]).await;
+}
+
+#[tokio::test]
+async fn basic_authentication_opens_only_states() {
+    let api = api(&node(), Limits::default());
+    let (admin, reader) = (basic(&token(Role::Admin)), basic(&token(Role::Read)));
+    let (get, lock) = (format!("GET {STATE}"), format!("LOCK {STATE}"));
+    for (line, authorization, expected) in [
+        (&*lock, &*admin, 200),
+        (&get, &reader, 404),
+        (&lock, &reader, 403),
+        (&get, &basic("wrong"), 401),
+        (&get, &basic("line\nbreak"), 401),
+        (&get, "Basic ???", 401),
+        (&get, ABSENT, 401),
+        (&format!("GET {KEY}"), &admin, 401),
+        ("GET /v1/kv", &admin, 401),
+        ("POST /v1/admin/drain", &admin, 401),
+        ("GET /metrics", &admin, 401),
+    ] {
+        let answered = ask(&api, line, &[("authorization", authorization)], info("a")).await;
+        assert_eq!(answered.status, expected, "{line}");
+        // A Basic challenge would make a browser ask for the token, and then send it by itself.
+        assert!(!answered.headers(&["www-authenticate"]).contains("Basic"), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn the_prefix_of_a_token_applies_to_the_key_of_the_state() {
+    let entry = Entry { role: Role::Write, name: "shop@terraform/shop/".to_owned(), hash: limited_token().hash() };
+    let for_states = Tokens::parse(&format!("{entry}\n")).expect("valid tokens");
+    let authorization = basic(limited_token().secret_text());
+    // The second set limits the same token to `shop/`.
+    for (tokens, expected) in [(for_states, [200, 403]), (tokens(), [403, 403])] {
+        let api = Api::new(node(), Access::with_tokens(tokens, false), Limits::default(), Metrics::new(), 0xabc);
+        for (path, expected) in [STATE, "/v1/terraform/bank"].into_iter().zip(expected) {
+            let answered = ask(&api, &format!("LOCK {path}"), &[("authorization", &authorization)], info("a")).await;
+            assert_eq!(answered.status, expected, "{path}");
+        }
+    }
+}
