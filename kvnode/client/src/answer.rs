@@ -81,6 +81,17 @@ impl Answer {
         })
     }
 
+    /// The version of a write, which sorts as a plain string: its ETag with numbers of fixed width.
+    pub(super) fn version(&self) -> Result<String, Error> {
+        let etag = self.required_header(&http::header::ETAG)?;
+        let numbers = etag.trim_matches('"').split('-').map(|part| u64::from_str_radix(part, 16).ok());
+        match numbers.collect::<Option<Vec<_>>>().as_deref() {
+            Some([time, writer, rmw]) => Ok(format!("{time:016x}{writer:016x}{rmw:08x}00")),
+            Some([time, writer, rmw, step]) => Ok(format!("{time:016x}{writer:016x}{rmw:08x}{step:02x}")),
+            _ => Err(self.bad(format!("{etag:?} is not a valid ETag"))),
+        }
+    }
+
     /// The ring epoch it ran under.
     pub(super) fn epoch(&self) -> Result<u64, Error> {
         let text = self.required_header(&kvnode_api::headers::KV_EPOCH)?;

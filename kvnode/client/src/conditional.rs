@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{StatusCode, header};
 
 use super::operations::{delete_call, put_call};
-use super::send::Call;
+use super::send::{Answer, Call};
 use super::{Client, Error, Options, PutOptions, Receipt};
 use kvnode_api::headers::KV_OPERATION;
 
@@ -58,20 +58,27 @@ impl Client {
         self.write_if(delete_call(key, options)?, when, operation).await
     }
 
-    async fn write_if(&self, mut call: Call, when: &When, operation: Option<&str>) -> Result<Changed, Error> {
-        call.headers.push(match when {
-            When::Absent => (header::IF_NONE_MATCH, "*".to_owned()),
-            When::Present => (header::IF_MATCH, "*".to_owned()),
-            When::Is(etag) => (header::IF_MATCH, etag.clone()),
-        });
-        call.headers.extend(operation.map(|name| (KV_OPERATION, name.to_owned())));
-        let answer = self.send(&call).await?;
-        match answer.status {
-            StatusCode::PRECONDITION_FAILED => {
-                Ok(Changed::NotMet { etag: answer.header(&header::ETAG).map(str::to_owned) })
-            }
-            status if status.is_success() => answer.receipt().map(Changed::Done),
-            _ => Err(answer.into_error()),
+    async fn write_if(&self, call: Call, when: &When, operation: Option<&str>) -> Result<Changed, Error> {
+        changed(self.send(&with_condition(call, when, operation)).await?)
+    }
+}
+
+pub(super) fn with_condition(mut call: Call, when: &When, operation: Option<&str>) -> Call {
+    call.headers.push(match when {
+        When::Absent => (header::IF_NONE_MATCH, "*".to_owned()),
+        When::Present => (header::IF_MATCH, "*".to_owned()),
+        When::Is(etag) => (header::IF_MATCH, etag.clone()),
+    });
+    call.headers.extend(operation.map(|name| (KV_OPERATION, name.to_owned())));
+    call
+}
+
+pub(super) fn changed(answer: Answer) -> Result<Changed, Error> {
+    match answer.status {
+        StatusCode::PRECONDITION_FAILED => {
+            Ok(Changed::NotMet { etag: answer.header(&header::ETAG).map(str::to_owned) })
         }
+        status if status.is_success() => answer.receipt().map(Changed::Done),
+        _ => Err(answer.into_error()),
     }
 }

@@ -1,4 +1,4 @@
-//! A typed client of the REST API, for operator tools and tests.
+//! A typed client of the REST API, for applications and for kvctl. [`Client::from_env`] finds the cluster.
 //!
 //! A call tries each endpoint in turn, starting with the one that responded last. A request that was certainly not
 //! applied (connection refused, 503 with outcome `not_applied`) moves on to the next endpoint. A request that may have
@@ -11,19 +11,29 @@
 mod answer;
 mod clock;
 mod conditional;
+mod environment;
 mod error;
 mod key_in_query;
 pub mod line;
+mod lock;
+mod mirror;
 mod operations;
 mod renew;
 mod retry;
+mod scan;
 mod send;
+mod update;
 mod watch;
 
 pub use conditional::{Changed, When};
+pub use environment::EnvironmentError;
 pub use error::{Attempt, BuildError, Error};
+pub use lock::{Lock, Lost};
+pub use mirror::Mirror;
 pub use operations::{Form, Found, ListQuery, Options, Page, Probe, PutOptions, Receipt, Version};
 pub use renew::Renewed;
+pub use scan::Scan;
+pub use update::WriteError;
 pub use watch::{Event, Watching};
 
 pub use kvnode_api::types;

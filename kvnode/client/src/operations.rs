@@ -155,26 +155,7 @@ impl Client {
 
     /// One page of keys; pass its `next` as the next query's `cursor`.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
-        let mut pairs = Vec::new();
-        if !query.prefix.is_empty() {
-            pairs.push(("prefix", key_text::encode(&query.prefix)));
-        }
-        let bounds = [("start", &query.start), ("end", &query.end)];
-        pairs.extend(bounds.into_iter().filter_map(|(name, key)| Some((name, key_text::encode(key.as_deref()?)))));
-        pairs.extend(query.limit.map(|limit| ("limit", limit.to_string())));
-        pairs.extend(query.cursor.clone().map(|cursor| ("cursor", cursor)));
-        // Older nodes reject the parameter, so the default is not sent.
-        let consistency = query.consistency.filter(|level| *level != Consistency::Quorum);
-        pairs.extend(consistency.map(|level| ("consistency", level.name().to_owned())));
-        pairs.extend(query.timeout.map(timeout_pair));
-        if query.values {
-            pairs.push(("values", "true".to_owned()));
-        }
-        let form = |form| match form {
-            Form::Details => "details",
-            Form::Records => "records",
-        };
-        pairs.extend(query.form.map(|asked| ("form", form(asked).to_owned())));
+        let pairs = list_pairs(query);
         // Boxed, so that reading long answers is compiled here, where programs are optimised.
         Box::pin(async move { self.read_json(with_query("/v1/kv".to_owned(), &pairs)).await })
     }
@@ -327,6 +308,30 @@ impl Client {
     ) -> Result<T, Error> {
         self.send(&post_call(path_and_query, body, is_read)).await?.json()
     }
+}
+
+pub(super) fn list_pairs(query: &ListQuery) -> Vec<(&'static str, String)> {
+    let mut pairs = Vec::new();
+    if !query.prefix.is_empty() {
+        pairs.push(("prefix", key_text::encode(&query.prefix)));
+    }
+    let bounds = [("start", &query.start), ("end", &query.end)];
+    pairs.extend(bounds.into_iter().filter_map(|(name, key)| Some((name, key_text::encode(key.as_deref()?)))));
+    pairs.extend(query.limit.map(|limit| ("limit", limit.to_string())));
+    pairs.extend(query.cursor.clone().map(|cursor| ("cursor", cursor)));
+    // Older nodes reject the parameter, so the default is not sent.
+    let consistency = query.consistency.filter(|level| *level != Consistency::Quorum);
+    pairs.extend(consistency.map(|level| ("consistency", level.name().to_owned())));
+    pairs.extend(query.timeout.map(timeout_pair));
+    if query.values {
+        pairs.push(("values", "true".to_owned()));
+    }
+    let form = |form| match form {
+        Form::Details => "details",
+        Form::Records => "records",
+    };
+    pairs.extend(query.form.map(|asked| ("form", form(asked).to_owned())));
+    pairs
 }
 
 fn post_call<B: Serialize>(path_and_query: String, body: Option<&B>, is_read: bool) -> Call {

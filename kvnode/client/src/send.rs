@@ -158,6 +158,8 @@ impl Client {
                 // The earlier failure says more than that the deadline cut its repetition short.
                 Tried::Lost(_) if is_repetition && clock::monotonic_now() >= deadline => return None,
                 Tried::Lost(reason) => {
+                    // A paused node may have used up this call's time. The next call starts elsewhere.
+                    self.preferred.store((index + 1) % count, Ordering::Relaxed);
                     (Error::NoAnswer { endpoint, reason, outcome: call.outcome_if_lost() }, Cause::Node)
                 }
                 Tried::TooLong => {

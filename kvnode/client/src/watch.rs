@@ -41,6 +41,8 @@ pub enum Event {
 pub struct Watching {
     client: Client,
     prefix: Vec<u8>,
+    /// The encoded key, if only `prefix` itself is watched.
+    only: Option<String>,
     with_present: bool,
     cursor: Option<String>,
     stream: Option<(String, reqwest::Response)>,
@@ -52,7 +54,13 @@ impl Client {
     #[must_use]
     pub fn watch(&self, prefix: &[u8], with_present: bool) -> Watching {
         let (prefix, cursor, stream, buffer) = (prefix.to_vec(), None, None, BytesMut::new());
-        Watching { client: self.clone(), prefix, with_present, cursor, stream, buffer }
+        Watching { client: self.clone(), prefix, only: None, with_present, cursor, stream, buffer }
+    }
+
+    /// The same for exactly one key.
+    #[must_use]
+    pub fn watch_key(&self, key: &[u8], with_present: bool) -> Watching {
+        Watching { only: Some(key_text::encode(key)), ..self.watch(key, with_present) }
     }
 }
 
@@ -81,6 +89,8 @@ impl Watching {
                     let (id, event) = parse(&text);
                     self.cursor = id.or(self.cursor.take());
                     match event {
+                        Some(Ok(Event::Put(item) | Event::Delete(item)))
+                            if self.only.as_ref().is_some_and(|only| *only != item.key) => {}
                         Some(Ok(event)) => return Ok(event),
                         Some(Err(reason)) => return Err(self.bad(reason)),
                         None => {}
@@ -117,19 +127,35 @@ impl Watching {
     }
 
     async fn open(&self) -> Result<(String, reqwest::Response), Error> {
+        if self.only.is_some() {
+            match self.open_by("key").await {
+                // A node of release 0.2.0 watches only prefixes. `next_event` drops the events of other keys.
+                Err(error)
+                    if error.problem().is_some_and(|problem| problem.detail.contains("no parameter \"key\"")) => {}
+                opened => return opened,
+            }
+        }
+        self.open_by("prefix").await
+    }
+
+    async fn open_by(&self, parameter: &'static str) -> Result<(String, reqwest::Response), Error> {
         let mut backoff = Backoff::until(clock::monotonic_now() + self.client.timeout);
         loop {
             let mut is_worth_another_round = false;
-            let opened = self.try_endpoints(&mut is_worth_another_round).await;
+            let opened = self.try_endpoints(parameter, &mut is_worth_another_round).await;
             if opened.is_ok() || !is_worth_another_round || !backoff.wait().await {
                 return opened;
             }
         }
     }
 
-    async fn try_endpoints(&self, is_worth_another_round: &mut bool) -> Result<(String, reqwest::Response), Error> {
+    async fn try_endpoints(
+        &self,
+        parameter: &'static str,
+        is_worth_another_round: &mut bool,
+    ) -> Result<(String, reqwest::Response), Error> {
         let (client, mut attempts, mut refused) = (&self.client, Vec::new(), None);
-        let mut pairs = vec![("watch", "true".to_owned()), ("prefix", key_text::encode(&self.prefix))];
+        let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
         pairs.extend((!self.with_present).then(|| ("present", "false".to_owned())));
         pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));
         let path = with_query("/v1/kv".to_owned(), &pairs);

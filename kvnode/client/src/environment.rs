@@ -1,0 +1,100 @@
+//! Finds a cluster as kvctl does: from the `KVCTL_*` variables, and from a context for whatever they leave out.
+//!
+//! A context's token is never combined with a CA from the environment, so it cannot be sent to another cluster. The
+//! client connects directly: it opens none of kvctl's SSH or AWS tunnels.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::{BuildError, Client, Config};
+
+/// Why the environment describes no usable cluster.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EnvironmentError {
+    /// A setting is missing or contradicts another.
+    #[error("{0}")]
+    Incomplete(String),
+    /// A file is missing, unreadable or malformed.
+    #[error("cannot read {}: {reason}", path.display())]
+    File {
+        /// The contexts, the CA certificate or the token.
+        path: PathBuf,
+        /// The error of the operating system or the parser.
+        reason: String,
+    },
+    /// An endpoint, the CA certificate or the token is invalid.
+    #[error(transparent)]
+    Build(#[from] BuildError),
+}
+
+#[derive(Deserialize)]
+struct Contexts {
+    current: Option<String>,
+    contexts: BTreeMap<String, Context>,
+}
+
+#[derive(Deserialize)]
+struct Context {
+    endpoints: Vec<String>,
+    ca_file: PathBuf,
+    token_file: PathBuf,
+}
+
+impl Client {
+    /// A client of the cluster that kvctl would use in this environment.
+    pub fn from_env() -> Result<Self, EnvironmentError> {
+        Ok(Self::new(&Config::from_variables(|name| std::env::var_os(name))?)?)
+    }
+}
+
+impl Config {
+    /// The settings of [`Client::from_env`], with the variables that `lookup` returns.
+    pub fn from_variables(lookup: impl Fn(&str) -> Option<OsString>) -> Result<Self, EnvironmentError> {
+        let path = |name: &str| lookup(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let list = lookup("KVCTL_ENDPOINT").unwrap_or_default().to_string_lossy().into_owned();
+        let url = |text: &str| if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
+        let endpoints: Vec<String> = list.split([',', ' ']).filter(|text| !text.is_empty()).map(url).collect();
+        let context = match (path("KVCTL_CA_FILE"), path("KVCTL_TOKEN_FILE")) {
+            (Some(_), None) => {
+                return Err(EnvironmentError::Incomplete(
+                    "KVCTL_CA_FILE is set, so set KVCTL_TOKEN_FILE too".to_owned(),
+                ));
+            }
+            (Some(ca_file), Some(token_file)) if !endpoints.is_empty() => Context { endpoints, ca_file, token_file },
+            (ca_file, token_file) => {
+                let base = selected_context(path)?;
+                Context {
+                    endpoints: if endpoints.is_empty() { base.endpoints } else { endpoints },
+                    ca_file: ca_file.unwrap_or(base.ca_file),
+                    token_file: token_file.unwrap_or(base.token_file),
+                }
+            }
+        };
+        let token = String::from_utf8_lossy(&read(&context.token_file)?).trim().to_owned();
+        Ok(Self::new(context.endpoints, read(&context.ca_file)?, Some(token)))
+    }
+}
+
+fn selected_context(path: impl Fn(&str) -> Option<PathBuf>) -> Result<Context, EnvironmentError> {
+    let missing = |what: &str| {
+        let advice = "select a context with kvctl, or set KVCTL_ENDPOINT, KVCTL_CA_FILE and KVCTL_TOKEN_FILE";
+        EnvironmentError::Incomplete(format!("{what}; {advice}"))
+    };
+    let data = path("XDG_DATA_HOME").filter(|path| path.is_absolute());
+    let data = data.or_else(|| Some(path("HOME")?.join(".local/share")));
+    let file = path("KVCTL_STATE_DIR").or(data.map(|data| data.join("kvctl"))).map(|state| state.join("contexts.json"));
+    let file = file.filter(|file| file.exists()).ok_or_else(|| missing("no cluster is selected"))?;
+    let parsed = serde_json::from_slice::<Contexts>(&read(&file)?);
+    let mut all = parsed.map_err(|error| EnvironmentError::File { path: file, reason: error.to_string() })?;
+    let name = path("KVCTL_CONTEXT").map(|name| name.to_string_lossy().into_owned()).or(all.current);
+    let name = name.ok_or_else(|| missing("no cluster is selected"))?;
+    all.contexts.remove(&name).ok_or_else(|| missing(&format!("there is no context {name:?}")))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, EnvironmentError> {
+    std::fs::read(path).map_err(|error| EnvironmentError::File { path: path.to_owned(), reason: error.to_string() })
+}

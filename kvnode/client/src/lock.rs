@@ -1,0 +1,187 @@
+//! Locks with a lease and a fencing token, and leader election, which is a lock whose value names the leader.
+//!
+//! The name of a lock is its key, and the lock is held while the key has a value. Ownership is decided by the ETag
+//! alone. A lease counts from before its request was first sent, so it ends here before it expires in the cluster.
+//! Nothing runs in the background: a lock is renewed while [`Lock::keep`] or [`Lock::run`] is awaited.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::conditional::changed;
+use super::send::Call;
+use super::update::{ATTEMPT, is_temporary, named_call};
+use super::{Changed, Client, Error, Event, Options, PutOptions, Watching, When, WriteError};
+use crate::clock;
+
+/// How often a waiter tries without an event, in case the node that it watches hangs.
+const POLL: Duration = Duration::from_secs(3);
+/// The pause after a failure that may pass.
+const AFTER_FAILURE: Duration = Duration::from_millis(200);
+
+/// The lock is no longer held: its lease ended, or somebody changed or deleted its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the lock was lost")]
+pub struct Lost;
+
+/// A held lock. If it is dropped without [`Lock::release`], others wait until its lease expires.
+pub struct Lock {
+    client: Client,
+    name: Vec<u8>,
+    value: Bytes,
+    ttl: Duration,
+    token: String,
+    etag: String,
+    /// When the request of the current lease was first sent; none once the lock is lost.
+    since: Option<Instant>,
+    /// A renewal whose outcome is not known yet, and when it was first sent.
+    renewal: Option<(Call, Instant)>,
+}
+
+impl Client {
+    /// Takes a lock if it is free. `holder` becomes the value of its key. `ttl` is at least a second.
+    pub async fn try_lock(&self, name: &[u8], holder: &[u8], ttl: Duration) -> Result<Option<Lock>, Error> {
+        let (value, ttl) = (Bytes::copy_from_slice(holder), ttl.max(Duration::from_secs(1)));
+        loop {
+            let call = named_call(name, &When::Absent, Some(value.clone()), &expiring(ttl))?;
+            let sent = clock::monotonic_now();
+            let answer = self.settle(&call, attempt(ttl), sent + self.timeout).await?;
+            let token = answer.version();
+            let Changed::Done(receipt) = changed(answer)? else { return Ok(None) };
+            let (client, name, value, token) = (self.clone(), name.to_vec(), value.clone(), token?);
+            let mut lock =
+                Lock { client, name, value, ttl, token, etag: receipt.etag, since: Some(sent), renewal: None };
+            // The response may have come so late that little or nothing of the lease is left.
+            if clock::monotonic_now() < sent + ttl / 3 || lock.renew().await.is_ok() {
+                return Ok(Some(lock));
+            }
+            lock.delete().await?;
+        }
+    }
+
+    /// Waits for a lock, also through outages of the cluster. Waiters are not served in order. Drop the future to stop
+    /// waiting.
+    pub async fn lock(&self, name: &[u8], holder: &[u8], ttl: Duration) -> Result<Lock, Error> {
+        let (mut watching, mut has_value) = (self.watch_key(name, true), false);
+        loop {
+            match self.try_lock(name, holder, ttl).await {
+                Ok(Some(lock)) => return Ok(lock),
+                Ok(None) => {
+                    clock::until(clock::monotonic_now() + POLL, until_free(&mut watching, &mut has_value)).await;
+                }
+                Err(error) if is_temporary(&error) => clock::sleep(AFTER_FAILURE).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Waits until this candidate is the leader of an election. It leads for as long as it holds the returned lock.
+    pub async fn campaign(&self, election: &[u8], candidate: &[u8], ttl: Duration) -> Result<Lock, Error> {
+        self.lock(election, candidate, ttl).await
+    }
+
+    /// The candidate that leads an election now. [`Client::watch_key`] reports changes.
+    pub async fn leader(&self, election: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.get(election, Options::default()).await?.map(|found| found.value))
+    }
+}
+
+async fn until_free(watching: &mut Watching, has_value: &mut bool) {
+    loop {
+        match watching.next_event().await {
+            Ok(Event::Put(_)) => *has_value = true,
+            Ok(Event::Reset) => *has_value = false,
+            Ok(Event::Complete) if *has_value => {}
+            Ok(Event::Delete(_) | Event::Complete) => return *has_value = false,
+            // Without a watch, the caller polls.
+            Err(_) => return clock::sleep(AFTER_FAILURE).await,
+        }
+    }
+}
+
+impl Lock {
+    /// Sorts, as a plain string, after the token of every earlier holder. A resource that refuses tokens below the
+    /// highest that it has seen is safe from a holder that was paused beyond its lease.
+    #[must_use]
+    pub fn fencing_token(&self) -> &str {
+        &self.token
+    }
+
+    /// How much of the lease is left. Zero means that the lock is lost.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.since.map_or(Duration::ZERO, |since| (since + self.ttl).saturating_duration_since(clock::monotonic_now()))
+    }
+
+    /// Runs `work` and renews the lock meanwhile. If the lock is lost, `work` is dropped. It must not block its thread.
+    pub async fn run<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Lost> {
+        let result = tokio::select! {
+            biased;
+            lost = self.keep() => Err(lost),
+            result = work => Ok(result),
+        };
+        if self.remaining().is_zero() { Err(Lost) } else { result }
+    }
+
+    /// Renews the lock until it is lost. The future may be dropped at any time.
+    pub async fn keep(&mut self) -> Lost {
+        while self.renew().await.is_ok() {}
+        Lost
+    }
+
+    /// Waits until a third of the lease has passed, and renews it once. The future may be dropped at any time.
+    pub async fn renew(&mut self) -> Result<(), Lost> {
+        let since = self.since.ok_or(Lost)?;
+        clock::sleep((since + self.ttl / 3).saturating_duration_since(clock::monotonic_now())).await;
+        while !self.remaining().is_zero() {
+            if self.renewal.is_none() {
+                let (when, put) = (When::Is(self.etag.clone()), expiring(self.ttl));
+                let call = named_call(&self.name, &when, Some(self.value.clone()), &put).map_err(|_| Lost)?;
+                self.renewal = Some((call, clock::monotonic_now()));
+            }
+            match self.settle_renewal(since + self.ttl).await {
+                // A late success does not revive a lock whose lease has ended.
+                Ok(Some(sent)) if !self.remaining().is_zero() => {
+                    self.since = Some(sent);
+                    return Ok(());
+                }
+                Ok(_) => break,
+                Err(_) => clock::sleep(AFTER_FAILURE.min(self.remaining())).await,
+            }
+        }
+        self.since = None;
+        Err(Lost)
+    }
+
+    /// Releases the lock. Returns false if its key had already expired or been changed.
+    pub async fn release(mut self) -> Result<bool, WriteError> {
+        Ok(self.delete().await?)
+    }
+
+    async fn delete(&mut self) -> Result<bool, Error> {
+        let deadline = clock::monotonic_now() + self.client.timeout;
+        self.settle_renewal(deadline).await?;
+        let call = named_call(&self.name, &When::Is(self.etag.clone()), None, &PutOptions::default())?;
+        let answer = self.client.settle(&call, attempt(self.ttl), deadline).await?;
+        Ok(matches!(changed(answer)?, Changed::Done(_)))
+    }
+
+    /// Learns the outcome of the pending renewal. Returns when it was first sent, if there is one and it succeeded.
+    async fn settle_renewal(&mut self, deadline: Instant) -> Result<Option<Instant>, Error> {
+        let Some((call, sent)) = &self.renewal else { return Ok(None) };
+        let (outcome, sent) = (changed(self.client.settle(call, attempt(self.ttl), deadline).await?)?, *sent);
+        self.renewal = None;
+        let Changed::Done(receipt) = outcome else { return Ok(None) };
+        self.etag = receipt.etag;
+        Ok(Some(sent))
+    }
+}
+
+fn expiring(ttl: Duration) -> PutOptions {
+    PutOptions { ttl: Some(ttl), ..PutOptions::default() }
+}
+
+/// Short enough to try several nodes within one lease.
+fn attempt(ttl: Duration) -> Duration {
+    (ttl / 6).min(ATTEMPT)
+}

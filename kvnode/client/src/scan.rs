@@ -1,0 +1,74 @@
+//! Listings beyond one plain page: iteration over a prefix, pages with a delimiter, and counting.
+//!
+//! None of them is a snapshot. Delimiters and counts need release 0.3.0 on the node that is asked.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+
+use super::operations::{list_pairs, with_query};
+use super::send::Call;
+use super::{Client, Error, ListQuery};
+use kvnode_api::key_text;
+use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem, Outcome};
+
+/// The keys under a prefix in byte order, read a page at a time.
+pub struct Scan {
+    client: Client,
+    /// The query of the next page; none after the last.
+    query: Option<ListQuery>,
+    page: std::vec::IntoIter<ListItem>,
+}
+
+impl Client {
+    /// Iterates over the keys under a prefix, with their values.
+    #[must_use]
+    pub fn scan(&self, prefix: &[u8]) -> Scan {
+        let query = ListQuery { prefix: prefix.to_vec(), values: true, ..ListQuery::default() };
+        Scan { client: self.clone(), query: Some(query), page: Vec::new().into_iter() }
+    }
+
+    /// One page in which keys that have the delimiter after the prefix are replaced by their common prefixes.
+    pub async fn list_delimited(&self, query: &ListQuery, delimiter: &[u8]) -> Result<DelimitedListDocument, Error> {
+        self.send(&listing(query, ("delimiter", key_text::encode(delimiter)))).await?.json()
+    }
+
+    /// Counts the keys that a query selects. Its `limit`, `values` and `form` are ignored.
+    pub async fn count(&self, query: &ListQuery) -> Result<u64, Error> {
+        let (mut query, mut total) = (ListQuery { limit: None, values: false, form: None, ..query.clone() }, 0);
+        loop {
+            let part: CountDocument = self.send(&listing(&query, ("count", "true".to_owned()))).await?.json()?;
+            (total, query.cursor) = (total + part.count, part.next);
+            if query.cursor.is_none() {
+                return Ok(total);
+            }
+        }
+    }
+}
+
+impl Scan {
+    /// The next key and its value; none at the end. After an error it may be called again.
+    pub async fn next_entry(&mut self) -> Result<Option<(Vec<u8>, Bytes)>, Error> {
+        loop {
+            if let Some(item) = self.page.next() {
+                return entry_of(&item).map(Some);
+            }
+            let Some(query) = &self.query else { return Ok(None) };
+            let page = self.client.list(query).await?;
+            self.query = page.next.map(|next| ListQuery { cursor: Some(next), ..query.clone() });
+            self.page = page.items.into_iter();
+        }
+    }
+}
+
+fn listing(query: &ListQuery, more: (&'static str, String)) -> Call {
+    Call::read(with_query("/v1/kv".to_owned(), &[list_pairs(query), vec![more]].concat()))
+}
+
+/// The key and value of an item as bytes. The value is empty if the item has none.
+pub(super) fn entry_of(item: &ListItem) -> Result<(Vec<u8>, Bytes), Error> {
+    let bad = |reason: String| Error::BadAnswer { endpoint: "a node".to_owned(), reason, outcome: Outcome::NotApplied };
+    let key = key_text::decode(item.key.as_bytes()).map_err(|error| bad(error.to_string()))?;
+    let value = STANDARD.decode(item.value.as_deref().unwrap_or_default()).map_err(|error| bad(error.to_string()))?;
+    Ok((key.into_owned(), value.into()))
+}

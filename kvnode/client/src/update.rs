@@ -1,0 +1,126 @@
+//! Conditional writes that are retried safely, and read-modify-write on top of them.
+//!
+//! Each write gets a random idempotency key and is repeated, on any node, until its outcome is known or the client's
+//! timeout has passed. An attempt gets only part of that time, so that one paused node cannot use all of it.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::StatusCode;
+
+use super::conditional::{changed, with_condition};
+use super::operations::{delete_call, put_call};
+use super::retry::Backoff;
+use super::send::{Answer, Call};
+use super::{Changed, Client, Error, Options, PutOptions, When};
+use crate::clock;
+use kvnode_api::types::Outcome;
+
+/// The longest attempt: a node's default timeout, and a second for the network.
+pub(super) const ATTEMPT: Duration = Duration::from_secs(3);
+/// The longest pause after a conflict.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a write has no result.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// The write had no effect and never will.
+    #[error("the write was not applied")]
+    NotApplied(#[source] Error),
+    /// The write may have been applied, or may still be. Repeating it can apply it twice.
+    #[error("the outcome of the write is unknown")]
+    Unknown(#[source] Error),
+    /// Other clients kept changing the key until the timeout. Nothing was written.
+    #[error("other clients kept changing the key until the timeout; try again")]
+    Contended,
+}
+
+impl From<Error> for WriteError {
+    fn from(error: Error) -> Self {
+        if error.outcome() == Outcome::Unknown { Self::Unknown(error) } else { Self::NotApplied(error) }
+    }
+}
+
+/// Whether the same request may succeed later or on another node.
+pub(super) fn is_temporary(error: &Error) -> bool {
+    match error {
+        Error::Refused { problem, .. } => matches!(problem.status, 429 | 503 | 504),
+        Error::Unreachable { .. } | Error::NoAnswer { .. } => true,
+        Error::BadAnswer { .. } | Error::KeyNotSendable => false,
+    }
+}
+
+pub(super) fn idempotency_key() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+/// A conditional put, or a delete if there is no value, with a new idempotency key.
+pub(super) fn named_call(key: &[u8], when: &When, value: Option<Bytes>, put: &PutOptions) -> Result<Call, Error> {
+    let call = match value {
+        Some(value) => put_call(key, value, put)?,
+        None => delete_call(key, put.options)?,
+    };
+    Ok(with_condition(call, when, Some(&idempotency_key())))
+}
+
+impl Client {
+    /// Writes a value, or deletes the key if `value` is none, provided that the condition holds. It takes effect at
+    /// most once, however often it has to be sent.
+    pub async fn compare_and_set(
+        &self,
+        key: &[u8],
+        when: &When,
+        value: Option<Bytes>,
+        put: &PutOptions,
+    ) -> Result<Changed, WriteError> {
+        let (call, deadline) = (named_call(key, when, value, put)?, clock::monotonic_now() + self.timeout);
+        Ok(changed(self.settle(&call, ATTEMPT, deadline).await?)?)
+    }
+
+    /// Replaces the value of a key by `change(value)` atomically, and returns the new value. None stands for a missing
+    /// key on both sides. `change` runs again after each conflict. The new value has no TTL.
+    pub async fn update(
+        &self,
+        key: &[u8],
+        mut change: impl FnMut(Option<&[u8]>) -> Option<Vec<u8>>,
+    ) -> Result<Option<Bytes>, WriteError> {
+        let (deadline, mut pause) = (clock::monotonic_now() + self.timeout, Duration::from_millis(2));
+        while clock::monotonic_now() < deadline {
+            let found = self.get(key, Options::default()).await.map_err(WriteError::NotApplied)?;
+            let value = change(found.as_ref().map(|found| &found.value[..])).map(Bytes::from);
+            let (when, content_type) = match found {
+                Some(found) => (When::Is(found.etag), found.content_type),
+                None if value.is_none() => return Ok(None),
+                None => (When::Absent, None),
+            };
+            let put = PutOptions { content_type, ..PutOptions::default() };
+            if let Changed::Done(_) = self.compare_and_set(key, &when, value.clone(), &put).await? {
+                return Ok(value);
+            }
+            clock::sleep(pause.mul_f64(rand::random())).await;
+            pause = (pause * 2).min(MAX_PAUSE);
+        }
+        Err(WriteError::Contended)
+    }
+
+    /// Repeats a call that has an idempotency key until it succeeds or its condition fails.
+    pub(super) async fn settle(&self, call: &Call, attempt: Duration, deadline: Instant) -> Result<Answer, Error> {
+        let (mut backoff, mut unknown) = (Backoff::until(deadline), None);
+        loop {
+            let timeout = attempt.min(deadline.saturating_duration_since(clock::monotonic_now()));
+            let error = match (Self { timeout, ..self.clone() }).send(call).await {
+                Ok(answer) if answer.status.is_success() || answer.status == StatusCode::PRECONDITION_FAILED => {
+                    return Ok(answer);
+                }
+                Ok(answer) => answer.into_error(),
+                Err(error) => error,
+            };
+            // A later refusal does not undo an attempt that may have been applied.
+            if !is_temporary(&error) || !backoff.wait().await {
+                return Err(unknown.unwrap_or(error));
+            }
+            unknown = unknown.or((error.outcome() == Outcome::Unknown).then_some(error));
+        }
+    }
+}
