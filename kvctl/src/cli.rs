@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::commands::{
     aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, inventory,
-    kv, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, token, verify,
+    kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, token, verify,
 };
 use crate::exit_code;
 pub use crate::settings::Global;
@@ -40,6 +40,11 @@ pub enum Command {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  kvctl kv put greeting hello\n  kvctl kv get greeting")]
     Kv(kv::Command),
+    /// Run a command while holding a lock
+    ///
+    /// Waits for the lock, runs the command with KVCTL_FENCING_TOKEN set, and exits with the command's exit code. If
+    /// the lease cannot be renewed, the command is stopped before the lease expires (exit 14).
+    Lock(lock::Lock),
     /// Back up all keys to a directory, a file or S3, once or on a schedule
     Backup(kv::backup::Backup),
     /// Restore a backup; existing keys are kept unless --overwrite is given
@@ -126,6 +131,9 @@ pub enum Command {
     /// Becomes a daemon; used by `cluster up`
     #[command(name = "__detach", hide = true)]
     Detach(Detach),
+    /// Stops a command when its lease is about to expire; used by `lock`
+    #[command(name = "__guard", hide = true)]
+    Guard,
 }
 
 /// A program to become.
@@ -169,6 +177,7 @@ mod tests {
         Commands:
           cluster          Create, inspect and stop clusters
           kv               Read and write keys
+          lock             Run a command while holding a lock
           backup           Back up all keys to a directory, a file or S3, once or on a schedule
           restore          Restore a backup; existing keys are kept unless --overwrite is given
           repair           Compare all replicas now and repair differences (anti-entropy)

@@ -50,7 +50,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     match execute(&cli) {
-        Ok(exit) => exit.into(),
+        Ok(code) => code,
         Err(error) => {
             ui::report(&error);
             error.exit().into()
@@ -58,9 +58,12 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn execute(cli: &Cli) -> Result<Exit, CommandError> {
+fn execute(cli: &Cli) -> Result<ExitCode, CommandError> {
     if let Command::Detach(detach) = &cli.command {
         return Err(commands::detach(detach));
+    }
+    if let Command::Guard = &cli.command {
+        return Err(commands::lock::guard());
     }
     refuse_form(cli)?;
     let settings = Settings::resolve(&cli.global, &Environment::of_process())?;
@@ -68,6 +71,10 @@ fn execute(cli: &Cli) -> Result<Exit, CommandError> {
     // One thread: a command mostly waits, and what measures (bench) shares the machine with what is measured.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CommandError::failed("cannot start the runtime").because(&error))?;
+    if let Command::Lock(lock) = &cli.command {
+        let ended = runtime.block_on(commands::run_locked(&session, lock));
+        return ended.map(ExitCode::from).map_err(|error| error.complete(&session.ui.caller));
+    }
     if commands::only_reads(&cli.command) {
         session.interruption.end_quietly();
     }
@@ -84,7 +91,7 @@ fn execute(cli: &Cli) -> Result<Exit, CommandError> {
         }
     });
     ui::silence::end();
-    ended.map_err(|error| error.complete(&session.ui.caller))
+    ended.map(ExitCode::from).map_err(|error| error.complete(&session.ui.caller))
 }
 
 /// Reports have forms that nothing else has.

@@ -27,6 +27,7 @@ mod last_backup;
 pub(crate) mod layout;
 pub(crate) mod listing;
 mod local;
+pub(crate) mod lock;
 pub(crate) mod logs;
 mod machine;
 pub(crate) mod monitoring;

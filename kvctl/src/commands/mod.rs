@@ -17,6 +17,7 @@ pub mod explain;
 pub mod inventory;
 
 pub mod kv;
+pub mod lock;
 pub mod logs;
 pub mod man;
 pub mod monitoring;
@@ -54,6 +55,10 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
     match command {
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Kv(command) => kv::run(session, command).await,
+        Command::Lock(asked) => {
+            lock::run(session, asked).await.map(|code| if code == 0 { Exit::Ok } else { Exit::Error })
+        }
+        Command::Guard => Err(lock::guard()),
         Command::Backup(backup) => kv::backup::run(session, backup).await,
         Command::Restore(restore) => kv::backup::restore::run(session, restore).await,
         Command::Repair(how) => repair::run(session, how).await,
@@ -84,6 +89,13 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
     }
 }
 
+/// Runs `lock`, and returns the exact exit code of its command, for which [`Exit`] has no room.
+pub(crate) async fn run_locked(session: &Session, asked: &lock::Lock) -> Result<u8, CommandError> {
+    dispatch::open_ssh_tunnels(session, Access::Keys).await;
+    let _tunnels = dispatch::open_access(session, Access::Keys).await?;
+    lock::run(session, asked).await
+}
+
 /// The part of the API that a command calls through its context.
 fn access(command: &Command) -> Option<Access<'_>> {
     match command {
@@ -92,7 +104,7 @@ fn access(command: &Command) -> Option<Access<'_>> {
         Command::Node(node::Command::Shell(_)) => None,
         Command::Node(_) | Command::Ring(_) => Some(Access::AnyNode),
         Command::Backup(backup) if backup.schedule.is_some() => None,
-        Command::Kv(_) | Command::Backup(_) | Command::Restore(_) => Some(Access::Keys),
+        Command::Kv(_) | Command::Lock(_) | Command::Backup(_) | Command::Restore(_) => Some(Access::Keys),
         _ => None,
     }
 }
@@ -104,7 +116,10 @@ pub fn only_reads(command: &Command) -> bool {
         Command::Cluster(command) => {
             matches!(command, cluster::Command::Plan(_) | cluster::Command::Status(_) | cluster::Command::List(_))
         }
-        Command::Kv(command) => matches!(command, kv::Command::Get(_) | kv::Command::List(_) | kv::Command::Watch(_)),
+        Command::Kv(command) => matches!(
+            command,
+            kv::Command::Get(_) | kv::Command::List(_) | kv::Command::Count(_) | kv::Command::Watch(_)
+        ),
         Command::Token(command) => matches!(command, token::Command::List),
         Command::Certs(command) => matches!(command, certs::Command::Show),
         Command::Verify(verify) => !verify.fix && verify.undo.is_none(),

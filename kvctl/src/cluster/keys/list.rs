@@ -3,7 +3,8 @@
 //! Unlike `bulk::Pages` it does not retry, because a person is waiting and has chosen the timeout.
 
 use kvclient::{Client, ListQuery, Page};
-use kvnode::api::types::ListItem;
+use kvnode::api::key_text;
+use kvnode::api::types::{CommonPrefix, ListItem};
 
 use crate::cluster::bulk::lacks_form;
 use crate::error::CommandError;
@@ -31,6 +32,39 @@ pub(crate) async fn run(
             Some(next) => query.cursor = Some(next),
             None => break,
         }
+    }
+    Ok(())
+}
+
+/// A key, or the common prefix of several.
+#[derive(serde::Serialize)]
+#[serde(untagged)]
+pub(crate) enum Entry {
+    Key(ListItem),
+    Prefix(CommonPrefix),
+}
+
+/// Lists the range with a delimiter, keys and common prefixes in one byte order. `query.limit` counts both.
+pub(crate) async fn run_delimited(
+    client: &Client,
+    mut query: ListQuery,
+    delimiter: &[u8],
+    mut each: impl FnMut(Entry) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let page = if query.values { PAGE_WITH_VALUES } else { PAGE };
+    let mut left = query.limit.unwrap_or(usize::MAX);
+    while left > 0 {
+        query.limit = Some(left.min(page));
+        let found = client.list_delimited(&query, delimiter).await?;
+        let mut entries: Vec<Entry> = found.items.into_iter().map(Entry::Key).collect();
+        entries.extend(found.prefixes.into_iter().map(Entry::Prefix));
+        entries.sort_by_cached_key(|entry| {
+            let (Entry::Key(ListItem { key: text, .. }) | Entry::Prefix(CommonPrefix { prefix: text, .. })) = entry;
+            key_text::decode(text.as_bytes()).unwrap_or_default().into_owned()
+        });
+        left = if found.next.is_some() { left.saturating_sub(entries.len()) } else { 0 };
+        entries.into_iter().try_for_each(&mut each)?;
+        query.cursor = found.next;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Follows the changes under a prefix until it is interrupted.
+//! Follows the changes of a key or a prefix until it is interrupted.
 //!
 //! When a node stops, another one resumes the watch. A watch that cannot even start fails at once.
 
@@ -17,16 +17,27 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before the nodes are tried again when none responds.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
+/// The keys to watch.
+#[derive(Clone, Copy)]
+pub(crate) enum Target<'a> {
+    Key(&'a [u8]),
+    Prefix(&'a [u8]),
+}
+
 /// Hands every event to `each`, beginning with the current values if `with_values` is set.
 pub(crate) async fn run(
     session: &Session,
-    prefix: &[u8],
+    target: Target<'_>,
     with_values: bool,
-    each: impl Fn(&Event) -> Result<(), CommandError>,
+    each: impl AsyncFn(&Event) -> Result<(), CommandError>,
 ) -> Result<Infallible, CommandError> {
     let client = session.client(TIMEOUT)?;
+    let watching = match target {
+        Target::Key(key) => client.watch_key(key, with_values),
+        Target::Prefix(prefix) => client.watch(prefix, with_values),
+    };
     tokio::select! {
-        failed = follow(session, client.watch(prefix, with_values), each) => failed,
+        failed = follow(session, watching, each) => failed,
         never = quorum::report_changes(session, &client) => Ok(never),
     }
 }
@@ -34,14 +45,14 @@ pub(crate) async fn run(
 async fn follow(
     session: &Session,
     mut watching: Watching,
-    each: impl Fn(&Event) -> Result<(), CommandError>,
+    each: impl AsyncFn(&Event) -> Result<(), CommandError>,
 ) -> Result<Infallible, CommandError> {
     let (mut has_begun, mut is_lost) = (false, false);
     loop {
         match watching.next_event().await {
             Ok(event) => {
                 (has_begun, is_lost) = (true, false);
-                each(&event)?;
+                each(&event).await?;
             }
             Err(error) if has_begun && is_temporary(&error) => {
                 if !std::mem::replace(&mut is_lost, true) {

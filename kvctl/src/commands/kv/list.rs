@@ -8,12 +8,12 @@ use std::io::IsTerminal;
 
 use kvclient::{Form, ListQuery};
 use kvnode::api::key_text;
-use kvnode::api::types::{ListItem, times};
+use kvnode::api::types::{CommonPrefix, ListItem, times};
 use kvnode::runtime::clock;
 
 use super::Carried;
 use super::key::{Encoding, decode, encode};
-use crate::cluster::keys;
+use crate::cluster::keys::{self, list::Entry};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -32,6 +32,9 @@ pub struct List {
     /// Stop before this key (exclusive)
     #[arg(long, value_name = "KEY")]
     pub end: Option<std::ffi::OsString>,
+    /// Show keys that contain this text after the prefix as one common prefix, like a directory
+    #[arg(long, value_name = "TEXT")]
+    pub delimiter: Option<std::ffi::OsString>,
     /// Maximum number of keys to list [default: all]
     #[arg(long, value_name = "N")]
     pub limit: Option<usize>,
@@ -70,25 +73,30 @@ pub(super) async fn run(session: &Session, list: &List) -> Result<Exit, CommandE
         timeout: Some(list.carried.timeout),
         ..ListQuery::default()
     };
+    let is_long = query.form.is_some();
     let client = list.carried.client(session)?;
     let (mut whole, mut odd, mut is_first) = (Vec::new(), 0_usize, true);
-    let print = |mut item: ListItem| {
+    let mut print = |mut entry: Entry| {
+        let (Entry::Key(ListItem { key, .. }) | Entry::Prefix(CommonPrefix { prefix: key, .. })) = &mut entry;
         if let Some(asked) = list.key_encoding.filter(|_| session.machine()) {
-            odd += usize::from(!write_key_as(&mut item, asked)?);
+            odd += usize::from(!write_key_as(key, asked)?);
         }
         match session.settings.output {
-            Output::Json => whole.push(item),
-            Output::Jsonl => session.ui.json_line(&item)?,
+            Output::Json => whole.push(entry),
+            Output::Jsonl => session.ui.json_line(&entry)?,
             Output::Table => {
-                if std::mem::take(&mut is_first) && item.size.is_some() {
+                if std::mem::take(&mut is_first) && has_sizes(&entry, is_long) {
                     session.ui.line(row("size", "expires", "key"))?;
                 }
-                odd += usize::from(!print_key(session, encoding, &item)?);
+                odd += usize::from(!print_key(session, encoding, &entry, is_long)?);
             }
         }
         Ok(())
     };
-    keys::list::run(&client, query, list.long, print).await?;
+    match list.delimiter.as_ref().map(key).transpose()? {
+        Some(delimiter) => keys::list::run_delimited(&client, query, &delimiter, print).await?,
+        None => keys::list::run(&client, query, list.long, |item| print(Entry::Key(item))).await?,
+    }
     if session.settings.output == Output::Json {
         session.ui.json(&whole)?;
     }
@@ -111,27 +119,39 @@ fn bytes_of(percent_encoded: &str) -> Result<Cow<'_, [u8]>, CommandError> {
 }
 
 /// Writes the key of a document as asked, so that `kv get` takes it; tells whether that could be done.
-fn write_key_as(item: &mut ListItem, encoding: Encoding) -> Result<bool, CommandError> {
-    let bytes = bytes_of(&item.key)?;
+fn write_key_as(key: &mut String, encoding: Encoding) -> Result<bool, CommandError> {
+    let bytes = bytes_of(key)?;
     // JSON holds any text, line breaks too.
     let text = match encoding {
         Encoding::Text => std::str::from_utf8(&bytes).ok().map(str::to_owned),
         _ => encode(&bytes, encoding),
     };
     let Some(text) = text else { return Ok(false) };
-    item.key = text;
+    *key = text;
     Ok(true)
 }
 
 /// Prints a key, with what is known of its value; tells whether it could be written as asked.
-fn print_key(session: &Session, encoding: Encoding, item: &ListItem) -> Result<bool, CommandError> {
-    let text = encode(&bytes_of(&item.key)?, encoding);
-    let key = text.as_deref().unwrap_or(&item.key);
-    match item.size {
-        None => session.ui.line(key)?,
-        Some(size) => session.ui.line(row(&bytes(size), &left_of(item, clock::wall_micros()), key))?,
+fn print_key(session: &Session, encoding: Encoding, entry: &Entry, is_long: bool) -> Result<bool, CommandError> {
+    let (Entry::Key(ListItem { key, .. }) | Entry::Prefix(CommonPrefix { prefix: key, .. })) = entry;
+    let text = encode(&bytes_of(key)?, encoding);
+    let key = text.as_deref().unwrap_or(key);
+    match entry {
+        Entry::Key(item @ ListItem { size: Some(size), .. }) => {
+            session.ui.line(row(&bytes(*size), &left_of(item, clock::wall_micros()), key))?;
+        }
+        Entry::Prefix(_) if is_long => session.ui.line(row("-", "-", key))?,
+        _ => session.ui.line(key)?,
     }
     Ok(text.is_some())
+}
+
+/// Whether the listing has columns. A node of release 0.1.0 sends no sizes even if they were asked for.
+fn has_sizes(first: &Entry, is_long: bool) -> bool {
+    match first {
+        Entry::Key(item) => item.size.is_some(),
+        Entry::Prefix(_) => is_long,
+    }
 }
 
 /// How long a value will be there.
@@ -149,7 +169,7 @@ mod tests {
         fn check(key: &str, encoding: Encoding, expected: Option<&str>) {
             let item = format!(r#"{{"key":"{key}","etag":""}}"#);
             let mut item: ListItem = serde_json::from_str(&item).expect("an item");
-            assert_eq!(write_key_as(&mut item, encoding).expect("readable"), expected.is_some());
+            assert_eq!(write_key_as(&mut item.key, encoding).expect("readable"), expected.is_some());
             assert_eq!(item.key, expected.unwrap_or(key));
             if expected.is_some() {
                 assert_eq!(decode(item.key.as_bytes(), encoding).expect("taken"), &*bytes_of(key).expect("valid"));

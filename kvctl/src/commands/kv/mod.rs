@@ -6,6 +6,7 @@
 pub mod backup;
 
 mod condition;
+pub mod count;
 pub mod delete;
 pub mod export;
 pub mod get;
@@ -46,10 +47,15 @@ pub enum Command {
     #[command(after_help = "Examples:\n  kvctl kv delete greeting\n  kvctl kv delete sessions/ --prefix --dry-run")]
     Delete(delete::Delete),
     /// List keys in byte order; the listing is not a snapshot
-    #[command(after_help = "Example:\n  kvctl kv list config/ --values --limit 20")]
+    #[command(after_help = "Examples:\n  kvctl kv list config/ --values --limit 20\n  kvctl kv list --delimiter /")]
     List(list::List),
+    /// Count the keys with a prefix
+    #[command(after_help = "Example:\n  kvctl kv count sessions/")]
+    Count(count::Count),
     /// Print current values, then stream changes until interrupted
-    #[command(after_help = "Example:\n  kvctl kv watch --prefix config/ --changes-only")]
+    #[command(after_help = "Examples:
+  kvctl kv watch --prefix config/ --changes-only
+  kvctl kv watch config/app --exec ./reload.sh")]
     Watch(watch::Watch),
     /// Export keys, values and metadata to standard output as JSON lines
     #[command(after_help = "Example:\n  kvctl kv export config/ > config.jsonl")]
@@ -117,6 +123,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Put(put) => put::run(session, put).await,
         Command::Delete(delete) => delete::run(session, delete).await,
         Command::List(list) => list::run(session, list).await,
+        Command::Count(count) => count::run(session, count).await,
         Command::Watch(watch) => watch::run(session, watch).await,
         Command::Renew(renew) => renew::run(session, renew).await,
         Command::Export(export) => export::run(session, export).await,

@@ -13,7 +13,7 @@ use kvnode::api::types::ListItem;
 use serde::Serialize;
 
 use super::key::{Encoding, decode, encode};
-use crate::cluster::keys;
+use crate::cluster::keys::{self, watch::Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -24,6 +24,13 @@ const SHOWN: usize = 60;
 /// Tell what changes, as it changes.
 #[derive(Debug, clap::Args)]
 pub struct Watch {
+    /// Watch exactly this key
+    #[arg(conflicts_with = "prefix")]
+    pub key: Option<OsString>,
+    /// Run this shell command for each change, with the value on standard input and with KVCTL_EVENT, KVCTL_KEY and
+    /// KVCTL_ETAG set
+    #[arg(long, value_name = "COMMAND")]
+    pub exec: Option<OsString>,
     /// Watch only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     pub prefix: OsString,
@@ -44,9 +51,13 @@ struct Line<'a> {
 }
 
 pub(super) async fn run(session: &Session, watch: &Watch) -> Result<Exit, CommandError> {
-    let prefix = decode(watch.prefix.as_bytes(), watch.key_encoding)?;
-    let print = |event: &Event| tell(session, watch.key_encoding, event);
-    match keys::watch::run(session, &prefix, !watch.changes_only, print).await? {}
+    let bytes = decode(watch.key.as_ref().unwrap_or(&watch.prefix).as_bytes(), watch.key_encoding)?;
+    let target = if watch.key.is_some() { Target::Key(&bytes) } else { Target::Prefix(&bytes) };
+    let each = async |event: &Event| match &watch.exec {
+        Some(script) => keys::exec::run(session, script, event).await,
+        None => tell(session, watch.key_encoding, event),
+    };
+    match keys::watch::run(session, target, !watch.changes_only, each).await? {}
 }
 
 fn tell(session: &Session, encoding: Encoding, event: &Event) -> Result<(), CommandError> {

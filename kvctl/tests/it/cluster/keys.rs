@@ -115,10 +115,15 @@ fn lists_are_in_order_and_bounded_by_what_was_asked() {
         ("--start a/2 --end b", &["a/2", "a/3"]),
         ("--limit 1", &["a/1"]),
         ("c", &[]),
+        ("--delimiter /", &["a/", "b"]),
+        ("--delimiter / --limit 1", &["a/"]),
+        ("a/ --delimiter /", &["a/1", "a/2", "a/3"]),
     ] {
         let listed = local.succeeds(&format!("kv list {options}"));
         assert_eq!(listed.lines().collect::<Vec<_>>(), expected, "{options}");
     }
+    assert_eq!(local.json(0, "kv list --delimiter /")[0]["prefix"], "a/");
+    assert_eq!((local.succeeds("kv count a/"), &local.json(0, "kv count")["count"]), ("3\n".to_owned(), &4.into()));
     let items = local.json(0, "kv list a/ --values --limit 1");
     assert_eq!(items.as_array().map(Vec::len), Some(1), "{items}");
     assert!(items.to_string().contains("dmFsdWU="), "the value in base64: {items}");

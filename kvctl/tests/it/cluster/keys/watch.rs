@@ -35,3 +35,20 @@ fn changes_are_printed_as_lines_of_json() {
     local.succeeds("kv delete w/old");
     assert_eq!(next(), "delete w/old");
 }
+
+#[test]
+fn a_command_gets_one_key_and_its_value_as_data() {
+    let local = Local::started();
+    let key = "$(>hacked);`>hacked`";
+    local.succeeds(&format!("kv put {key} $(>hacked)"));
+    let mut command = local.command(&format!("kv watch {key} --exec"));
+    command.arg(r#"echo "$KVCTL_EVENT $KVCTL_KEY $(/bin/cat)"; exit 1"#).stderr(Stdio::null());
+    let mut watch = Watch(command.stdout(Stdio::piped()).spawn().expect("kvctl runs"));
+    let mut lines = BufReader::new(watch.0.stdout.take().expect("piped")).lines();
+    let mut next = || lines.next().expect("a line").expect("text");
+    assert_eq!(next(), format!("put {key} $(>hacked)"));
+    local.succeeds(&format!("kv put {key}-other 1"));
+    local.succeeds(&format!("kv delete {key}"));
+    assert_eq!(next(), format!("delete {key} "));
+    assert!(!local.path("hacked").exists());
+}

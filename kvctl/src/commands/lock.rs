@@ -1,0 +1,51 @@
+//! `kvctl lock`: its flags. `cluster::lock` runs the command.
+//!
+//! Unlike other commands it ends with the exit code of another program, and handles signals itself.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use crate::cluster::lock::{self, Job};
+use crate::error::CommandError;
+use crate::session::Session;
+use crate::units;
+
+/// Run a command while holding a lock.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  kvctl lock locks/report -- ./report.sh
+  kvctl lock locks/deploy --ttl 30s --wait 5m -- make deploy")]
+pub struct Lock {
+    /// The key of the lock
+    pub name: OsString,
+    /// Length of the lease, 1s to 1d; others wait this long if the holder dies
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = ttl)]
+    pub ttl: Duration,
+    /// Give up after this time (exit 12); 0s tries only once (exit 13) [default: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    pub wait: Option<Duration>,
+    /// The program and its arguments; no shell is involved
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+fn ttl(text: &str) -> Result<Duration, String> {
+    let ttl = Some(units::duration(text)?).filter(|ttl| (1..=86_400).contains(&ttl.as_secs()));
+    ttl.ok_or_else(|| "a lease lasts from 1s to 1d".to_owned())
+}
+
+pub(super) async fn run(session: &Session, asked: &Lock) -> Result<u8, CommandError> {
+    let (program, arguments) =
+        asked.command.split_first().ok_or_else(|| CommandError::usage("no command was given"))?;
+    lock::run(session, &Job { name: asked.name.as_bytes(), ttl: asked.ttl, wait: asked.wait, program, arguments }).await
+}
+
+/// Becomes the guard of a command; returns only if that failed.
+pub(crate) fn guard() -> CommandError {
+    let failed = CommandError::failed("cannot guard a command");
+    match lock::guard::serve() {
+        Ok(()) => failed,
+        Err(error) => failed.because(&error),
+    }
+}
