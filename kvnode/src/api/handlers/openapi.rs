@@ -142,8 +142,16 @@ pub(super) struct ListKeys {
     cursor: Option<String>,
     /// `true`: include the values
     values: Option<bool>,
-    /// Stream changes as server-sent events; can be combined only with `prefix`, `cursor` and `present`
+    /// Group keys that contain these bytes after the prefix: the response is a `DelimitedListDocument`
+    #[param(min_length = 1, max_length = 1024)]
+    delimiter: Option<String>,
+    /// `true`: count the keys; the response is a `CountDocument`. Not with `limit`, `values`, `form` or `delimiter`
+    count: Option<bool>,
+    /// Stream changes as server-sent events; can be combined only with `prefix` or `key`, `cursor` and `present`
     watch: Option<bool>,
+    /// With `watch` and instead of `prefix`: watch exactly this key
+    #[param(min_length = 1, max_length = 1024)]
+    key: Option<String>,
     /// `false`: with `watch`, skip the current values and send only changes
     present: Option<bool>,
     /// Additional data to return for each key; `records` returns up to 1000 values per page
