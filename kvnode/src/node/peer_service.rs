@@ -16,7 +16,7 @@ use super::groups::Groups;
 use super::node::Node;
 use super::repair::anti_entropy;
 use super::replica::scans::Scanned;
-use super::replica::{fence, many};
+use super::replica::{fence, many, pages};
 use super::ring::{bootstrap, change};
 use super::status::report;
 use crate::admission::{PAGE_BYTES, Transfer};
@@ -101,10 +101,10 @@ impl Node {
 
     fn scan(&self, what: Scanned, request: ScanRequest, deadline: Instant, respond: Responder) {
         let replica = &self.groups.replica;
-        if let Err(refusal) = replica.holds_all(&request) {
-            return respond(PeerReply::Refused(refusal));
+        if let Some(reply) = pages::at_once(replica, what, &request) {
+            return respond(reply);
         }
-        let (scans, capacity) = (replica.scans.clone(), Arc::clone(&self.groups.capacity));
+        let (replica, capacity) = (Arc::clone(replica), Arc::clone(&self.groups.capacity));
         // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
         let transfer = if request.max_bytes() == usize::MAX { Transfer::Source } else { Transfer::Listing };
         let bytes = request.max_bytes().saturating_add(LARGEST_VALUE_BYTES).min(PAGE_BYTES);
@@ -112,7 +112,7 @@ impl Node {
             let Some(_memory) = clock::until(deadline, capacity.reserve(transfer, bytes)).await else {
                 return respond(PeerReply::Refused(Refusal::Expired));
             };
-            respond(scans.page(what, request, deadline).await.unwrap_or(PeerReply::Refused(Refusal::Expired)));
+            respond(pages::on_pool(&replica, what, request, deadline).await);
         });
     }
 }

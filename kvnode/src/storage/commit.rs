@@ -245,6 +245,7 @@ impl Committer {
     fn publish(&mut self, published: Published) {
         self.marking.clear();
         let shared = &self.shared;
+        shared.index.advance(&published.restamped);
         let add = |counter: &std::sync::atomic::AtomicU64, change: i64| {
             let now = counter.load(Ordering::Relaxed).saturating_add_signed(change);
             counter.store(now, Ordering::Relaxed);

@@ -1,4 +1,5 @@
-//! Remembers ranges of rows that hold only tombstones and expired values, so that a listing jumps over them.
+//! Remembers ranges of rows that hold only tombstones and expired values, so that a listing without the key index
+//! jumps over them.
 //!
 //! A queue deletes its keys from the front, and their tombstones stay for a day or more. The first scan that passes
 //! them records the range, later scans extend it, and a write into a range splits it. Each tombstone is so read about
@@ -121,7 +122,7 @@ mod tests {
                 if length == 0 {
                     let row = Bytes::from(vec![row]);
                     is_dead[usize::from(row[0])] = false;
-                    ranges.advance(&[Restamped { row, before: None, after: Some(Stamp::ZERO) }]);
+                    ranges.advance(&[Restamped { row, before: None, after: Some(Stamp::ZERO), version: Some(Version::NONE) }]);
                 } else {
                     is_dead[usize::from(row)..usize::from(row + length)].fill(true);
                     ranges.record(&[row], &[row + length], 0);

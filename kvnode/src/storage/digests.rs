@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use protocol::digest::Digest;
 use protocol::id::PartitionId;
+use protocol::record::Version;
 use protocol::stamp::Stamp;
 
 use super::chunk::JoinError;
@@ -22,6 +23,8 @@ pub(super) struct Restamped {
     pub(super) row: Bytes,
     pub(super) before: Option<Stamp>,
     pub(super) after: Option<Stamp>,
+    /// The whole version that `after` belongs to.
+    pub(super) version: Option<Version>,
 }
 
 /// The partitions that were asked for since the engine was opened.
@@ -37,7 +40,7 @@ struct Counted {
 impl Digests {
     /// Notes a batch that was just applied.
     pub(super) fn advance(&mut self, restamped: &[Restamped]) {
-        for Restamped { row, before, after } in restamped {
+        for Restamped { row, before, after, .. } in restamped {
             if let Some((partition, key)) = keyspace::parse_record(row)
                 && let Some(counted) = self.0.get_mut(&partition)
                 && counted.next.as_deref().is_none_or(|next| key < next)

@@ -381,7 +381,9 @@ impl<'a> Draft<'a> {
     /// Remembers what a row has become, and what the store held of it before the batch.
     fn note(&mut self, row: &Bytes, before: Option<Stored>, after: Option<Stored>) {
         let stamp = |stored: Option<Stored>| stored.map(|stored| stored.version.stamp);
-        self.published.restamped.push(Restamped { row: row.clone(), before: stamp(before), after: stamp(after) });
+        let version = after.map(|stored| stored.version);
+        let restamped = Restamped { row: row.clone(), before: stamp(before), after: stamp(after), version };
+        self.published.restamped.push(restamped);
         if self.earlier.insert(row.clone(), after).is_none() {
             let before = before.map_or(0, |stored| stored.fingerprint);
             self.published.changes.push(Change { row: row.clone(), before, after: 0 });

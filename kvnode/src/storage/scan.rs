@@ -95,12 +95,22 @@ pub(super) enum OnCorrupt {
 pub(super) fn page(shared: &Shared, query: &Query<'_>) -> Result<ScanPage, ReadError> {
     let generation = shared.generation();
     let (page, rows) = merge(shared, query)?;
+    await_durable(shared, rows.iter().zip(&page.items).map(|(row, (_, record))| (&row[..], record.stamp)))?;
+    shared.unless_taken_back(generation)?;
+    Ok(page)
+}
+
+/// Blocks until none of these stamps of rows is in flight.
+pub(super) fn await_durable<'a>(
+    shared: &Shared,
+    read: impl Iterator<Item = (&'a [u8], Stamp)>,
+) -> Result<(), ReadError> {
     let (sender, receiver) = mpsc::channel();
-    for (row, (_, record)) in rows.iter().zip(&page.items) {
-        if shared.in_flight.contains(row, record.stamp) {
+    for (row, stamp) in read {
+        if shared.in_flight.contains(row, stamp) {
             let sender = sender.clone();
             let waiter = Box::new(move |outcome| drop(sender.send(outcome)));
-            if let Err(waiter) = shared.in_flight.wait_for(row, record.stamp, waiter) {
+            if let Err(waiter) = shared.in_flight.wait_for(row, stamp, waiter) {
                 waiter(Ok(()));
             }
         }
@@ -109,8 +119,7 @@ pub(super) fn page(shared: &Shared, query: &Query<'_>) -> Result<ScanPage, ReadE
     for outcome in receiver {
         outcome.map_err(|reason| ReadError::Failed { reason })?;
     }
-    shared.unless_taken_back(generation)?;
-    Ok(page)
+    Ok(())
 }
 
 /// A page and the rows of its items.

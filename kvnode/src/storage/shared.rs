@@ -23,6 +23,7 @@ use super::disk_guard::DiskGuard;
 use super::engine::{self, Store};
 use super::hint::Ledger;
 use super::in_flight::InFlight;
+use super::index::Index;
 use super::queue::Queue;
 use super::scrub::Applied;
 use super::statistics::Counters;
@@ -57,6 +58,8 @@ pub(super) struct Shared {
     pub(super) digests: Mutex<Digests>,
     /// Where listings need not look. Changed after a batch is applied and before it is acknowledged.
     pub(super) dead_ranges: Mutex<DeadRanges>,
+    /// The keys in order. Changed after a batch is durable and before it is acknowledged.
+    pub(super) index: Index,
     /// The last batch that is durable.
     pub(super) acknowledged: Acknowledged,
     /// Counts the times at which what the engine showed may have been taken back.
@@ -85,6 +88,7 @@ impl Shared {
             applied: Mutex::default(),
             digests: Mutex::default(),
             dead_ranges: Mutex::default(),
+            index: Index::default(),
             acknowledged,
             generation: AtomicU64::new(0),
             failure: OnceLock::new(),
@@ -100,6 +104,7 @@ impl Shared {
         self.applied.lock().restart(tally);
         *self.digests.lock() = Digests::default();
         *self.dead_ranges.lock() = DeadRanges::default();
+        self.index.reset();
         Ok(())
     }
 

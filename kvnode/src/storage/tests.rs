@@ -8,6 +8,7 @@ mod ended;
 mod engines;
 mod faults;
 mod hints;
+mod index;
 mod listing;
 mod loss;
 mod model;

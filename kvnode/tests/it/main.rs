@@ -24,6 +24,7 @@ mod full_disk;
 mod identity;
 mod keep_alive;
 mod linearizability;
+mod listing;
 mod logs;
 mod lost_store;
 mod membership;

@@ -29,6 +29,7 @@ use super::{hedging, request};
 use crate::node::membership::clocks;
 use crate::node::operation::{Failed, ListQuery, Listed};
 use crate::node::replica::local::successor;
+use crate::node::replica::pages;
 use crate::node::replica::scans::Scanned;
 use crate::peer::{Class, PeerReply, PeerRequest, ScanRequest};
 use crate::runtime::clock;
@@ -54,21 +55,24 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         let (plan, round) = read_round(coordinator, &ring, &query, &ask).await?;
         let now = clocks::passed_micros(&coordinator.members);
         let (mut next, mut is_in_doubt) = (round.next, false);
+        let earlier = items.len();
+        items.reserve(round.records.len().min(query.limit - earlier));
         for (key, Held { record, holders }) in round.records {
             let (bytes, is_live) = (record.value_bytes(), record.version().is_live(now));
             if items.len() == query.limit || (value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES) {
                 return Ok(Listed { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
-            if is_live && ask.is_live_only && holders.listed < asked_for(&plan, ring.partition_of(&key)) {
+            if is_live && ask.is_live_only && is_fewer_than_asked(holders.listed, &plan, &ring, &key) {
                 (next, is_in_doubt) = (Some(key.to_bytes()), true);
                 break;
             }
             if is_live {
                 value_bytes += bytes;
-                items.push(detached(&key, record));
+                items.push((key, record));
             }
         }
         let Some(start) = next else { return Ok(Listed { items, next: None, epoch: ring.number() }) };
+        items[earlier..].iter_mut().for_each(detach);
         doubts += usize::from(is_in_doubt);
         let limit = if is_in_doubt && doubts > 1 { MAX_ROUND_RECORDS } else { query.limit };
         ask = Ask { start, limit, is_live_only: !is_in_doubt };
@@ -81,12 +85,12 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
     Ok(Listed { items, next: Some(ask.start), epoch: ring.number() })
 }
 
-/// A copy that keeps no page of a peer in memory: decoded keys and values are slices of the frame that they came in.
-fn detached(key: &Key, mut record: Record) -> (Key, Record) {
+/// Copies an item that outlives its round: decoded keys and values keep the whole frame in memory that they came in.
+fn detach((key, record): &mut (Key, Record)) {
     if let Content::Value(value) = &mut record.content {
         value.bytes = Bytes::copy_from_slice(&value.bytes);
     }
-    (key.detached(), record)
+    *key = key.detached();
 }
 
 /// What one round asks of the replicas.
@@ -98,7 +102,8 @@ struct Ask {
 
 /// The merged pages of one round.
 pub(in crate::node) struct Round {
-    pub(in crate::node) records: BTreeMap<Key, Held>,
+    /// In key order.
+    pub(in crate::node) records: Vec<(Key, Held)>,
     /// Where the next round starts; none at the end of the range.
     pub(in crate::node) next: Option<Bytes>,
 }
@@ -117,9 +122,13 @@ pub(in crate::node) struct Holders {
     pub(in crate::node) newest: usize,
 }
 
-/// How many nodes a plan asks for a partition.
-pub(in crate::node) fn asked_for(plan: &Plan, partition: PartitionId) -> usize {
-    plan.values().filter(|partitions| partitions.binary_search(&partition).is_ok()).count()
+/// Whether a plan asks more than `holders` nodes for a key.
+pub(in crate::node) fn is_fewer_than_asked(holders: usize, plan: &Plan, ring: &RingEpoch, key: &Key) -> bool {
+    // A key that every node of the plan listed needs no hash.
+    holders < plan.len() && {
+        let partition = ring.partition_of(key);
+        holders < plan.values().filter(|partitions| partitions.binary_search(&partition).is_ok()).count()
+    }
 }
 
 /// The partitions that each node is asked for, in ascending order.
@@ -200,8 +209,9 @@ fn plan_for(
     excluded: &HashSet<NodeId>,
 ) -> Result<Plan, Failed> {
     let mut plan = Plan::new();
-    for number in 0..ring.partitioner().count() {
-        let partition = PartitionId(number);
+    for partitions in &coordinator.replica.scans.replica_sets.of(ring).partitions {
+        // The same nodes hold all of them, so one choice serves all.
+        let Some(&partition) = partitions.first() else { continue };
         let route = coordinator.route_partition(Arc::clone(ring), partition);
         let required = consistency.required(route.asked().copies());
         let mut replicas = Replicas::new(route.asked());
@@ -212,10 +222,11 @@ fn plan_for(
             if excluded.contains(&route.node(replica)) {
                 replicas.failed(replica, None);
             } else {
-                plan.entry(route.node(replica)).or_default().push(partition);
+                plan.entry(route.node(replica)).or_default().extend_from_slice(partitions);
             }
         }
     }
+    plan.values_mut().for_each(|partitions| partitions.sort_unstable());
     Ok(plan)
 }
 
@@ -239,8 +250,10 @@ pub(in crate::node) async fn scan_node(
     deadline: std::time::Instant,
 ) -> Option<Page> {
     let reply = if node == coordinator.id {
-        coordinator.replica.holds_all(&request).inspect_err(|refusal| coordinator.was_refused(*refusal)).ok()?;
-        coordinator.replica.scans.page(Scanned::Records, request, deadline).await?
+        match pages::at_once(&coordinator.replica, Scanned::Records, &request) {
+            Some(reply) => reply,
+            None => pages::on_pool(&coordinator.replica, Scanned::Records, request, deadline).await,
+        }
     } else {
         coordinator.peers.request(node, &PeerRequest::Scan(request), Class::Sync, deadline).await.ok()?
     };
@@ -256,30 +269,41 @@ pub(in crate::node) async fn scan_node(
 
 /// Merges pages by highest stamp, up to the first key that some truncated page may be missing.
 pub(in crate::node) fn merge(pages: impl Iterator<Item = Page>) -> Round {
-    let mut records: BTreeMap<Key, Held> = BTreeMap::new();
+    let mut records: Vec<(Key, Held)> = Vec::new();
     let mut horizon: Option<Vec<u8>> = None;
     for (items, more) in pages {
         if more {
             let end = items.last().map(|(key, _)| successor(key.as_bytes())).unwrap_or_default();
             horizon = Some(horizon.map_or(end.clone(), |horizon| horizon.min(end)));
         }
-        for (key, record) in items {
-            let Some(held) = records.get_mut(&key) else {
-                records.insert(key, Held { record, holders: Holders { listed: 1, newest: 1 } });
-                continue;
-            };
-            held.holders.listed += 1;
-            if record.stamp > held.record.stamp {
-                (held.record, held.holders.newest) = (record, 1);
-            } else {
-                held.holders.newest += usize::from(record.stamp == held.record.stamp);
-            }
-        }
+        records = merge_page(records, items);
     }
     if let Some(horizon) = &horizon {
-        records.retain(|key, _| key.as_bytes() < horizon.as_slice());
+        records.truncate(records.partition_point(|(key, _)| key.as_bytes() < horizon.as_slice()));
     }
     Round { records, next: horizon.map(Bytes::from) }
+}
+
+/// Merges two sequences that are in key order, in one pass.
+fn merge_page(before: Vec<(Key, Held)>, items: Vec<(Key, Record)>) -> Vec<(Key, Held)> {
+    let mut merged = Vec::with_capacity(before.len().max(items.len()));
+    let mut before = before.into_iter().peekable();
+    for (key, record) in items {
+        merged.extend(std::iter::from_fn(|| before.next_if(|(other, _)| *other < key)));
+        let Some((_, mut held)) = before.next_if(|(other, _)| *other == key) else {
+            merged.push((key, Held { record, holders: Holders { listed: 1, newest: 1 } }));
+            continue;
+        };
+        held.holders.listed += 1;
+        if record.stamp > held.record.stamp {
+            (held.record, held.holders.newest) = (record, 1);
+        } else {
+            held.holders.newest += usize::from(record.stamp == held.record.stamp);
+        }
+        merged.push((key, held));
+    }
+    merged.extend(before);
+    merged
 }
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
 //! This node as a replica: its current epoch, and fenced access to its store.
 //!
-//! Reading order: `state`, `fence` (which requests are admitted), `local`, `many` and `scans` (their execution),
-//! `feed` and `saved_feed` (what watchers learn of writes), `claim` (whether this process may use its node id).
+//! Reading order: `state`, `fence` (which requests are admitted), `local`, `many`, `pages` and `scans` (their
+//! execution), `replica_sets` (which partitions a listing plans together), `feed` and `saved_feed` (what watchers learn
+//! of writes), `claim` (whether this process may use its node id).
 
 pub mod claim;
 mod feed;
 pub(super) mod fence;
 pub(super) mod local;
 pub(super) mod many;
+pub(super) mod pages;
+mod replica_sets;
 pub(super) mod saved_feed;
 pub(super) mod scans;
 pub(super) mod state;

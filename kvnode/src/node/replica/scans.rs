@@ -2,23 +2,33 @@
 //!
 //! A scan holds a page of up to 3 MiB and a thread. The limit bounds both, however many listings, watches and transfers
 //! ask at once; the others wait in order until their deadline.
+//!
+//! Listings read the store's key index, and their short pages need neither a thread nor a turn. The first listing starts
+//! the index's build. Repairs and transfers always read the engine, because they must notice lost and corrupt records.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
 use super::local;
+use super::replica_sets::ReplicaSets;
 use crate::node::membership::clocks;
 use crate::node::membership::members::Members;
 use crate::node::parts::Parts;
 use crate::peer::{PeerReply, ScanRequest};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
-use crate::storage::Storage;
+use crate::storage::{IndexBuild, PageOptions, ScanPage, Storage};
 
 /// Scans at once: enough to overlap reads from a disk.
 const MAX_SCANS: usize = 8;
+/// Items of a listing's page, whatever the request says.
+const MAX_ITEMS: usize = 1000;
+/// Between two steps of the index's build, which leaves disk and CPU to requests.
+const BUILD_PAUSE: Duration = Duration::from_millis(1);
+/// Before a build that failed may start again.
+const BUILD_RETRY: Duration = Duration::from_secs(60);
 
 /// What a scan reads.
 #[derive(Debug, Clone, Copy)]
@@ -34,30 +44,72 @@ pub(in crate::node) struct Scans {
     tasks: Tasks,
     members: Arc<Members>,
     permits: Arc<Semaphore>,
+    pub(in crate::node) replica_sets: Arc<ReplicaSets>,
 }
 
 impl Scans {
     pub(super) fn new(parts: &Parts, members: &Arc<Members>) -> Self {
         let (storage, tasks, members) = (parts.storage.clone(), parts.tasks.clone(), Arc::clone(members));
-        Self { storage, tasks, members, permits: Arc::new(Semaphore::new(MAX_SCANS)) }
+        Self { storage, tasks, members, permits: Arc::new(Semaphore::new(MAX_SCANS)), replica_sets: Arc::default() }
+    }
+
+    /// A listing's page if it takes so little work that the event loop may read it.
+    pub(super) fn short_page(&self, request: &ScanRequest) -> Option<PeerReply> {
+        let options = listing_options(request, || clocks::passed_micros(&self.members))?;
+        let page = self.storage.short_indexed_page(&request.partitions, &request.start, &request.end, options);
+        if page.is_none()
+            && let Some(build) = self.storage.begin_index()
+        {
+            self.tasks.spawn("index", build_index(build, self.storage.clone(), self.tasks.clone()));
+        }
+        page.map(reply_of)
     }
 
     /// Reads one page; none if the deadline comes first, for example because the disk hangs.
-    pub(in crate::node) async fn page(
-        &self,
-        what: Scanned,
-        request: ScanRequest,
-        deadline: Instant,
-    ) -> Option<PeerReply> {
+    pub(super) async fn page(&self, what: Scanned, request: ScanRequest, deadline: Instant) -> Option<PeerReply> {
         let permit = clock::until(deadline, Arc::clone(&self.permits).acquire_owned()).await?.ok()?;
         let (storage, now) = (self.storage.clone(), clocks::passed_micros(&self.members));
         let scanned = self.tasks.run_blocking("scan", move || {
             let _permit = permit;
             match what {
-                Scanned::Records => local::scan(&storage, &request, now),
+                Scanned::Records => listing_options(&request, || now)
+                    .and_then(|options| {
+                        storage.indexed_page(&request.partitions, &request.start, &request.end, options)
+                    })
+                    .map_or_else(|| local::scan(&storage, &request, now), reply_of),
                 Scanned::Votes => local::scan_votes(&storage, &request),
             }
         });
         clock::until(deadline, scanned).await?
+    }
+}
+
+/// The options of a scan for a listing or a watch; none for any other scan. Only those two limit the bytes of a page.
+fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<PageOptions> {
+    let is_listing = request.max_bytes() != usize::MAX && request.limit != u32::MAX;
+    (is_listing && !request.has(ScanRequest::MARK_CORRUPT)).then(|| PageOptions {
+        max_bytes: request.max_bytes(),
+        live_at: request.has(ScanRequest::LIVE_ONLY).then(now),
+        ..PageOptions::new(request.max_items().clamp(1, MAX_ITEMS), request.with_values)
+    })
+}
+
+fn reply_of(page: ScanPage) -> PeerReply {
+    PeerReply::Scanned { items: page.items, more: page.more }
+}
+
+async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {
+    loop {
+        let Some((step, back)) = tasks.run_blocking("index", move || (build.step(), build)).await else { return };
+        build = back;
+        match step {
+            Ok(true) => return storage.finish_index(build),
+            Ok(false) => clock::sleep(BUILD_PAUSE).await,
+            Err(error) => {
+                tracing::warn!(%error, "the key index could not be built; listings scan the store instead");
+                // No other build starts while this one is held.
+                return clock::sleep(BUILD_RETRY).await;
+            }
+        }
     }
 }

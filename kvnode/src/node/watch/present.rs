@@ -61,7 +61,7 @@ pub(super) async fn page(hub: &Arc<Hub>, range: &Range<'_>) -> Option<Page> {
             if bytes >= PAGE_BYTES {
                 return Some((found, Some(key.detached().to_bytes())));
             }
-            let change = if held.holders.newest < listing::asked_for(&plan, ring.partition_of(&key)) {
+            let change = if listing::is_fewer_than_asked(held.holders.newest, &plan, &ring, &key) {
                 let record = follow::look_up(hub, &key, Consistency::Quorum).await.ok()?;
                 Some(note(hub, follow::change_of(hub, &key, record)))
             } else {

@@ -1,0 +1,261 @@
+//! A sorted map from key and partition to version that takes about 30 bytes for an entry with a typical key.
+//!
+//! Entries are packed into blocks of about a KiB, and each stores only the bytes in which its key differs from the one
+//! before it. A change rewrites one block. The layout exists only in memory:
+//!
+//! ```text
+//! flags and shared length 2 | suffix length 2 | suffix | partition 2 | time 8 | writer 8 | rmw 4? | expires_at 8?
+//! ```
+
+use std::collections::{BTreeMap, btree_map};
+use std::ops::Bound::{Included, Unbounded};
+
+use bytes::{Buf as _, BufMut as _};
+use protocol::id::PartitionId;
+use protocol::record::Version;
+use protocol::stamp::Stamp;
+
+/// A longer block is split, unless it has fewer than [`MIN_SPLIT_ENTRIES`].
+const BLOCK_BYTES: usize = 1024;
+const MIN_SPLIT_ENTRIES: usize = 8;
+/// A block's share of the map's nodes, and the allocation of its bound.
+const BLOCK_OVERHEAD: usize = 80;
+
+const IS_VALUE: u16 = 1 << 15;
+const HAS_RMW: u16 = 1 << 14;
+const EXPIRES: u16 = 1 << 13;
+const LENGTH: u16 = EXPIRES - 1;
+
+/// The order of entries.
+pub(super) type Place<'a> = (&'a [u8], PartitionId);
+
+#[derive(Default)]
+pub(super) struct Tree {
+    /// By a lower bound of their keys. Entries with the same key are in one block.
+    blocks: BTreeMap<Box<[u8]>, Box<[u8]>>,
+    entries: u64,
+    block_bytes: usize,
+    bound_bytes: usize,
+}
+
+impl Tree {
+    pub(super) fn entries(&self) -> u64 {
+        self.entries
+    }
+
+    /// Its memory, with an eighth for the allocator's rounding.
+    pub(super) fn bytes(&self) -> usize {
+        (self.block_bytes + self.bound_bytes) / 8 * 9 + self.blocks.len() * BLOCK_OVERHEAD
+    }
+
+    /// Sets or removes an entry; true if there was one.
+    pub(super) fn set(&mut self, place: Place<'_>, version: Option<Version>) -> bool {
+        let Some((bound, block)) = self.blocks.range_mut::<[u8], _>((Unbounded, Included(place.0))).next_back() else {
+            if let Some((block, _)) = rewrite(&[], place, version) {
+                self.entries += 1;
+                self.add_block(Box::default(), block);
+            }
+            return false;
+        };
+        let Some((rewritten, existed)) = rewrite(block, place, version) else { return false };
+        self.entries = self.entries + u64::from(version.is_some()) - u64::from(existed);
+        self.block_bytes = self.block_bytes + rewritten.len() - block.len();
+        *block = rewritten;
+        if block.is_empty() {
+            let bound = bound.clone();
+            self.bound_bytes -= bound.len();
+            self.blocks.remove(&bound);
+        } else if block.len() > BLOCK_BYTES
+            && let Some([left, bound, right]) = split(block)
+        {
+            self.block_bytes -= block.len() - left.len();
+            *block = left;
+            self.add_block(bound, right);
+        }
+        existed
+    }
+
+    fn add_block(&mut self, bound: Box<[u8]>, block: Box<[u8]>) {
+        self.block_bytes += block.len();
+        self.bound_bytes += bound.len();
+        self.blocks.insert(bound, block);
+    }
+
+    /// A cursor at the first entry from this place on.
+    pub(super) fn seek(&self, place: Place<'_>) -> Cursor<'_> {
+        let before = self.blocks.range::<[u8], _>((Unbounded, Included(place.0))).next_back();
+        let blocks =
+            self.blocks.range::<[u8], _>((before.map_or(Unbounded, |(bound, _)| Included(&**bound)), Unbounded));
+        let mut cursor = Cursor { blocks, reader: Reader::new(&[]) };
+        cursor.advance();
+        while cursor.entry().is_some_and(|(found, _)| found < place) {
+            cursor.advance();
+        }
+        cursor
+    }
+}
+
+/// Walks over entries in order.
+pub(super) struct Cursor<'a> {
+    blocks: btree_map::Range<'a, Box<[u8]>, Box<[u8]>>,
+    reader: Reader<'a>,
+}
+
+impl Cursor<'_> {
+    /// None at the end.
+    pub(super) fn entry(&self) -> Option<(Place<'_>, Version)> {
+        self.reader.entry()
+    }
+
+    pub(super) fn advance(&mut self) {
+        if self.reader.rest.is_empty()
+            && let Some((_, block)) = self.blocks.next()
+        {
+            self.reader.rest = block;
+        }
+        self.reader.advance();
+    }
+}
+
+/// Decodes a block. It starts before the first entry.
+struct Reader<'a> {
+    rest: &'a [u8],
+    key: Vec<u8>,
+    current: Option<(PartitionId, Version)>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(block: &'a [u8]) -> Self {
+        Self { rest: block, key: Vec::with_capacity(64), current: None }
+    }
+
+    fn entry(&self) -> Option<(Place<'_>, Version)> {
+        self.current.map(|(partition, version)| ((&self.key[..], partition), version))
+    }
+
+    fn advance(&mut self) {
+        if self.rest.is_empty() {
+            self.current = None;
+            return;
+        }
+        let rest = &mut self.rest;
+        let (head, length) = (rest.get_u16(), usize::from(rest.get_u16()));
+        self.key.truncate(usize::from(head & LENGTH));
+        self.key.extend_from_slice(&rest[..length]);
+        *rest = &rest[length..];
+        let (partition, time, writer) = (PartitionId(rest.get_u16()), rest.get_u64(), rest.get_u64());
+        let stamp = Stamp { time, writer, rmw: if head & HAS_RMW == 0 { 0 } else { rest.get_u32() } };
+        let expires_at = (head & EXPIRES != 0).then(|| rest.get_u64());
+        self.current = Some((partition, Version { stamp, is_value: head & IS_VALUE != 0, expires_at }));
+    }
+}
+
+/// Appends an entry whose key starts with `shared` bytes of the one before it.
+fn put(out: &mut Vec<u8>, shared: usize, (key, partition): Place<'_>, version: Version) {
+    let Version { stamp, is_value, expires_at } = version;
+    let length = |bytes: usize| u16::try_from(bytes).unwrap_or(LENGTH);
+    let flag = |is_set: bool, bit: u16| if is_set { bit } else { 0 };
+    out.put_u16(
+        length(shared) | flag(is_value, IS_VALUE) | flag(stamp.rmw != 0, HAS_RMW) | flag(expires_at.is_some(), EXPIRES),
+    );
+    out.put_u16(length(key.len() - shared));
+    out.extend_from_slice(&key[shared..]);
+    out.put_u16(partition.0);
+    out.put_u64(stamp.time);
+    out.put_u64(stamp.writer);
+    if stamp.rmw != 0 {
+        out.put_u32(stamp.rmw);
+    }
+    if let Some(at) = expires_at {
+        out.put_u64(at);
+    }
+}
+
+fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
+    one.iter().zip(other).take_while(|(one, other)| one == other).count()
+}
+
+/// The block with one entry set or removed, and whether it had that entry; none if there is nothing to remove.
+fn rewrite(block: &[u8], place: Place<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
+    let (mut reader, mut kept, mut shared) = (Reader::new(block), 0, 0);
+    reader.advance();
+    while reader.entry().is_some_and(|(found, _)| found < place) {
+        kept = block.len() - reader.rest.len();
+        // Keys before the place share ever more with it.
+        shared += shared_bytes(&reader.key[shared..], &place.0[shared..]);
+        reader.advance();
+    }
+    let existed = reader.entry().is_some_and(|(found, _)| found == place);
+    if existed {
+        reader.advance();
+    }
+    let mut middle = Vec::with_capacity(128);
+    match version {
+        Some(version) => put(&mut middle, shared, place, version),
+        None if existed => {}
+        None => return None,
+    }
+    if let Some((next, next_version)) = reader.entry() {
+        let with_place = shared_bytes(place.0, next.0);
+        put(&mut middle, if version.is_some() { with_place } else { with_place.min(shared) }, next, next_version);
+    }
+    Some(([&block[..kept], &middle[..], reader.rest].concat().into(), existed))
+}
+
+/// The first half of a block, a bound between the halves, and the second half.
+fn split(block: &[u8]) -> Option<[Box<[u8]>; 3]> {
+    let (mut reader, mut before) = (Reader::new(block), Vec::new());
+    let mut count = 0;
+    loop {
+        let offset = block.len() - reader.rest.len();
+        reader.advance();
+        let (place, version) = reader.entry()?;
+        if offset >= block.len() / 2 && count >= MIN_SPLIT_ENTRIES / 2 && place.0 != before {
+            let mut first = Vec::new();
+            put(&mut first, 0, place, version);
+            let bound = &place.0[..=shared_bytes(&before, place.0)];
+            return Some([block[..offset].into(), bound.into(), [&first[..], reader.rest].concat().into()]);
+        }
+        before.clone_from(&reader.key);
+        count += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(30))]
+
+        #[test]
+        fn the_tree_is_a_sorted_map(steps in vec((vec(0u8..3, 1..6), 0u16..2, 0u32..12, 1usize..3), 0..600)) {
+            let (mut tree, mut model) = (Tree::default(), BTreeMap::new());
+            for (time, (key, partition, kind, stretch)) in (1..).zip(steps) {
+                let (key, partition) = (key.repeat(stretch.pow(7)), PartitionId(partition));
+                let stamp = Stamp { time, writer: 7, rmw: kind & 1 };
+                let version = (kind < 8).then_some(Version { stamp, is_value: kind & 2 == 0, expires_at: (kind & 4 == 0).then_some(time) });
+                let before = match version {
+                    Some(version) => model.insert((key.clone(), partition), version),
+                    None => model.remove(&(key.clone(), partition)),
+                };
+                prop_assert_eq!(tree.set((&key, partition), version), before.is_some());
+            }
+            prop_assert_eq!(tree.entries(), model.len() as u64);
+            let mut cursor = tree.seek((&[], PartitionId(0)));
+            for ((key, partition), version) in &model {
+                let (expected, sought) = (Some(((&key[..], *partition), *version)), tree.seek((key, *partition)));
+                prop_assert_eq!((cursor.entry(), sought.entry()), (expected, expected));
+                cursor.advance();
+            }
+            prop_assert_eq!(cursor.entry(), None);
+            for (key, partition) in model.keys() {
+                prop_assert!(tree.set((key, *partition), None));
+            }
+            prop_assert_eq!(tree.bytes(), 0);
+        }
+    }
+}
