@@ -192,6 +192,10 @@ impl NodeService for Node {
         self.groups.gc.request()
     }
 
+    fn reclaim(&self, start: bool) -> kvnode_api::types::ReclaimDocument {
+        super::status::reclaim::document(&self.groups.parts.storage, start)
+    }
+
     async fn lease(&self, ask: Ask) -> Result<Answer, LeaseError> {
         lease::ask(&self.groups.lease, ask).await
     }

@@ -105,6 +105,10 @@ pub trait NodeService: Clone + Send + Sync + 'static {
     fn repair(&self) -> u64;
     /// Has all nodes forget the deletes made so far; the time up to which, in microseconds.
     fn forget_deletes(&self) -> u64;
+    /// The progress of returning disk space. With `start`, begins that first unless it is running.
+    fn reclaim(&self, _start: bool) -> kvnode_api::types::ReclaimDocument {
+        kvnode_api::types::ReclaimDocument::default()
+    }
     /// Grants, renews, refuses or takes back the operators' lease; what is granted is durable. Safe to repeat.
     fn lease(&self, ask: lease::Ask) -> impl Future<Output = Result<lease::Answer, LeaseError>> + Send;
 }

@@ -26,10 +26,9 @@ pub(in crate::node) fn carry_out(
         Request::ReadVersion { partition, key } => storage.read_version(partition, &key, move |result| {
             done(result.map_or_else(|error| refused_read(&error), Reply::Version));
         }),
-        Request::LatestVersion { partition, key } => {
-            let result = storage.latest_version(partition, &key);
+        Request::LatestVersion { partition, key } => storage.read_latest_version(partition, &key, move |result| {
             done(result.map_or_else(|error| refused_read(&error), Reply::Version));
-        }
+        }),
         Request::Prepare { partition, key, ballot } => storage.vote(partition, &key, ballot, None, move |result| {
             done(result.unwrap_or_else(|error| Reply::Refused(refusal_of(&error))));
         }),
