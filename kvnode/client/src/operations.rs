@@ -258,6 +258,17 @@ impl Client {
         self.post::<(), _>("/v1/admin/compact".to_owned(), None, true).await
     }
 
+    /// Makes the node rewrite its store to return disk space, unless it is doing so already; role admin. Use a client of
+    /// one endpoint.
+    pub async fn reclaim(&self) -> Result<kvnode_api::types::ReclaimDocument, Error> {
+        self.post::<(), _>("/v1/admin/reclaim".to_owned(), None, true).await
+    }
+
+    /// The progress of [`Client::reclaim`] on the node.
+    pub async fn reclaim_progress(&self) -> Result<kvnode_api::types::ReclaimDocument, Error> {
+        self.read_json("/v1/reclaim").await
+    }
+
     /// Takes, renews or gives back the operators' lease of the endpoint that answers; role admin. Use a client of one
     /// endpoint. Safe to repeat with the same id.
     pub async fn lease(&self, request: &LeaseRequest) -> Result<LeaseDocument, Error> {

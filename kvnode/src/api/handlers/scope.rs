@@ -41,6 +41,8 @@ pub(super) fn limit(action: Action, parts: &mut Parts, prefix: Vec<u8>) -> Resul
         | Action::ForceRecovery
         | Action::Repair
         | Action::Compact
+        | Action::Reclaim
+        | Action::ReclaimProgress
         | Action::Lease
         | Action::Livez
         | Action::Readyz
