@@ -37,6 +37,8 @@ pub(in crate::api) enum Action {
     ForceRecovery,
     Repair,
     Compact,
+    Reclaim,
+    ReclaimProgress,
     Lease,
     RecordBackup,
     Livez,
@@ -73,7 +75,7 @@ impl StateAction {
 }
 
 /// Paths without a parameter, with their one action; each takes GET (and HEAD) or POST.
-pub(in crate::api) const FIXED: [(&str, Action); 23] = [
+pub(in crate::api) const FIXED: [(&str, Action); 25] = [
     ("/v1/kv", Action::List),
     ("/v1/batch", Action::Batch),
     ("/v1/cluster", Action::Cluster),
@@ -91,6 +93,8 @@ pub(in crate::api) const FIXED: [(&str, Action); 23] = [
     ("/v1/admin/force-recover", Action::ForceRecovery),
     ("/v1/admin/repair", Action::Repair),
     ("/v1/admin/compact", Action::Compact),
+    ("/v1/admin/reclaim", Action::Reclaim),
+    ("/v1/reclaim", Action::ReclaimProgress),
     ("/v1/admin/lease", Action::Lease),
     ("/livez", Action::Livez),
     ("/readyz", Action::Readyz),
@@ -162,6 +166,7 @@ impl Action {
             | Self::Ring
             | Self::RingHistory
             | Self::Load
+            | Self::ReclaimProgress
             | Self::Nodes
             | Self::Partitions => Operation::View,
             Self::Bootstrap
@@ -171,6 +176,7 @@ impl Action {
             | Self::ForceRecovery
             | Self::Repair
             | Self::Compact
+            | Self::Reclaim
             | Self::RecordBackup
             | Self::Lease => Operation::Admin,
             Self::Livez | Self::Readyz | Self::Metrics | Self::Version | Self::OpenApi | Self::Page => Operation::Probe,

@@ -210,6 +210,8 @@ impl<S: NodeService> Api<S> {
             Action::ChangeRing => ring::change(self, parts, body).await,
             Action::Repair => repair::repair(self, parts),
             Action::Compact => repair::compact(self, parts),
+            Action::Reclaim => repair::reclaim(self, parts),
+            Action::ReclaimProgress => repair::reclaim_progress(self, parts),
             Action::Lease => cluster::lease(self, parts, body).await,
             Action::RecordBackup => super::backup::record(self, parts, body).await,
             Action::Cluster => cluster::cluster(self, parts),
