@@ -10,6 +10,7 @@ use crate::cluster::ring::compact::{self, Compacted};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::table;
 use crate::units;
 
 /// What `kvctl compact` takes.
@@ -18,6 +19,9 @@ pub struct Compact {
     /// How long to wait; after that the nodes continue in the background
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     pub timeout: Option<Duration>,
+    /// Then rewrite each node's store, one node at a time, to return its unused space to the file system
+    #[arg(long)]
+    pub reclaim: bool,
 }
 
 /// What is reported to programs.
@@ -27,7 +31,7 @@ struct Document {
 }
 
 pub(super) async fn run(session: &Session, how: &Compact) -> Result<Exit, CommandError> {
-    let nodes = compact::run(session, how.timeout).await?;
+    let nodes = compact::run(session, how.timeout, how.reclaim).await?;
     if session.machine() {
         session.ui.json(&Document { nodes })?;
     } else {
@@ -45,12 +49,18 @@ pub(super) async fn run(session: &Session, how: &Compact) -> Result<Exit, Comman
 }
 
 fn in_words(node: &Compacted) -> String {
-    let Compacted { name, tombstones_before, tombstones } = node;
-    match tombstones_before.saturating_sub(*tombstones) {
+    let Compacted { name, tombstones_before, tombstones, store } = node;
+    let removed = match tombstones_before.saturating_sub(*tombstones) {
         0 => format!("{name} had no tombstones to remove"),
         1 => format!("{name} removed 1 tombstone"),
         keys => format!("{name} removed {keys} tombstones"),
-    }
+    };
+    let Some(store) = store else { return removed };
+    format!(
+        "{removed}; its store took {} and now takes {}",
+        table::bytes(store.bytes_before),
+        table::bytes(store.bytes)
+    )
 }
 
 #[cfg(test)]
@@ -65,7 +75,10 @@ mod tests {
             (1, 0, "a1 removed 1 tombstone"),
             (9, 2, "a1 removed 7 tombstones"),
         ] {
-            assert_eq!(in_words(&Compacted { name: "a1".to_owned(), tombstones_before, tombstones }), expected);
+            assert_eq!(
+                in_words(&Compacted { name: "a1".to_owned(), tombstones_before, tombstones, store: None }),
+                expected
+            );
         }
     }
 }

@@ -24,8 +24,8 @@ pub use health::{
     NodeReport, Severity, Transfer, TransferReport, Verdict,
 };
 pub use upkeep::{
-    CompactAsked, DeletesDocument, LoadDocument, LoadPoint, RecoveryRequest, RecoveryResponse, RepairAsked,
-    RepairDocument,
+    CompactAsked, DeletesDocument, LoadDocument, LoadPoint, ReclaimDocument, ReclaimState, RecoveryRequest,
+    RecoveryResponse, RepairAsked, RepairDocument,
 };
 
 pub use crate::times;

@@ -10,7 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const FILE: &str = "acknowledged";
+pub(super) const FILE: &str = "acknowledged";
 const LABEL: &[u8] = b"acknowledged batch";
 const BYTES: usize = 12;
 

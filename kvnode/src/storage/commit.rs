@@ -71,12 +71,12 @@ struct Unsynced {
 }
 
 /// Raises the alarm if the thread unwinds: nothing would ever be answered again.
-struct Alarm(Arc<Shared>);
+pub(super) struct Alarm(pub(super) Arc<Shared>);
 
 impl Drop for Alarm {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            fail(&self.0, "the committer panicked");
+            fail(&self.0, "a storage thread panicked");
         }
     }
 }
@@ -132,6 +132,7 @@ impl Committer {
 
     /// Commits the last batch, which saves the totals, and closes the engine.
     fn close(&mut self) {
+        self.shared.reclaim.stop();
         if self.shared.failure.get().is_none() {
             self.closing = true;
             self.apply(Vec::new());
@@ -139,6 +140,7 @@ impl Committer {
                 self.sync(batch);
             }
         }
+        self.shared.readers.close();
         self.shared.store.close();
     }
 
@@ -236,6 +238,7 @@ impl Committer {
     fn make_visible(&self, batch: Batch, tally: Tally, published: &Published) -> Result<(), engine::Error> {
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
+        self.shared.readers.note_cached(published.changes.iter().map(|change| &change.row[..]));
         self.shared.applied.lock().advance(tally, &published.changes);
         self.shared.digests.lock().advance(&published.restamped);
         self.shared.dead_ranges.lock().advance(&published.restamped);

@@ -64,7 +64,7 @@ pub enum Error {
 }
 
 /// Changes to make in one go. Of two changes to one row the later counts.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Batch {
     changes: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-/// Stands while a store is open, and after it did not close cleanly.
-const OPEN_MARK: &str = "open";
+/// Stands while a store is open, and after it did not close cleanly. A file, or a directory of `engine_copies`.
+pub(super) const OPEN_MARK: &str = "open";
 
 /// Makes the folder ready for the engine.
 pub(super) fn prepare(folder: &Path) -> io::Result<()> {
@@ -23,7 +23,9 @@ pub(super) fn prepare(folder: &Path) -> io::Result<()> {
     if folder.join(OPEN_MARK).exists() {
         forget_cached(folder)?;
     }
-    File::create(folder.join(OPEN_MARK))?;
+    if !folder.join(OPEN_MARK).is_dir() {
+        File::create(folder.join(OPEN_MARK))?;
+    }
     // The folder's own name must survive a power cut too.
     folder.parent().map_or(Ok(()), sync_folder)?;
     remove_leftovers(folder)
@@ -37,7 +39,7 @@ pub(super) fn release(folder: &Path) -> io::Result<()> {
 /// Removes what keeps sled from opening a store that is whole. A snapshot that it had not finished it would take for
 /// its newest, and for damage. Settings that fail their checksum it would believe; where there are none it writes them
 /// anew, and they have been the same in every release.
-fn remove_leftovers(folder: &Path) -> io::Result<()> {
+pub(super) fn remove_leftovers(folder: &Path) -> io::Result<()> {
     for file in files(folder)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let unfinished = name.starts_with("snap.") && name.ends_with(".generating");

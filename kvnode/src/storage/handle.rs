@@ -1,7 +1,7 @@
 //! [`Storage`]: the handle the rest of the node holds.
 //!
 //! Cheap to clone; every method may be called from any thread. Completions are called exactly once, on the calling
-//! or the committer's thread, and must not block or close the store. Only [`Storage::scan`], [`Storage::close`]
+//! thread, the committer's or a reader's, and must not block or close the store. Only [`Storage::scan`], [`Storage::close`]
 //! and the `_blocking` methods wait.
 
 mod hints;
@@ -78,11 +78,12 @@ impl Storage {
         let guarded = held.is_some().then(|| folder.clone());
         let quarantined = guarded.as_deref().and_then(quarantine::last);
         let guard = DiskGuard::new(guarded, config.free_floor);
-        let shared = Arc::new(Shared::new(config, parts.0, guard, parts.1));
+        let shared = Arc::new(Shared::new(config, parts, guard));
         load(&shared).map_err(|error| {
             shared.store.close();
             open_error(&shared.config, &error)
         })?;
+        shared.readers.expect_misses(shared.store.size_on_disk());
         let thread = worker::spawn("storage-commit", Committer::new(Arc::clone(&shared)));
         let thread = thread.map_err(|error| OpenError::Failed { folder, reason: error.to_string().into() })?;
         let inner = Inner { shared, committer: Mutex::new(Some(thread)), held: Mutex::new(held), quarantined };
@@ -167,12 +168,11 @@ impl Storage {
         key: &Key,
         done: impl FnOnce(Result<Option<Record>, ReadError>) + Send + 'static,
     ) {
-        let (shared, row) = (self.shared(), keyspace::record_row(partition, key));
-        let generation = shared.generation();
-        match shared.visible_record(&row) {
-            Ok(record) => shared.when_durable(&row, version_of(record.as_ref()).stamp, generation, record, done),
+        let (row, generation) = (keyspace::record_row(partition, key), self.shared().generation());
+        self.shared().read_row(row, Shared::visible_record, move |shared, row, found| match found {
+            Ok(found) => shared.when_durable(row, version_of(found.as_ref()).stamp, generation, found, done),
             Err(error) => done(Err(error)),
-        }
+        });
     }
 
     /// Reads the version of the durable record of a key without its value; usually answered before this returns.
@@ -182,22 +182,26 @@ impl Storage {
         key: &Key,
         done: impl FnOnce(Result<Version, ReadError>) + Send + 'static,
     ) {
-        let (shared, row) = (self.shared(), keyspace::record_row(partition, key));
-        let generation = shared.generation();
-        match shared.visible_version(&row) {
-            Ok(version) => shared.when_durable(&row, version.stamp, generation, version, done),
+        let (row, generation) = (keyspace::record_row(partition, key), self.shared().generation());
+        self.shared().read_row(row, Shared::visible_version, move |shared, row, found| match found {
+            Ok(found) => shared.when_durable(row, found.stamp, generation, found, done),
             Err(error) => done(Err(error)),
-        }
+        });
     }
 
     /// The highest version of a key that is stored or in flight, durable or not: round 1 of a write.
     pub fn latest_version(&self, partition: PartitionId, key: &Key) -> Result<Version, ReadError> {
-        let row = keyspace::record_row(partition, key);
-        // The table first: what leaves it meanwhile is in the engine by then.
-        let in_flight = self.shared().in_flight.highest(&row);
-        let stored = self.shared().visible_version(&row)?;
-        self.shared().unless_failed()?;
-        Ok(if in_flight.stamp > stored.stamp { in_flight } else { stored })
+        latest_version(self.shared(), &keyspace::record_row(partition, key))
+    }
+
+    /// [`Storage::latest_version`] for threads that must not wait for the disk; usually answered before this returns.
+    pub fn read_latest_version(
+        &self,
+        partition: PartitionId,
+        key: &Key,
+        done: impl FnOnce(Result<Version, ReadError>) + Send + 'static,
+    ) {
+        self.shared().read_row(keyspace::record_row(partition, key), latest_version, move |_, _, found| done(found));
     }
 
     /// A named document, as of the last sync; none if there is none.
@@ -377,6 +381,14 @@ fn encode(row: Bytes, record: &Record) -> Result<Encoded, WriteError> {
         }
         _ => Ok(Encoded::new(row, record)),
     }
+}
+
+fn latest_version(shared: &Shared, row: &[u8]) -> Result<Version, ReadError> {
+    // The table first: what leaves it meanwhile is in the engine by then.
+    let in_flight = shared.in_flight.highest(row);
+    let stored = shared.visible_version(row)?;
+    shared.unless_failed()?;
+    Ok(if in_flight.stamp > stored.stamp { in_flight } else { stored })
 }
 
 /// Fills the memory side of a store that was just opened.

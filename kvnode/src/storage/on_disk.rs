@@ -3,22 +3,31 @@
 //! An engine implements [`Database`], and may panic over damaged files. [`OnDisk`] makes a [`Store`] of it, and keeps the
 //! mark of `engine_folder`. It decides nothing about what is stored.
 
+mod copy;
+
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
+use self::copy::Stage;
+pub(super) use self::copy::{Copied, Rewrite};
 use super::engine::{Batch, Error, Rows, Store};
-use super::engine_folder;
+use super::{engine_copies, engine_folder};
 
 /// An engine while it is open. Methods promise what those of [`Store`] with the same names do.
 pub(super) trait Database: Sized + Send + Sync + 'static {
     /// [`Error::Busy`] if what was open in this folder before has not let go of it.
     fn wait_until_unused(_folder: &Path) -> Result<(), Error> {
         Ok(())
+    }
+    /// The cache of a copy while it is being filled, beside an engine that has `cache_bytes`.
+    fn cache_while_copying(cache_bytes: u64) -> u64 {
+        cache_bytes
     }
     /// Opens or creates, in a folder that was prepared.
     fn open(folder: &Path, cache_bytes: u64) -> Result<Self, Error>;
@@ -39,20 +48,36 @@ pub(super) struct OnDisk<D> {
     database: RwLock<Result<D, Error>>,
     /// Set by a write or sync that failed for good: what is cached may not be on the disk, and a close is not clean.
     failed: AtomicBool,
+    /// The number of the copy that is open: see `engine_copies`.
+    home: AtomicU64,
+    /// Held during a step of a rewrite and during a reopen, which both open and delete files. Taken first.
+    files: Mutex<()>,
+    /// Held during every write, and while rows are copied. Taken before `database`.
+    rewrite: Mutex<Option<Stage<D>>>,
+    /// Set if it is unknown whether a copy's marker is on the disk. No files may be deleted then.
+    is_undecided: AtomicBool,
+    /// Every scan of `database` holds a clone.
+    scans: Mutex<Arc<()>>,
 }
 
 impl<D: Database> OnDisk<D> {
     /// Opens or creates; everything found is durable when this returns.
     pub(super) fn open(folder: PathBuf, cache_bytes: u64) -> Result<Self, Error> {
-        let database = RwLock::new(Ok(Self::load(&folder, cache_bytes)?));
-        Ok(Self { folder, cache_bytes, database, failed: AtomicBool::new(false) })
+        engine_copies::settle(&folder).map_err(|error| from_io(&error))?;
+        let database = RwLock::new(Ok(Self::load(&folder, 0, cache_bytes)?));
+        let (failed, home, files, rewrite, is_undecided, scans) = Default::default();
+        Ok(Self { folder, cache_bytes, database, failed, home, files, rewrite, is_undecided, scans })
     }
 
-    fn load(folder: &Path, cache_bytes: u64) -> Result<D, Error> {
+    fn load(folder: &Path, home: u64, cache_bytes: u64) -> Result<D, Error> {
+        let files = engine_copies::path(folder, home);
         // Somebody else's files are not to be touched, let alone dropped from the cache.
-        D::wait_until_unused(folder)?;
+        D::wait_until_unused(&files)?;
         engine_folder::prepare(folder).map_err(|error| from_io(&error))?;
-        guarded(|| D::open(folder, cache_bytes))
+        if home > 0 {
+            engine_folder::remove_leftovers(&files).map_err(|error| from_io(&error))?;
+        }
+        guarded(|| D::open(&files, cache_bytes))
     }
 
     fn with<T>(&self, act: impl FnOnce(&D) -> Result<T, Error>) -> Result<T, Error> {
@@ -78,6 +103,8 @@ impl<D: Database> Store for OnDisk<D> {
     }
 
     fn apply(&self, batch: Batch) -> Result<(), Error> {
+        let mut stage = self.rewrite.lock();
+        copy::mirror(&mut stage, &batch);
         self.write(|database| database.apply(batch))
     }
 
@@ -86,12 +113,14 @@ impl<D: Database> Store for OnDisk<D> {
     }
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Rows<'a> {
-        let mut rows = match self.with(|database| Ok(database.scan(start, end))) {
-            Ok(rows) => rows,
+        let opened = self.with(|database| Ok((database.scan(start, end), Arc::clone(&self.scans.lock()))));
+        let (mut rows, count) = match opened {
+            Ok(opened) => opened,
             Err(error) => return Box::new(std::iter::once(Err(error))),
         };
         let mut ended = false;
         Box::new(std::iter::from_fn(move || {
+            let _counted = &count;
             if ended {
                 return None;
             }
@@ -106,21 +135,24 @@ impl<D: Database> Store for OnDisk<D> {
     }
 
     fn reopen(&self) -> Result<(), Error> {
+        let _files = self.files.lock();
+        self.interrupt(Some(Error::Full));
         let mut database = self.database.write();
-        if matches!(&*database, Err(Error::Closed)) {
+        if matches!(&*database, Err(Error::Closed)) || self.is_undecided.load(Ordering::Relaxed) {
             return Err(Error::Closed);
         }
         // It must let go of its files before they can be opened again.
         *database = Err(Error::Busy);
-        *database = Self::load(&self.folder, self.cache_bytes);
+        *database = Self::load(&self.folder, self.home.load(Ordering::Relaxed), self.cache_bytes);
         database.as_ref().map(|_| ()).map_err(Error::clone)
     }
 
     fn close(&self) {
+        self.abandon_rewrite();
         let Ok(database) = std::mem::replace(&mut *self.database.write(), Err(Error::Closed)) else { return };
         if guarded(|| database.close()).is_ok() && !self.failed.load(Ordering::Relaxed) {
             // A mark that stays costs the next start a look at the disk, no more.
-            let _released = engine_folder::release(&self.folder);
+            let _released = engine_copies::settle(&self.folder).and_then(|()| engine_folder::release(&self.folder));
         }
     }
 }

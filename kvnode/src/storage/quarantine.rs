@@ -24,7 +24,7 @@ const MOST: usize = 3;
 /// What a note is called until its store has been moved.
 const PENDING: &str = "pending";
 /// Says, in the folder of an engine, why its store must not be opened again.
-const DISTRUSTED: &str = "distrusted";
+pub(super) const DISTRUSTED: &str = "distrusted";
 /// Longest reason that is kept, in bytes.
 const MAX_REASON_BYTES: usize = 4096;
 

@@ -3,6 +3,7 @@
 //! Only proven damage costs a store its place, and only when it is met twice: a full disk, a disk that does not answer
 //! or a folder of somebody else end the start and leave everything as it is. Nothing is ever deleted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::acknowledged::Acknowledged;
@@ -10,7 +11,7 @@ use super::directory;
 use super::disk_guard::{DiskGuard, Floor};
 use super::engine::{self, Store};
 use super::fjall::Fjall;
-use super::on_disk::{Database, OnDisk};
+use super::on_disk::{Database, OnDisk, Rewrite};
 use super::sled::Sled;
 use super::{Config, Engine, OpenError, Storage, quarantine};
 use crate::runtime::clock;
@@ -92,16 +93,26 @@ pub(super) fn engine_in_use(config: &Config) -> Result<Engine, OpenError> {
     }
 }
 
+/// An open engine.
+pub(super) struct Opened {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) acknowledged: Acknowledged,
+    /// The same engine, if it has files.
+    pub(super) rewrite: Option<Arc<dyn Rewrite>>,
+}
+
 /// Opens the engine; its data folder, if it has one, is held.
-pub(super) fn open_engine(config: &Config) -> Result<(Box<dyn Store>, Acknowledged), OpenError> {
+pub(super) fn open_engine(config: &Config) -> Result<Opened, OpenError> {
     match &config.engine {
         Engine::Sled => open_on_disk::<Sled>(config),
         Engine::Fjall => open_on_disk::<Fjall>(config),
-        Engine::Memory(memory) => Ok((Box::new(memory.clone()), Acknowledged::default())),
+        Engine::Memory(memory) => {
+            Ok(Opened { store: Arc::new(memory.clone()), acknowledged: Acknowledged::default(), rewrite: None })
+        }
     }
 }
 
-fn open_on_disk<D: Database>(config: &Config) -> Result<(Box<dyn Store>, Acknowledged), OpenError> {
+fn open_on_disk<D: Database>(config: &Config) -> Result<Opened, OpenError> {
     let engine = config.directory.join(config.engine.name());
     let io_error =
         |error: std::io::Error| open_error(config, &engine::Error::Failed { reason: error.to_string().into() });
@@ -111,7 +122,8 @@ fn open_on_disk<D: Database>(config: &Config) -> Result<(Box<dyn Store>, Acknowl
     }
     let store = OnDisk::<D>::open(engine.clone(), config.cache_bytes).map_err(|error| open_error(config, &error))?;
     let acknowledged = Acknowledged::open(&engine).map_err(io_error)?;
-    Ok((Box::new(store), acknowledged))
+    let store = Arc::new(store);
+    Ok(Opened { store: store.clone(), acknowledged, rewrite: Some(store) })
 }
 
 /// An engine's error for whoever opens a store.

@@ -24,7 +24,11 @@ use super::engine::{self, Store};
 use super::hint::Ledger;
 use super::in_flight::InFlight;
 use super::index::Index;
+use super::on_disk::Rewrite;
 use super::queue::Queue;
+use super::readers::Readers;
+use super::reclaim::Reclaim;
+use super::recovery::Opened;
 use super::scrub::Applied;
 use super::statistics::Counters;
 use super::tally::Tally;
@@ -37,7 +41,11 @@ const MAX_DAMAGED_HINTS: usize = 1000;
 /// State of one open store.
 pub(super) struct Shared {
     pub(super) config: Config,
-    pub(super) store: Box<dyn Store>,
+    pub(super) store: Arc<dyn Store>,
+    /// The same engine, if it has files.
+    pub(super) rewrite: Option<Arc<dyn Rewrite>>,
+    pub(super) readers: Readers,
+    pub(super) reclaim: Reclaim,
     pub(super) in_flight: InFlight,
     pub(super) queue: Queue,
     pub(super) guard: DiskGuard,
@@ -72,9 +80,12 @@ pub(super) struct Shared {
 
 impl Shared {
     /// State over an open engine, with what was loaded from it.
-    pub(super) fn new(config: Config, store: Box<dyn Store>, guard: DiskGuard, acknowledged: Acknowledged) -> Self {
+    pub(super) fn new(config: Config, Opened { store, acknowledged, rewrite }: Opened, guard: DiskGuard) -> Self {
         Self {
             queue: Queue::new(config.queue_writes, config.queue_bytes),
+            readers: Readers::new(rewrite.as_ref().map(|_| config.cache_bytes)),
+            reclaim: Reclaim::default(),
+            rewrite,
             config,
             store,
             in_flight: InFlight::new(),

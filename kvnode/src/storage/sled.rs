@@ -95,6 +95,11 @@ impl Database for Sled {
         Err(Error::Busy)
     }
 
+    /// sled caches what it writes, so the full size would double the node's memory.
+    fn cache_while_copying(cache_bytes: u64) -> u64 {
+        cache_bytes.min(8 << 20)
+    }
+
     fn open(folder: &Path, cache_bytes: u64) -> Result<Self, Error> {
         let config = ::sled::Config::new()
             .path(folder)

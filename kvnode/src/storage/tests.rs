@@ -3,6 +3,7 @@
 //! What needs real processes, such as SIGKILL under load, is tested elsewhere.
 
 mod bit_flips;
+mod cold_reads;
 mod durability;
 mod ended;
 mod engines;
@@ -13,6 +14,7 @@ mod listing;
 mod loss;
 mod model;
 mod power_cut;
+mod reclaim;
 mod unreadable;
 mod votes;
 

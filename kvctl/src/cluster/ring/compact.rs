@@ -11,6 +11,7 @@ use kvnode::runtime::clock;
 use serde::Serialize;
 
 use super::members::{Nodes, nodes_of_ring};
+use super::reclaim::{self, Reclaimed};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -28,13 +29,23 @@ pub(crate) struct Compacted {
     /// Deleted keys that it remembered before, and remembers now.
     pub(crate) tombstones_before: u64,
     pub(crate) tombstones: u64,
+    /// Present if disk space was reclaimed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) store: Option<Reclaimed>,
 }
 
-pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<Vec<Compacted>, CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    timeout: Option<Duration>,
+    reclaims: bool,
+) -> Result<Vec<Compacted>, CommandError> {
     let Nodes { clients, away } = nodes_of_ring(session, "compaction", TIMEOUT).await?;
     if !away.is_empty() {
         let reason = format!("compaction needs all nodes, but {} down", away_in_words(&away));
         return Err(CommandError::new(Exit::Findings, reason).hint("when all nodes are up, run: kvctl compact"));
+    }
+    if reclaims {
+        reclaim::running(&clients).await?;
     }
     let before = try_join_all(clients.iter().map(|(_, client)| deletes(client))).await?;
     let Some((_, first)) = clients.first() else {
@@ -45,12 +56,14 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
     let task = session.ui.progress().task("tombstone GC");
     let after =
         try_join_all(clients.iter().map(|(name, client)| forgotten(name, client, up_to, deadline, &task))).await?;
+    drop(task);
+    let mut stores = if reclaims { reclaim::run(session, &clients, deadline).await? } else { Vec::new() }.into_iter();
     let nodes: Vec<Compacted> = clients
         .into_iter()
         .zip(before.into_iter().zip(after))
         .map(|((name, _), (before, after))| {
             let (tombstones_before, tombstones) = (before.tombstones, after.tombstones);
-            Compacted { name, tombstones_before, tombstones }
+            Compacted { name, tombstones_before, tombstones, store: stores.next() }
         })
         .collect();
     Ok(nodes)

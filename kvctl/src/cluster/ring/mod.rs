@@ -1,7 +1,7 @@
 //! Operations on the ring. They need only the API, so they are the same for every provider.
 //!
 //! `change` starts a ring change and waits for it, `rebalance` adds a preview, `receivers` checks the nodes that would
-//! get data, and `picture` draws the ring. `repair` and `compact` run on each of the `members`.
+//! get data, and `picture` draws the ring. `repair`, `compact` and `reclaim` run on each of the `members`.
 
 pub(crate) mod change;
 pub(crate) mod compact;
@@ -11,5 +11,6 @@ pub(crate) mod picture;
 pub(crate) mod quorum;
 pub(crate) mod rebalance;
 pub(crate) mod receivers;
+pub(crate) mod reclaim;
 pub(crate) mod recover;
 pub(crate) mod repair;

@@ -20,6 +20,7 @@ mod lock;
 mod monitoring;
 mod operations;
 mod page;
+mod reclaim;
 mod recover;
 mod reshape;
 mod rolling;

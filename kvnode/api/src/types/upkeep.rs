@@ -84,6 +84,40 @@ pub struct CompactAsked {
     pub up_to_micros: u64,
 }
 
+/// A node's current or last attempt to return disk space. A restart forgets it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct ReclaimDocument {
+    /// How far it is.
+    pub state: ReclaimState,
+    /// Size of the store on disk when it began, in bytes.
+    pub bytes_before: u64,
+    /// Bytes of live data copied so far.
+    pub bytes_copied: u64,
+    /// Size of the store on disk at the end, in bytes; present in the state `done`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_after: Option<u64>,
+    /// The reason; present in the state `failed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The state of an attempt to return disk space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ReclaimState {
+    /// None was requested since the node started.
+    #[default]
+    Idle,
+    /// The node is rewriting its store.
+    Running,
+    /// It has finished.
+    Done,
+    /// It was given up, and the store has all its data.
+    Failed,
+}
+
 /// A node's key request counters over the last hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]

@@ -1,4 +1,5 @@
 //! `POST /v1/admin/repair` starts anti-entropy repair on this node; `POST /v1/admin/compact` starts tombstone GC.
+//! `POST /v1/admin/reclaim` returns disk space, and `GET /v1/reclaim` shows its progress.
 //!
 //! This file only translates requests and responses. `node::repair` and `node::gc` do the work.
 
@@ -10,7 +11,7 @@ use super::state::Api;
 use super::timestamps::rfc3339;
 use crate::api::problem::Refused;
 use crate::api::response::{Answer, json};
-use crate::api::types::{CompactAsked, RepairAsked, RepairDocument};
+use crate::api::types::{CompactAsked, ReclaimDocument, RepairAsked, RepairDocument};
 use crate::node::service::{NodeService, RepairView};
 
 /// Starts an anti-entropy repair: this node compares its data with the other replicas and copies newer records.
@@ -30,6 +31,26 @@ pub(super) fn repair<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Answ
 pub(super) fn compact<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Answer, Refused> {
     query::parse_none(parts.uri.query())?;
     Ok(json(StatusCode::OK, &CompactAsked { up_to_micros: api.node.forget_deletes() }))
+}
+
+/// Starts rewriting this node's store to return unused disk space, unless that is running already. The node keeps
+/// serving, and needs free space for a copy of its live data.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/admin/reclaim", operation_id = "reclaim", tag = "admin", responses(
+    (status = 200, description = "The rewrite runs in the background; `GET /v1/reclaim` shows its progress", body = ReclaimDocument),
+    (status = "default", response = super::openapi::ProblemAnswer))))]
+pub(super) fn reclaim<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Answer, Refused> {
+    query::parse_none(parts.uri.query())?;
+    let progress: ReclaimDocument = api.node.reclaim(true);
+    Ok(json(StatusCode::OK, &progress))
+}
+
+/// Shows this node's current or last attempt to return disk space.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/reclaim", operation_id = "reclaim_progress", tag = "cluster", responses(
+    (status = 200, description = "The progress", body = ReclaimDocument),
+    (status = "default", response = super::openapi::ProblemAnswer))))]
+pub(super) fn reclaim_progress<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Answer, Refused> {
+    query::parse_none(parts.uri.query())?;
+    Ok(json(StatusCode::OK, &api.node.reclaim(false)))
 }
 
 pub(super) fn document(view: &RepairView) -> RepairDocument {

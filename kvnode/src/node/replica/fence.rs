@@ -1,8 +1,9 @@
 //! The epoch fence: checks that a request has this node's epoch and that this node may serve the partition.
 //!
 //! A write is checked twice, on arrival and once it is durable. An epoch adopted in between may make other nodes copy
-//! this node's data, and a write that they could have missed must not be acknowledged. Requests from peers and from
-//! this node's own coordinator pass the same checks.
+//! this node's data, and a write that they could have missed must not be acknowledged. So is a read, which may wait
+//! for the disk while its partition is removed. Requests from peers and from this node's own coordinator pass the same
+//! checks.
 
 use std::sync::Arc;
 
@@ -50,9 +51,6 @@ pub(in crate::node) fn carry_out(
     let _same_ring = replica.pin_epoch();
     if let Err(refusal) = replica.holds(epoch, partition) {
         return done(Reply::Refused(refusal));
-    }
-    if matches!(request, Request::Read { .. } | Request::ReadVersion { .. } | Request::LatestVersion { .. }) {
-        return local::carry_out(&replica.storage, request, origin, done);
     }
     let written = match &request {
         Request::Write { key, record, .. } => Some((key.clone(), record.stamp)),

@@ -1,12 +1,14 @@
 //! Reports on the other groups: the cluster view and probes (`view`), Prometheus samples (`metrics`), and health.
 //!
 //! `report` is what this node says about itself, with stall times from `timers`. `health` collects the reports of all
-//! members and runs the model. `actors` keeps who changed the ring. No other group depends on this one.
+//! members and runs the model. `actors` keeps who changed the ring. `reclaim` reports on the return of disk space.
+//! No other group depends on this one.
 
 mod actors;
 mod backups;
 pub(super) mod health;
 pub(super) mod metrics;
+pub(super) mod reclaim;
 pub(super) mod report;
 pub(super) mod state;
 mod timers;

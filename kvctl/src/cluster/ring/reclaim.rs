@@ -1,0 +1,95 @@
+//! Has each node rewrite its store to return disk space, one node at a time.
+//!
+//! A node keeps serving meanwhile, and finishes if kvctl is interrupted. A second run first waits for that node.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use kvclient::Client;
+use kvnode::api::types::{ReclaimDocument, ReclaimState};
+use kvnode::runtime::clock;
+use serde::Serialize;
+
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+use crate::ui::progress::Task;
+use crate::ui::table;
+
+const PERIOD: Duration = Duration::from_millis(200);
+/// How long a node may stay unreachable before the command gives up.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+const AGAIN: &str = "to continue: kvctl compact --reclaim";
+
+/// The size of a node's store before and after, in bytes.
+#[derive(Serialize, Clone, Copy)]
+pub(crate) struct Reclaimed {
+    pub(crate) bytes_before: u64,
+    pub(crate) bytes: u64,
+}
+
+/// Checks that every node can reclaim space. Returns which of them are doing so now.
+pub(super) async fn running(clients: &[(String, Client)]) -> Result<Vec<bool>, CommandError> {
+    try_join_all(clients.iter().map(|(name, client)| is_running(name, client))).await
+}
+
+async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
+    match client.reclaim_progress().await {
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Err(CommandError::new(
+            Exit::Refused,
+            format!("{name} runs an older release that cannot reclaim disk space"),
+        )
+        .hint("upgrade all nodes first: kvctl rolling-restart --help")),
+        progress => Ok(progress?.state == ReclaimState::Running),
+    }
+}
+
+/// Returns the results in the order of `clients`.
+pub(super) async fn run(
+    session: &Session,
+    clients: &[(String, Client)],
+    deadline: Option<Instant>,
+) -> Result<Vec<Reclaimed>, CommandError> {
+    let task = session.ui.progress().task("reclaim disk space");
+    for ((name, client), is_running) in clients.iter().zip(running(clients).await?) {
+        if is_running {
+            ended(name, client, deadline, &task).await?;
+        }
+    }
+    let mut results = Vec::new();
+    for (name, client) in clients {
+        client.reclaim().await?;
+        let ReclaimDocument { bytes_before, bytes_after, error, .. } = ended(name, client, deadline, &task).await?;
+        let Some(bytes) = bytes_after else {
+            let reason = error.unwrap_or_else(|| "it restarted meanwhile".to_owned());
+            return Err(CommandError::failed(format!("{name} did not reclaim its disk space: {reason}")).hint(AGAIN));
+        };
+        results.push(Reclaimed { bytes_before, bytes });
+    }
+    Ok(results)
+}
+
+async fn ended(
+    name: &str,
+    client: &Client,
+    deadline: Option<Instant>,
+    task: &Task,
+) -> Result<ReclaimDocument, CommandError> {
+    let mut heard = clock::monotonic_now();
+    loop {
+        match client.reclaim_progress().await {
+            Ok(progress) if progress.state != ReclaimState::Running => return Ok(progress),
+            Ok(progress) => {
+                heard = clock::monotonic_now();
+                task.waiting(&format!("{name} to rewrite its store ({} copied)", table::bytes(progress.bytes_copied)));
+            }
+            Err(error) if heard.elapsed() >= MAX_SILENCE => return Err(error.into()),
+            Err(_) => {}
+        }
+        if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
+            let reason = format!("{name} is still rewriting its store and continues in the background");
+            return Err(CommandError::new(Exit::TimedOut, reason).hint(AGAIN));
+        }
+        clock::sleep(PERIOD).await;
+    }
+}

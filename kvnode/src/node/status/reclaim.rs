@@ -1,0 +1,24 @@
+//! Starts the store's return of disk space, and reports its progress to the API.
+//!
+//! The work concerns only this node's files, and is done by `storage::reclaim`.
+
+use kvnode_api::types::{ReclaimDocument, ReclaimState};
+
+use crate::storage::Storage;
+
+pub(in crate::node) fn document(storage: &Storage, start: bool) -> ReclaimDocument {
+    let progress = if start { storage.reclaim() } else { storage.reclaimed() };
+    let (state, bytes_after, error) = match progress.outcome {
+        None if progress.running => (ReclaimState::Running, None, None),
+        None => (ReclaimState::Idle, None, None),
+        Some(Ok(bytes)) => (ReclaimState::Done, Some(bytes), None),
+        Some(Err(reason)) => (ReclaimState::Failed, None, Some(reason)),
+    };
+    ReclaimDocument {
+        state,
+        bytes_before: progress.bytes_before,
+        bytes_copied: progress.bytes_copied,
+        bytes_after,
+        error,
+    }
+}

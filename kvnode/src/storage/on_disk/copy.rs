@@ -1,0 +1,214 @@
+//! Rewrites an engine into a fresh copy while it is in use, and switches to the copy.
+//!
+//! Rows are copied in order, and every write goes to both engines; one lock keeps the two apart. The finished copy is
+//! closed, opened again and checked. It becomes the store when its marker is durable (see `engine_copies`), and the old
+//! files are deleted once the last scan of them has ended. Until the marker, any failure only discards the copy.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::{Database, OnDisk, from_io, guarded};
+use crate::storage::engine::{Batch, Error, Store};
+use crate::storage::{engine_copies, keyspace};
+
+/// Bytes copied in one step, for which writes wait.
+const STEP_BYTES: usize = 256 << 10;
+/// Bytes of writes that are kept for a copy while it opens.
+const MAX_BACKLOG_BYTES: usize = 64 << 20;
+
+/// The result of one step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::storage) enum Copied {
+    /// This many bytes were copied, and more steps follow.
+    More(u64),
+    /// The store is the copy, or it stayed because the copy was no smaller.
+    Done,
+}
+
+/// An engine that can rewrite itself.
+pub(in crate::storage) trait Rewrite: Send + Sync {
+    /// Does the next step, or the first. An error ends the rewrite.
+    fn rewrite_step(&self) -> Result<Copied, Error>;
+    /// Ends a rewrite early.
+    fn abandon_rewrite(&self);
+}
+
+pub(super) enum Stage<D> {
+    /// `last` is the last row that was copied, and empty at first.
+    Copying { copy: D, last: Bytes },
+    /// The copy is being closed and opened again, and misses these writes.
+    Reopening { backlog: Vec<Batch>, bytes: usize },
+    /// The old engine, and the count of its scans.
+    Retiring { old: D, scans: Arc<()> },
+    /// The copy was discarded, and the next step reports why.
+    Failed(Error),
+}
+
+/// Applies a batch to the copy, if there is one. The next step syncs it.
+pub(super) fn mirror<D: Database>(stage: &mut Option<Stage<D>>, batch: &Batch) {
+    let mirrored = match stage {
+        Some(Stage::Copying { copy, .. }) => guarded(|| copy.apply(batch.clone())),
+        Some(Stage::Reopening { bytes, .. }) if *bytes > MAX_BACKLOG_BYTES => {
+            Err(Error::Failed { reason: "too many writes arrived while the copy opened; retry under less load".into() })
+        }
+        Some(Stage::Reopening { backlog, bytes }) => {
+            *bytes += batch.bytes();
+            backlog.push(batch.clone());
+            Ok(())
+        }
+        _ => Ok(()),
+    };
+    if let Err(error) = mirrored {
+        discard(stage.replace(Stage::Failed(error)));
+    }
+}
+
+/// An engine may panic as it closes.
+fn discard<D>(stage: Option<Stage<D>>) {
+    let _closed = guarded(|| {
+        drop(stage);
+        Ok(())
+    });
+}
+
+impl<D: Database> OnDisk<D> {
+    fn next_home(&self) -> (u64, PathBuf) {
+        let number = self.home.load(Ordering::Relaxed) + 1;
+        (number, engine_copies::path(&self.folder, number))
+    }
+
+    /// Closes the second engine and deletes its files. The next step reports `error`. The caller holds `files`.
+    pub(super) fn interrupt(&self, error: Option<Error>) {
+        let mut stage = self.rewrite.lock();
+        let Some(ended) = stage.take() else { return };
+        *stage = error.map(Stage::Failed);
+        drop(stage);
+        discard(Some(ended));
+        // The next start deletes the files that remain.
+        let _removed = self.remove_unused();
+    }
+
+    fn remove_unused(&self) -> Result<(), Error> {
+        if self.is_undecided.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        engine_copies::remove_unused(&self.folder, self.home.load(Ordering::Relaxed)).map_err(|error| from_io(&error))
+    }
+
+    /// Opening and closing an engine can take seconds, so writes never wait for that.
+    fn advance(&self) -> Result<Copied, Error> {
+        let mut stage = self.rewrite.lock();
+        match stage.take() {
+            None => {
+                drop(stage);
+                let (number, path) = self.next_home();
+                engine_copies::create(&self.folder, number).map_err(|error| from_io(&error))?;
+                let copy = D::open(&path, D::cache_while_copying(self.cache_bytes))?;
+                *self.rewrite.lock() = Some(Stage::Copying { copy, last: Bytes::new() });
+            }
+            Some(Stage::Copying { copy, mut last }) => {
+                let batch = self.rows_after(&mut last)?;
+                if batch.is_empty() {
+                    *stage = Some(Stage::Reopening { backlog: Vec::new(), bytes: 0 });
+                    drop(stage);
+                    return self.switch(self.reopen_copy(copy)?, &last);
+                }
+                let bytes = batch.bytes() as u64;
+                copy.apply(batch).and_then(|()| copy.sync())?;
+                *stage = Some(Stage::Copying { copy, last });
+                return Ok(Copied::More(bytes));
+            }
+            Some(Stage::Retiring { old, scans }) if Arc::strong_count(&scans) > 1 => {
+                *stage = Some(Stage::Retiring { old, scans });
+            }
+            Some(Stage::Retiring { old, .. }) => {
+                drop(stage);
+                drop(old);
+                return Ok(Copied::Done);
+            }
+            Some(Stage::Failed(error)) => return Err(error),
+            Some(Stage::Reopening { .. }) => return Err(Error::Busy),
+        }
+        Ok(Copied::More(0))
+    }
+
+    fn rows_after(&self, last: &mut Bytes) -> Result<Batch, Error> {
+        let mut batch = Batch::default();
+        for step in self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]) {
+            let (row, value) = step?;
+            *last = row.clone();
+            batch.put(row, value);
+            if batch.bytes() >= STEP_BYTES {
+                break;
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Gives the copy its full cache, and proves that it opens.
+    fn reopen_copy(&self, copy: D) -> Result<D, Error> {
+        let (_, path) = self.next_home();
+        copy.sync().and_then(|()| copy.close())?;
+        // Under load an engine's threads may need more than one wait to let go.
+        (0..100).find(|_| D::wait_until_unused(&path).is_ok()).ok_or(Error::Busy)?;
+        D::open(&path, self.cache_bytes)
+    }
+
+    fn switch(&self, copy: D, last: &[u8]) -> Result<Copied, Error> {
+        let (number, _) = self.next_home();
+        let mut stage = self.rewrite.lock();
+        match stage.take() {
+            Some(Stage::Reopening { backlog, .. }) => {
+                backlog.into_iter().try_for_each(|batch| copy.apply(batch))?;
+            }
+            Some(Stage::Failed(error)) => return Err(error),
+            _ => return Err(Error::Busy),
+        }
+        copy.sync()?;
+        for row in [&keyspace::tally_row()[..], last].into_iter().filter(|row| !row.is_empty()) {
+            if copy.get(row)? != self.get(row)? {
+                return Err(Error::Failed { reason: "the copy differs from the store".into() });
+            }
+        }
+        if copy.size_on_disk().map_err(|error| from_io(&error))? >= self.size_on_disk() {
+            return Ok(Copied::Done);
+        }
+        let marked = engine_copies::mark_complete(&self.folder, number).map_err(|error| from_io(&error));
+        if let Err(error) = marked {
+            if engine_copies::unmark(&self.folder, number).is_err() {
+                // The next start may choose either engine, so neither may change any more.
+                self.is_undecided.store(true, Ordering::Relaxed);
+                let reason = format!("cannot switch to the rewritten store: {error}").into();
+                *self.database.write() = Err(Error::Failed { reason });
+            }
+            return Err(error);
+        }
+        let mut database = self.database.write();
+        self.home.store(number, Ordering::Relaxed);
+        let scans = std::mem::take(&mut *self.scans.lock());
+        *stage = Some(Stage::Retiring { old: std::mem::replace(&mut *database, Ok(copy))?, scans });
+        Ok(Copied::More(0))
+    }
+}
+
+impl<D: Database> Rewrite for OnDisk<D> {
+    fn rewrite_step(&self) -> Result<Copied, Error> {
+        let _files = self.files.lock();
+        self.with(|_| Ok(()))?;
+        let outcome = guarded(|| self.advance());
+        if matches!(outcome, Ok(Copied::More(_))) {
+            return outcome;
+        }
+        self.interrupt(None);
+        let removed = self.remove_unused();
+        outcome.and_then(|done| removed.map(|()| done))
+    }
+
+    fn abandon_rewrite(&self) {
+        let _files = self.files.lock();
+        self.interrupt(None);
+    }
+}

@@ -1,0 +1,172 @@
+//! Keeps reads that need the disk off the event loop, and all others on it.
+//!
+//! Neither engine can say whether a row is cached, so this is predicted. While no read needs the disk, all run on the
+//! calling thread. After a start, and once a read has needed the disk, only rows that were read or written recently do.
+//! The others go to reader threads, until [`CALM_AFTER`] of them in a row were served from memory. The kernel's count of
+//! blocks read by a thread distinguishes a miss from a read that was merely preempted.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use parking_lot::{Condvar, Mutex};
+
+use super::ReadError;
+use super::commit::Alarm;
+use super::shared::Shared;
+use crate::runtime::clock;
+use crate::runtime::worker::{self, Worker};
+
+const CALM_AFTER: u32 = 4096;
+/// Faster reads are not worth a system call to find out why they took so long.
+const SLOW: Duration = Duration::from_micros(50);
+/// A smaller store has been read by the time it is open.
+const SMALL_STORE_BYTES: u64 = 8 << 20;
+/// Threads are started as needed. This many keep an SSD busy.
+const MAX_THREADS: usize = 16;
+const MAX_WAITING: usize = 16_384;
+/// Cache per remembered row: a read brings in a whole page of the engine.
+const CACHE_PER_ROW: u64 = 16 << 10;
+
+type Job = Box<dyn FnOnce(&Arc<Shared>) + Send>;
+
+thread_local! {
+    static BLOCKS_READ: Cell<i64> = const { Cell::new(0) };
+}
+
+pub(super) struct Readers {
+    /// The reads from memory that must still pass on reader threads; 0 while all reads run on their caller's thread.
+    wary: AtomicU32,
+    /// Hashes of recently used rows, each in the one slot that it selects.
+    recent: Box<[AtomicU32]>,
+    queue: Mutex<Queue>,
+    ready: Condvar,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Job>,
+    threads: usize,
+    idle: usize,
+    is_closed: bool,
+}
+
+impl Readers {
+    /// `cache_bytes` is `None` for a store in memory, whose reads never leave their caller's thread.
+    pub(super) fn new(cache_bytes: Option<u64>) -> Self {
+        let rows = cache_bytes.map_or(0, |bytes| (bytes / CACHE_PER_ROW).clamp(64, 1 << 18));
+        let recent = (0..rows).map(|_| AtomicU32::new(0)).collect();
+        Self { wary: AtomicU32::new(0), recent, queue: Mutex::default(), ready: Condvar::new() }
+    }
+
+    /// Notes rows that were just read or written, and so are cached.
+    pub(super) fn note_cached<'a>(&self, rows: impl IntoIterator<Item = &'a [u8]>) {
+        if self.is_wary() {
+            rows.into_iter().map(|row| self.slot(row)).for_each(|(slot, hash)| slot.store(hash, Ordering::Relaxed));
+        }
+    }
+
+    fn is_wary(&self) -> bool {
+        !self.recent.is_empty() && self.wary.load(Ordering::Relaxed) > 0
+    }
+
+    /// Notes that the cache of a store of this size is empty.
+    pub(super) fn expect_misses(&self, store_bytes: u64) {
+        if store_bytes > SMALL_STORE_BYTES {
+            self.recent.iter().for_each(|slot| slot.store(0, Ordering::Relaxed));
+            self.wary.store(CALM_AFTER, Ordering::Relaxed);
+        }
+    }
+
+    /// Ends the threads once the waiting reads are answered.
+    pub(super) fn close(&self) {
+        self.queue.lock().is_closed = true;
+        self.ready.notify_all();
+    }
+
+    fn slot(&self, row: &[u8]) -> (&AtomicU32, u32) {
+        let hash = crc32fast::hash(row);
+        (&self.recent[hash as usize % self.recent.len()], hash)
+    }
+
+    fn watch<T>(&self, read: impl FnOnce() -> T) -> T {
+        let began = clock::monotonic_now();
+        let found = read();
+        if began.elapsed() >= SLOW
+            && let Ok(usage) = getrusage(UsageWho::RUSAGE_THREAD)
+            && BLOCKS_READ.replace(usage.block_reads()) != usage.block_reads()
+        {
+            self.wary.store(CALM_AFTER, Ordering::Relaxed);
+        }
+        found
+    }
+}
+
+impl Shared {
+    /// Whether reading this row is likely to wait for the disk.
+    pub(super) fn may_miss(&self, row: &[u8]) -> bool {
+        self.readers.is_wary() && {
+            let (slot, hash) = self.readers.slot(row);
+            slot.load(Ordering::Relaxed) != hash
+        }
+    }
+
+    /// Runs `read`, and `then` with its result: here, or on a reader thread if the row [may miss](Shared::may_miss).
+    pub(super) fn read_row<T: 'static>(
+        self: &Arc<Self>,
+        row: bytes::Bytes,
+        read: fn(&Self, &[u8]) -> Result<T, ReadError>,
+        then: impl FnOnce(&Arc<Self>, &[u8], Result<T, ReadError>) + Send + 'static,
+    ) {
+        let readers = &self.readers;
+        if !self.may_miss(&row) {
+            return then(self, &row, readers.watch(|| read(self, &row)));
+        }
+        let mut queue = readers.queue.lock();
+        if !queue.is_closed && queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS {
+            queue.threads += usize::from(worker::spawn("storage-read", Reader(Alarm(Arc::clone(self)))).is_ok());
+        }
+        let refusal = match &*queue {
+            Queue { is_closed: true, .. } => ReadError::Closed,
+            Queue { threads: 1.., waiting, .. } if waiting.len() < MAX_WAITING => {
+                queue.waiting.push_back(Box::new(move |shared| {
+                    let readers = &shared.readers;
+                    let _calmer =
+                        readers.wary.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
+                    let found = readers.watch(|| read(shared, &row));
+                    readers.note_cached([&row[..]]);
+                    then(shared, &row, found);
+                }));
+                readers.ready.notify_one();
+                return;
+            }
+            _ => ReadError::Failed { reason: "too many reads are waiting for the disk".into() },
+        };
+        drop(queue);
+        then(self, &row, Err(refusal));
+    }
+}
+
+struct Reader(Alarm);
+
+impl Worker for Reader {
+    fn is_ready(&self) -> bool {
+        let queue = self.0.0.readers.queue.lock();
+        queue.is_closed || !queue.waiting.is_empty()
+    }
+
+    fn step(&mut self) -> bool {
+        let readers = &self.0.0.readers;
+        let mut queue = readers.queue.lock();
+        queue.idle += 1;
+        readers.ready.wait_while(&mut queue, |queue| queue.waiting.is_empty() && !queue.is_closed);
+        queue.idle -= 1;
+        let Some(job) = queue.waiting.pop_front() else { return false };
+        drop(queue);
+        job(&self.0.0);
+        true
+    }
+}

@@ -1,0 +1,76 @@
+//! Reclaiming returns the space of both engines, beside writes and with a crash after any step.
+
+use super::power_cut::write_all;
+use super::*;
+use crate::runtime::clock;
+use crate::storage::on_disk::Copied;
+
+const KEYS: u64 = 100;
+/// sled fills its last segment when it opens, so no store of it is smaller.
+const SEGMENT_BYTES: u64 = 16 << 20;
+
+/// One key in ten keeps its value.
+fn record(number: u64) -> Record {
+    if number.is_multiple_of(10) { value(2, noise(number)) } else { tombstone(2) }
+}
+
+/// Bytes that no engine compresses.
+fn noise(seed: u64) -> Vec<u8> {
+    let mut random = power_cut::Random(seed);
+    (0..3000).map(|_| random.below(256).to_le_bytes()[0]).collect()
+}
+
+fn mostly_deleted(config: Config) -> Storage {
+    let storage = Storage::open(config).expect("opens");
+    write_all(&storage, (0..KEYS).map(|it| (P, key(&format!("k{it}")), value(1, noise(it).repeat(80)))).collect());
+    write_all(&storage, (0..KEYS).map(|it| (P, key(&format!("k{it}")), record(it))).collect());
+    storage
+}
+
+fn check(storage: &Storage, time: u64) {
+    (0..KEYS).for_each(|it| assert_eq!(read(storage, &key(&format!("k{it}"))), Ok(Some(record(it)))));
+    assert_eq!(read(storage, &key("busy")), Ok(Some(value(time, "v"))));
+    assert_eq!(scrub(storage), Ok(Scrubbed { heads: KEYS + 1, damaged: 0, lost: false }));
+}
+
+#[test]
+fn reclaiming_shrinks_the_store_while_it_serves() {
+    for engine in &Engine::ON_DISK {
+        let directory = tempfile::tempdir().expect("a directory");
+        let storage = mostly_deleted(on_disk(engine, directory.path()));
+        let (before, deadline, mut time) = (storage.reclaim().bytes_before, clock::monotonic_now() + 3 * LOST, 0);
+        while time == 0 || storage.reclaimed().running {
+            time += 1;
+            assert_eq!(write(&storage, &key("busy"), &value(time, "v")), Ok(()));
+            assert_eq!(read(&storage, &key("k0")), Ok(Some(record(0))));
+            assert!(clock::monotonic_now() < deadline);
+        }
+        let after = storage.reclaimed().outcome.expect("it ended").expect("it succeeded");
+        let most = if matches!(engine, Engine::Sled) { SEGMENT_BYTES } else { 0 } + (2 << 20) + time * 1024;
+        assert!(before > 24_000_000 && after < most, "{}: {before} bytes became {after}", engine.name());
+        check(&storage, time);
+        storage.close();
+        assert!(!directory.path().join(engine.name()).join("open").exists());
+        let storage = Storage::open(on_disk(engine, directory.path())).expect("opens");
+        check(&storage, time);
+    }
+}
+
+#[test]
+fn a_crash_after_any_step_of_a_rewrite_loses_nothing() {
+    for engine in &Engine::ON_DISK {
+        let directory = tempfile::tempdir().expect("a directory");
+        let storage = mostly_deleted(on_disk(engine, directory.path()));
+        let rewrite = storage.shared().rewrite.as_ref().expect("on disk");
+        for time in 1.. {
+            write(&storage, &key("busy"), &value(time, "v")).expect("written");
+            let step = rewrite.rewrite_step().expect("a step");
+            let crashed = copy_of(directory.path());
+            check(&Storage::open(on_disk(engine, crashed.path())).expect("opens"), time);
+            if step == Copied::Done {
+                assert!(time > 3 && !directory.path().join(engine.name()).join("db").exists(), "it switched");
+                break;
+            }
+        }
+    }
+}
