@@ -22,7 +22,7 @@ aws: ## the same with `kvctl --provider aws`; the SDK takes minutes and some GB 
 	$(CARGO) build --release --locked --bins
 	touch $(WITH_AWS)
 
-dist: ## programs for machines without a compiler, in target/dist: archive, Debian package, image
+dist: ## programs for machines without a compiler, in target/dist: archives, Debian packages, image, Python wheel
 	sh .ci/dist.sh
 
 test: ## everything: formatting, lints, licences, unit, property and model tests, real clusters, AWS emulated, machines
@@ -56,5 +56,5 @@ bench-limits: build ## a queue behind deleted keys, and one token's latency whil
 	python3 -B kvnode/benches/limits.py queue
 	python3 -B kvnode/benches/limits.py flood
 
-bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="small sizes background million")
+bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="applications nodes small sizes background million")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

@@ -24,6 +24,7 @@
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/src/ui, kvctl/src/cluster/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        what `make dist` packs, on a machine without a compiler     3  .ci/dist
+#   arm         the daemon cross-compiled for arm64, under qemu-user        4  .ci/dist, dependencies of kvnode
 #
 # Tests that `make test` leaves out stand in `.ci/deep-tests`: part, program, name.
 set -eu
@@ -113,6 +114,7 @@ run() {
     health) listed health it cargo test --workspace --locked --test it -- ;;
     page) listed page it cargo test --workspace --locked --test it -- ;;
     fuzz) sh .ci/fuzz.sh ;;
+    arm) sh .ci/dist/arm.sh ;;
     dist)
         sh .ci/hosts.sh
         # The programs of the tests: those that are shipped take much longer to compile, and are packed the same way.

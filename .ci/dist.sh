@@ -1,15 +1,16 @@
 #!/bin/sh
-# `make dist`: both programs for x86-64 machines that have no compiler, in target/dist: an archive, a Debian package, an
-# image for container hosts, and their checksums. They run wherever glibc is 2.34 or newer: Amazon Linux 2023, Debian 12,
-# Ubuntu 22.04, and what came after them.
+# `make dist`: both programs for machines that have no compiler, in target/dist. For x86-64 and arm64 it makes an archive
+# and a Debian package, and for this machine's architecture a container image. They run wherever glibc is 2.34 or newer:
+# Amazon Linux 2023, Debian 12, Ubuntu 22.04, and later systems. ARCHITECTURES=x86_64 leaves the other architecture out.
 #
-# `dist.sh PROGRAMS OUT` packs the programs of a folder into another one and compiles nothing. The same programs become
-# the same bytes: times are those of the last commit (SOURCE_DATE_EPOCH), names are sorted, all belongs to root.
+# `dist.sh PROGRAMS OUT [OTHER_PROGRAMS]` packs the programs of a directory, and optionally those for the other
+# architecture, and compiles nothing. The same programs become the same bytes: times are those of the last commit
+# (SOURCE_DATE_EPOCH), names are sorted, all belongs to root.
 set -eu
 umask 022
 cd "$(dirname "$0")/.."
-programs=${1:-} out=${2:-target/dist}
-oldest=2.34
+programs=${1:-} out=${2:-target/dist} other_programs=${3:-}
+. .ci/dist/cross.sh
 # The newest glibc on which the compiler's result asks for nothing newer than that.
 harmless=2.36
 
@@ -27,54 +28,59 @@ needs() {
 for program in readelf strip ar tar gzip; do
     command -v "$program" >/dev/null || die "$program is missing (get it: apt install binutils tar gzip)"
 done
-[ "$(uname -m)" = x86_64 ] || die "this machine is $(uname -m); an x86_64 one is needed"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)} || die "without git's history set SOURCE_DATE_EPOCH"
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 
-# A compiler and libraries of an older system, for machines whose own are too new.
-install_zig() {
-    requirements=.ci/dist/requirements.txt
-    if [ "$(cat target/zig/made-from 2>/dev/null || true)" != "$(cksum <"$requirements")" ]; then
-        rm -rf target/zig
-        python3 -m pip install --quiet --disable-pip-version-check --no-deps --only-binary=:all: --require-hashes \
-            --target target/zig --requirement "$requirements" >&2 || return 1
-        cksum <"$requirements" >target/zig/made-from
-    fi
-}
 if [ -z "$programs" ]; then
-    programs=target/release
+    # The flags of .cargo/config.toml trade speed for build time.
+    export RUSTFLAGS=
+    programs=target/dist-build/dist
     if newer "$(getconf GNU_LIBC_VERSION | cut -d ' ' -f 2)" "$harmless" && install_zig; then
-        programs=target/x86_64-unknown-linux-gnu/release
-        PYTHONPATH=$PWD/target/zig PATH=$PWD/target/zig/bin:$PATH \
-            cargo zigbuild --release --locked --bins --target "x86_64-unknown-linux-gnu.$oldest"
+        programs=target/dist-build/$native-unknown-linux-gnu/dist
+        zig_build "$native" --profile dist --target-dir target/dist-build --bins
     else
-        cargo build --release --locked --bins
+        cargo build --profile dist --target-dir target/dist-build --locked --bins
     fi
+    case ${ARCHITECTURES:-$other} in *"$other"*)
+        if install_target "$other" && install_zig; then
+            other_programs=target/dist-build/$other-unknown-linux-gnu/dist
+            zig_build "$other" --profile dist --target-dir target/dist-build --bins
+        else
+            echo "LEFT OUT: the packages for $other (they need a package index, and: rustup target add $other-unknown-linux-gnu)" >&2
+            [ "${CI:-}" != true ]
+        fi
+        ;;
+    esac
 fi
 
 # Not before cargo has run: it would compile again all that holds C, now and at the next `make up`.
 export SOURCE_DATE_EPOCH version
 part=$out.part
 rm -rf "$part"
-mkdir -p "$part/made/man" "$part/files"
+mkdir -p "$part/made/man" "$part/files" "$part/$native" "$part/$other"
 for program in kvctl kvnode; do
     [ -x "$programs/$program" ] || die "there is no $programs/$program"
-    # What a backtrace names functions by stays.
-    strip --strip-debug -o "$part/made/$program" "$programs/$program"
-    needed=$(needs "$part/made/$program")
-    ! newer "$needed" "$oldest" ||
-        die "$program needs glibc $needed, and older machines have $oldest: run this on Debian 12, or where python3 has pip and a package index (for cargo-zigbuild)"
+    # Symbols stay, so that a backtrace names functions.
+    strip --strip-debug -o "$part/$native/$program" "$programs/$program"
+    [ -z "$other_programs" ] || cp "$other_programs/$program" "$part/$other"
 done
-"$part/made/kvctl" man --to "$part/made/man"
+for program in "$part/$native"/* ${other_programs:+"$part/$other"/*}; do
+    needed=$(needs "$program")
+    ! newer "$needed" "$oldest" ||
+        die "${program##*/} needs glibc $needed, and older machines have $oldest: run this on Debian 12, or where python3 has pip and a package index (for cargo-zigbuild)"
+done
+"$part/$native/kvctl" man --to "$part/made/man"
 gzip -9n "$part"/made/man/*
-for shell in bash zsh fish; do "$part/made/kvctl" completions "$shell" >"$part/made/kvctl.$shell"; done
+for shell in bash zsh fish; do "$part/$native/kvctl" completions "$shell" >"$part/made/kvctl.$shell"; done
 
 # fill PREFIX PROGRAMS ZSH: everything below a prefix. PROGRAMS is where the unit will find kvnode.
 # The unit is the one that machines in AWS and hosts have. Only there it is sure that the data has a disk of its own.
 fill() {
     mkdir -p "$1/bin" "$1/lib/systemd/system" "$1/share/man/man1" "$1/share/doc/kvstore" "$1/share/$3" \
         "$1/share/bash-completion/completions" "$1/share/fish/vendor_completions.d"
-    cp "$part/made/kvctl" "$part/made/kvnode" "$1/bin"
+    cp "$part/$architecture/kvctl" "$part/$architecture/kvnode" "$1/bin"
+    # kvctl installs this daemon on machines of the other architecture.
+    [ -z "$other_programs" ] || cp "$part/$(opposite "$architecture")/kvnode" "$1/bin/kvnode-$(opposite "$architecture")"
     cp "$part"/made/man/* "$1/share/man/man1"
     cp "$part/made/kvctl.bash" "$1/share/bash-completion/completions/kvctl"
     cp "$part/made/kvctl.zsh" "$1/share/$3/_kvctl"
@@ -93,11 +99,16 @@ pack() {
         --directory "$folder" "$@"
 }
 
-name=kvstore-$version-x86_64-linux
-fill "$part/$name" /usr/local/bin zsh/site-functions
-pack "$part" "$name" | gzip -n >"$part/files/$name.tar.gz"
-fill "$part/deb/usr" /usr/bin zsh/vendor-completions
-. .ci/dist/deb.sh
+for architecture in $native ${other_programs:+$other}; do
+    name=kvstore-$version-$architecture-linux
+    fill "$part/$name" /usr/local/bin zsh/site-functions
+    pack "$part" "$name" | gzip -n >"$part/files/$name.tar.gz"
+    cp "$part/$architecture/kvnode" "$part/files/kvnode-$architecture"
+    fill "$part/deb/usr" /usr/bin zsh/vendor-completions
+    . .ci/dist/deb.sh
+    rm -r "$part/deb" "$part/control" "$part/members"
+done
+sh .ci/wheel.sh "$part/files"
 . .ci/dist/image.sh
 (cd "$part/files" && sha256sum -- * >SHA256SUMS)
 rm -rf "$out"

@@ -14,6 +14,6 @@ python=$(sh .ci/emulator.sh)
 sh .ci/dist.sh
 rm -rf target/real-aws
 mkdir target/real-aws
-tar -xzf target/dist/kvstore-*-linux.tar.gz --strip-components=1 -C target/real-aws
+tar -xzf target/dist/kvstore-*-"$(uname -m)"-linux.tar.gz --strip-components=1 -C target/real-aws
 exec "$python" -B kvctl/tests/acceptance/run.py --kvctl target/real-aws/bin/kvctl --kvnode target/real-aws/bin/kvnode \
     --report target/real-aws-report.md "$@"

@@ -10,7 +10,7 @@ size=$(find "$part/deb" -type f -printf '%s\n' | awk '{ sum += int(($1 + 1023) /
 cat >"$control/control" <<CONTROL
 Package: kvstore
 Version: $version
-Architecture: amd64
+Architecture: $(debian_name "$architecture")
 Maintainer: The kvstore project <kvstore@invalid>
 Installed-Size: $size
 Depends: libc6 (>= $oldest), libgcc-s1, passwd
@@ -42,7 +42,7 @@ PRERM
 chmod 0755 "$control/postinst" "$control/prerm"
 (cd "$part/deb" && find usr -type f | LC_ALL=C sort | xargs md5sum) >"$control/md5sums"
 chmod 0644 "$control/control" "$control/md5sums" "$control/conffiles"
-package=kvstore_${version}_amd64.deb
+package=kvstore_${version}_$(debian_name "$architecture").deb
 mkdir "$part/members"
 echo 2.0 >"$part/members/debian-binary"
 pack "$control" . | gzip -n >"$part/members/control.tar.gz"

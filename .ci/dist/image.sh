@@ -7,9 +7,9 @@ root=$part/image
 layout=$part/layout
 mkdir -p "$root/usr/bin" "$root/etc" "$root/proc" "$root/dev" "$root/sys" "$root/tmp" "$layout/blobs/sha256" \
     "$part/data/var/lib/kvnode"
-cp "$part/made/kvnode" "$root/usr/bin/kvnode"
+cp "$part/$native/kvnode" "$root/usr/bin/kvnode"
 # Each library at the place where the loader looks for it, and its licence where the system has it.
-ldd "$part/made/kvnode" | grep -o '/[^ ]*' | while read -r library; do
+ldd "$part/$native/kvnode" | grep -o '/[^ ]*' | while read -r library; do
     mkdir -p "$root${library%/*}"
     cp -L "$library" "$root$library"
 done
@@ -43,7 +43,7 @@ unpacked=$(digest "$layer")
 gzip -n "$layer"
 layer=$(blob "$layer.gz" layer.v1.tar+gzip)
 cat >"$part/config" <<CONFIG
-{"created":"$(date --utc --date="@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)","architecture":"amd64","os":"linux",
+{"created":"$(date --utc --date="@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)","architecture":"$(debian_name "$native")","os":"linux",
 "config":{"User":"$user:$user","WorkingDir":"/var/lib/kvnode","Volumes":{"/var/lib/kvnode":{}},"StopSignal":"SIGTERM",
 "ExposedPorts":{"8080/tcp":{},"7946/tcp":{},"7947/udp":{}},"Env":["PATH=/usr/bin","MIMALLOC_PURGE_DELAY=30000"],
 "Entrypoint":["/usr/bin/kvnode"],"Cmd":["--data-dir","/var/lib/kvnode"],
@@ -58,9 +58,9 @@ MANIFEST
 manifest=$(blob "$part/manifest" manifest.v1+json)
 cat >"$layout/index.json" <<INDEX
 {"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[${manifest%?},
-"platform":{"architecture":"amd64","os":"linux"},
+"platform":{"architecture":"$(debian_name "$native")","os":"linux"},
 "annotations":{"org.opencontainers.image.ref.name":"$version","io.containerd.image.name":"kvnode:$version"}}]}
 INDEX
 echo '{"imageLayoutVersion":"1.0.0"}' >"$layout/oci-layout"
 chmod -R u=rwX,go=rX "$layout"
-pack "$layout" . >"$part/files/kvnode-$version-amd64.oci.tar"
+pack "$layout" . >"$part/files/kvnode-$version-$(debian_name "$native").oci.tar"

@@ -24,7 +24,7 @@ step "checksums"
 (cd "$dist" && sha256sum --check SHA256SUMS)
 
 step "the package"
-in_debian "dpkg --install /dist/kvstore_*_amd64.deb
+in_debian "dpkg --install /dist/kvstore_*_$(dpkg --print-architecture).deb
     dpkg --verify kvstore
     systemd-analyze verify kvnode.service
     [ \"\$(stat -c %U:%a /usr/bin/kvnode)\" = root:755 ]
@@ -41,7 +41,7 @@ in_debian "dpkg --install /dist/kvstore_*_amd64.deb
 step "the archive, by somebody who is not root"
 in_debian "useradd --create-home ada
     runuser -u ada -- env HOME=/home/ada sh -euc 'cd
-        tar -xzf /dist/kvstore-*-x86_64-linux.tar.gz
+        tar -xzf /dist/kvstore-*-$(uname -m)-linux.tar.gz
         PATH=\$(echo \$HOME/kvstore-*/bin):\$PATH
         $cycle'"
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::{HeaderValue, Method, Request, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -201,6 +201,40 @@ impl Connection {
         self.send(method, path, body, bytes_of).await
     }
 
+    /// Like [`Connection::exchange`], with one more request header. Also returns the headers of the response.
+    ///
+    /// # Errors
+    /// As [`Connection::exchange`].
+    pub async fn exchange_with(
+        &mut self,
+        method: Method,
+        path: &str,
+        header: Option<(HeaderName, HeaderValue)>,
+        body: Bytes,
+    ) -> Result<(StatusCode, HeaderMap, Bytes), Failure> {
+        let mut request = self.request(method, path, body)?;
+        request.headers_mut().extend(header);
+        let read = async |response: Response<Incoming>| {
+            let (parts, body) = response.into_parts();
+            Ok((parts.status, parts.headers, bytes_of(body).await?))
+        };
+        self.round_trip(request, read).await
+    }
+
+    /// Sends a GET whose response does not end, and returns its body. The body only advances while the returned future
+    /// is polled.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn stream(mut self, path: &str) -> Result<(Incoming, impl Future + Unpin + use<>), Failure> {
+        let request = self.request(Method::GET, path, Bytes::new())?;
+        let response = self.round_trip(request, async |response| Ok(response)).await?;
+        match response.status() {
+            StatusCode::OK => Ok((response.into_body(), self.driver)),
+            other => Err(Failure::Status(other.as_u16())),
+        }
+    }
+
     /// Whether another request can be sent: not if the other side closed the connection after the last answer.
     pub async fn is_open(&mut self) -> bool {
         let (sender, driver) = (&mut self.sender, &mut self.driver);
@@ -220,19 +254,30 @@ impl Connection {
         body: Bytes,
         read: impl AsyncFnOnce(Incoming) -> Result<T, Failure>,
     ) -> Result<(StatusCode, T), Failure> {
-        let request = Request::builder()
+        let request = self.request(method, path, body)?;
+        let read = async |response: Response<Incoming>| Ok((response.status(), read(response.into_body()).await?));
+        self.round_trip(request, read).await
+    }
+
+    fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Request<Full<Bytes>>, Failure> {
+        Request::builder()
             .method(method)
             .uri(path)
             .header(header::HOST, self.target.host.clone())
             .header(header::AUTHORIZATION, self.target.authorization.clone())
             .body(Full::new(body))
-            .map_err(|_| Failure::Broken)?;
+            .map_err(|_| Failure::Broken)
+    }
+
+    async fn round_trip<T>(
+        &mut self,
+        request: Request<Full<Bytes>>,
+        read: impl AsyncFnOnce(Response<Incoming>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let sender = &mut self.sender;
         let exchange = async {
             sender.ready().await.map_err(|_| Failure::Broken)?;
-            let response = sender.send_request(request).await.map_err(|_| Failure::Broken)?;
-            let status = response.status();
-            Ok((status, read(response.into_body()).await?))
+            read(sender.send_request(request).await.map_err(|_| Failure::Broken)?).await
         };
         if self.ended {
             return Err(Failure::Broken);

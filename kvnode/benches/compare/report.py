@@ -4,8 +4,10 @@ import math
 import os
 import re
 from pathlib import Path
+from typing import Any
 
 BEGIN, END = "<!-- `make bench-peers` writes from here -->", "<!-- to here -->"
+APPLICATIONS = "<!-- `make bench-peers` writes the loads of applications from here -->"
 # Okabe and Ito's colours, which people with any common colour blindness tell apart.
 COLOURS = {"sled": "#0072b2", "fjall": "#56b4e9", "etcd": "#e69f00", "Redis": "#999999"}
 COLUMNS = {"rate": "per second", "p50": "p50, ms", "p99": "p99, ms", "p999": "p99.9, ms", "cpu": "CPU, us"}
@@ -129,6 +131,24 @@ def write(docs, parts, versions):
         nodes(parts),
         disturbances(parts["background"]),
     ]
-    page = docs / "performance.md"
+    replace(docs / "performance.md", blocks)
+
+
+def write_applications(
+    docs: Path, loads: list[dict[str, Any]], sizes: dict[str, dict[str, float]], versions: dict[str, str]
+) -> None:
+    rows = []
+    for load in loads:
+        ours, theirs = (load["stores"][name]["rate"] for name in ("sled", "etcd"))
+        rows.append([load["name"], str(load["connections"]), number(ours), number(theirs), number(ours / theirs, 2)])
+    rates = table(["load", "connections", "kvstore, per second", "etcd, per second", "ratio"], rows)
+    growth = [[count, number(cpu["put"]), number(cpu["get"])] for count, cpu in sizes.items()]
+    cpu = table(["nodes, with 16 connections each", "CPU per put, us", "CPU per get, us"], growth)
+    replace(docs / "performance.md", [APPLICATIONS, machine(versions), rates, cpu])
+
+
+def replace(page: Path, blocks: list[str]) -> None:
+    """Replaces the text from the mark that is the first block up to the next END."""
     text = page.read_text()
-    page.write_text(text[: text.index(BEGIN)] + "\n\n".join([*blocks, text[text.index(END) :]]))
+    begin = text.index(blocks[0])
+    page.write_text(text[:begin] + "\n\n".join([*blocks, text[text.index(END, begin) :]]))

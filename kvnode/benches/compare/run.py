@@ -1,7 +1,8 @@
 """`make bench-peers`: kvstore with each engine, etcd and Redis under the same loads, taking turns.
 
-Arguments name parts; without one all run. What a part measured is kept under target/bench-peers, and once all are there
-`report` writes them into docs/performance.md. A failed operation ends the run, unless a node was killed for it.
+Arguments name parts; without one all run. What a part measured is kept under target/bench-peers, and `report` writes
+each block of docs/performance.md whose parts are there. PROGRAMS names a directory with kvctl, kvnode and drive, instead
+of building them. A failed operation ends the run, unless a node was killed for it.
 """
 
 import contextlib
@@ -18,27 +19,41 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import report
-from stores import ROOT, WORK, Etcd, Kvstore, Redis, output, unpack
+from stores import PROGRAMS, ROOT, WORK, Etcd, Kvstore, Redis, output, unpack
 
 DEFAULT = {"mix": None, "connections": 64, "size": 1024, "keys": 10_000, "zipfian": False, "seconds": 2, "timeout": 30}
+DEFAULT["warmup"] = 0.6
 MILLION = 1_000_000
 ROUNDS = 3
 STORES = {"sled": lambda at: Kvstore(at, "sled"), "fjall": lambda at: Kvstore(at, "fjall"), "etcd": Etcd, "Redis": Redis}
 
 
+# What applications do: a label, the task of `drive`, and the connections.
+TASKS = [
+    ("list 10 keys with values", "list-values", 1),
+    ("list 10 keys with values", "list-values", 16),
+    ("list 1 000 key names", "list-names", 1),
+    ("batch of 100 puts, or a transaction", "batch", 4),
+    ("compare-and-set", "swap", 1),
+    ("compare-and-set", "swap", 64),
+    ("create if absent", "create", 1),
+    ("create if absent", "create", 64),
+    ("one counter by compare-and-set", "swap-counter", 16),
+    ("one counter by increment (etcd: compare-and-set)", "counter", 16),
+    ("put until a watcher on another node has it", "watch", 1),
+]
+
+
 def build():
-    line = "cargo build --release --locked --no-default-features -p kvctl -p kvnode --bins --bench drive"
-    if (ROOT / "target/release/with-aws").exists():
-        line = line.replace("--no-default-features ", "")
-    messages = map(json.loads, output(*line.split(), "--message-format=json-render-diagnostics", cwd=ROOT).splitlines())
-    program = next(one["executable"] for one in messages if one.get("target", {}).get("name") == "drive")
-    (WORK / "drive").unlink(missing_ok=True)
-    (WORK / "drive").symlink_to(program)
+    """Builds the nodes as `make dist` does."""
+    line = "cargo build --profile dist --locked --no-default-features -p kvctl -p kvnode -p kvctl-load --bins"
+    if "PROGRAMS" not in os.environ:
+        output(*line.split(), "--target-dir", PROGRAMS.parent, cwd=ROOT, env=os.environ | {"RUSTFLAGS": ""})
 
 
 def job(store, **load):
     where = {key: getattr(store, key) for key in ("protocol", "endpoints", "ca_file", "token_file", "pids")}
-    return [WORK / "drive", json.dumps(DEFAULT | where | load)]
+    return [PROGRAMS / "drive", json.dumps(DEFAULT | where | load)]
 
 
 def fill(store, **load):
@@ -109,6 +124,56 @@ def small():
         return {"cases": cases, "footprints": footprints, "gaps": gaps, "starts": {it.name: it.started for it in stores}}
 
 
+def lock_handovers(store: Kvstore | Etcd, contenders: int = 8, seconds: float = 3) -> dict[str, float]:
+    """Each contender runs the store's own lock command around `true`, again and again."""
+    began = time.monotonic()
+
+    def contend(number: int) -> int:
+        held = 0
+        while time.monotonic() - began < seconds:
+            output(*store.lock_command(number % 3))
+            held += 1
+        return held
+
+    with ThreadPoolExecutor(contenders) as pool:
+        return {"rate": sum(pool.map(contend, range(contenders))) / (time.monotonic() - began)}
+
+
+def applications() -> list[dict[str, object]]:
+    rows: list[dict[str, object]] = []
+    brief = {"seconds": 1, "warmup": 0.3}
+    with running("sled", "etcd") as stores:
+        for store in stores:
+            fill(store, size=256, keys=20_000)
+        for name, task, connections in TASKS:
+            found = compare(stores, ROUNDS, task=task, connections=connections, size=256, keys=20_000, **brief)
+            rows.append({"name": name, "connections": connections, "stores": found["stores"]})
+        handovers = {store.name: lock_handovers(store) for store in stores}
+        rows.append({"name": "lock hand-overs, `kvctl lock` and `etcdctl lock`", "connections": 8, "stores": handovers})
+        for keys in (10_000, 300_000):
+            for store in stores:
+                fill(store, keys=keys)
+            for mix in ("put", "get"):
+                found = compare(stores, ROUNDS, mix=mix, keys=keys, **brief)
+                rows.append({"name": f"{mix}, 1 KiB, {report.number(keys)} keys", "connections": 64, "stores": found["stores"]})
+    return rows
+
+
+def nodes() -> dict[int, dict[str, float]]:
+    """The CPU time of an operation as the cluster grows, with 16 connections to each node."""
+    found = {}
+    for count in (3, 6, 12):
+        with tempfile.TemporaryDirectory(dir=WORK) as folder:
+            store = Kvstore(Path(folder), "sled", count)
+            try:
+                start(store)
+                fill(store)
+                found[count] = {mix: measure(store, mix=mix, connections=16 * count)["cpu"] for mix in ("put", "get")}
+            finally:
+                store.stop()
+    return found
+
+
 def sizes():
     cases = []
     with running(*STORES) as stores:
@@ -171,7 +236,7 @@ def background():
 
 def main(names):
     # The million last: deleting it keeps the disk busy for a while.
-    parts = {part.__name__: part for part in (small, sizes, background, million)}
+    parts = {part.__name__: part for part in (applications, nodes, small, sizes, background, million)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     versions = unpack()
@@ -179,8 +244,11 @@ def main(names):
     files = {name: WORK / f"{name}.json" for name in parts}
     for name in names or parts:
         files[name].write_text(json.dumps(parts[name]()))
-    if all(file.exists() for file in files.values()):
-        report.write(ROOT / "docs", {name: json.loads(file.read_text()) for name, file in files.items()}, versions)
+    measured = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
+    if {"applications", "nodes"} <= set(measured):
+        report.write_applications(ROOT / "docs", measured["applications"], measured["nodes"], versions)
+    if {"small", "sizes", "background", "million"} <= set(measured):
+        report.write(ROOT / "docs", measured, versions)
 
 
 if __name__ == "__main__":

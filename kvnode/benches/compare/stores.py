@@ -3,18 +3,27 @@
 etcd and Redis are Debian's packages, unpacked under target/ so that nothing is installed or started on the system.
 """
 
+import hashlib
 import http.client
 import json
 import os
 import socket
 import ssl
 import subprocess
+import urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 WORK = ROOT / "target/bench-peers"
 PACKAGES = WORK / "packages"
 HOST = "127.0.0.1"
+PROGRAMS = Path(os.environ.get("PROGRAMS", ROOT / "target/dist-build/dist"))
+# Debian 13's etcd, which also runs on Debian 12, by the digests of its packages.
+ETCD_URL = "http://deb.debian.org/debian/pool/main/e/etcd/{}_3.5.16-4_amd64.deb"
+ETCD = {
+    "etcd-server": "0875921bb0d023f2af9b8e15cdfbe417a03e65731345fb832c40f9c2dd72967b",
+    "etcd-client": "7eb67e305ba2ce523a5a0b29bf88750ded3f724769c7111a83382b7909f9977b",
+}
 
 
 def output(*command, **options):
@@ -24,7 +33,13 @@ def output(*command, **options):
 def unpack():
     """The versions of the packages, by name."""
     PACKAGES.mkdir(parents=True, exist_ok=True)
-    output("apt-get", "download", "etcd-server", "redis-tools", "libjemalloc2", "liblzf1", cwd=PACKAGES)
+    output("apt-get", "download", "redis-tools", "libjemalloc2", "liblzf1", cwd=PACKAGES)
+    for name, digest in ETCD.items():
+        package = PACKAGES / ETCD_URL.format(name).rpartition("/")[2]
+        if not package.exists():
+            urllib.request.urlretrieve(ETCD_URL.format(name), package)
+        if hashlib.sha256(package.read_bytes()).hexdigest() != digest:
+            raise RuntimeError(f"{package} has the wrong digest; delete it and try again")
     versions = {}
     for package in sorted(PACKAGES.glob("*.deb")):
         output("dpkg-deb", "--extract", package, PACKAGES)
@@ -72,21 +87,25 @@ class Store:
 class Kvstore(Store):
     protocol = "kvstore"
 
-    def __init__(self, folder, engine):
+    def __init__(self, folder, engine, nodes=3):
         self.name = engine
         super().__init__(folder)
         api, peer, gossip = free_ports(3)
         self.file = self.folder / "cluster.yaml"
-        self.file.write_text(f"engine: {engine}\nports: {{api: {api}, peer: {peer}, gossip: {gossip}}}\n")
+        zones = "".join(f"- {{name: {name}, nodes: {nodes // 3}}}\n" for name in "abc")
+        self.file.write_text(f"engine: {engine}\nports: {{api: {api}, peer: {peer}, gossip: {gossip}}}\nzones:\n{zones}")
 
     def command(self, *words):
-        return [ROOT / "target/release/kvctl", "--state-dir", self.folder / "state", "-qy", "-o", "json", *words]
+        return [PROGRAMS / "kvctl", "--state-dir", self.folder / "state", "-qy", "-o", "json", *words]
 
     def start(self):
         """Also brings back a node that was killed."""
         up = json.loads(output(*self.command("cluster", "up", "-f", self.file)))
         self.pids = [node["pid"] for node in up["nodes"]]
         self.endpoints, self.ca_file, self.token_file = up["endpoints"], up["ca_file"], up["token_file"]
+
+    def lock_command(self, node: int) -> list[str | Path]:
+        return self.command("--context", "local", "--endpoint", self.endpoints[node], "lock", "bench", "--", "true")
 
     def dearest(self):
         """The node whose loss costs most; here all are alike."""
@@ -141,6 +160,10 @@ class Etcd(Packaged):
                 "--peer-cert-file node.pem --peer-key-file node.key --peer-trusted-ca-file ca.pem "
                 "--logger zap --log-level error",
             )
+
+    def lock_command(self, node: int) -> list[str | Path]:
+        where = ["--endpoints", self.endpoints[node], "--cacert", self.ca_file]
+        return [PACKAGES / "usr/bin/etcdctl", *where, "lock", "bench", "--", "true"]
 
     def dearest(self):
         return next(node for node in range(3) if "\netcd_server_is_leader 1" in self.get(node, "/metrics"))

@@ -34,17 +34,6 @@ fn linked_into(package: &str) -> Names {
     text.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
 }
 
-/// The packages that release builds optimise, and those that they deliberately do not.
-fn hot_and_cold() -> (Names, Names) {
-    let manifest = read_toml("Cargo.toml");
-    let (mut hot, mut cold) = (Names::new(), strings(&manifest["workspace"]["metadata"]["release"]["cold"]));
-    for (name, profile) in manifest["profile"]["release"]["package"].as_table().expect("a table") {
-        let list = if profile["opt-level"].as_integer() == Some(0) { &mut cold } else { &mut hot };
-        list.extend((name != "*").then(|| name.to_owned()));
-    }
-    (hot, cold)
-}
-
 #[test]
 fn client_does_not_link_the_daemon() {
     let (client, daemon) = (linked_into("kvclient"), linked_into("kvnode"));
@@ -66,29 +55,17 @@ fn api_crate_links_no_runtime_and_no_schema_generator() {
 }
 
 #[test]
-fn every_dependency_of_the_daemon_is_hot_or_cold() {
-    let (hot, cold) = hot_and_cold();
-    let mut unlisted = linked_into("kvnode");
-    unlisted.retain(|name| !hot.contains(name) && !cold.contains(name));
-    assert!(
-        unlisted.is_empty(),
-        "release builds leave {unlisted:?} unoptimised. In Cargo.toml, add each to [profile.release.package] if \
-         requests pass through it, and otherwise to `cold` in [workspace.metadata.release]"
-    );
-    assert_eq!(hot.intersection(&cold).next(), None, "listed as both hot and cold");
-    for name in ["kvnode", "kvnode-api", "kvnode-protocol"] {
-        assert!(hot.contains(name), "every request passes through {name}");
-    }
-}
-
-#[test]
-fn hot_and_cold_lists_name_existing_packages() {
-    let lock = read_toml("Cargo.lock");
+fn release_builds_optimise_every_crate_that_is_not_listed_as_cold() {
+    let (manifest, lock) = (read_toml("Cargo.toml"), read_toml("Cargo.lock"));
+    let release = &manifest["profile"]["release"];
+    assert!(release["opt-level"].as_integer() >= Some(2));
+    let cold: Names = release["package"].as_table().expect("a table").iter().map(|(name, _)| name.to_owned()).collect();
     let packages = lock["package"].as_array_of_tables().expect("packages");
     let locked: Names = packages.iter().filter_map(|package| package["name"].as_str()).map(str::to_owned).collect();
-    let (hot, cold) = hot_and_cold();
-    let stale: Vec<&String> = hot.union(&cold).filter(|name| !locked.contains(*name)).collect();
-    assert!(stale.is_empty(), "Cargo.toml lists {stale:?}, which Cargo.lock does not have; remove them");
+    assert_eq!(cold.difference(&locked).next(), None, "Cargo.toml lists a package that Cargo.lock does not have");
+    // The daemon uses these only at start and when it reloads its settings.
+    let in_daemon: Vec<String> = linked_into("kvnode").intersection(&cold).cloned().collect();
+    assert_eq!(in_daemon, ["clap_builder", "toml_edit", "x509-parser"]);
 }
 
 #[test]

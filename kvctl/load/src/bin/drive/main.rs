@@ -1,23 +1,32 @@
 //! Loads one running store with the loops of `kvctl bench`, and prints what it measured as JSON.
 //!
-//! `run.py` starts the stores, and hands over a [`Job`] as the only argument. Only `clients` differs between stores.
+//! `kvnode/benches/compare/run.py` starts the stores, and hands over a [`Job`] as the only argument. Each store has a client of its own,
+//! and `tasks` has the loads other than puts and gets.
 #![expect(clippy::print_stdout, reason = "its output is its purpose")]
 
 mod clients;
+mod etcd;
+mod kvstore;
+mod protobuf;
+mod redis;
+mod tasks;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clients::{Batching, Etcd, Redis};
+use clients::{Batching, Coordinating};
+use etcd::Etcd;
 use futures_util::future::try_join_all;
+use hdrhistogram::Histogram;
 use kvnode::runtime::clock;
 use load::Plan;
 use load::connection::{Connection, Failure, Target, values};
 use load::keys::{Chooser, Distribution};
+use redis::Redis;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tasks::Task;
 
-const WARMUP: Duration = Duration::from_millis(600);
 /// What both kvstore and etcd take in one request.
 const BATCH_KEYS: usize = 100;
 const BATCH_BYTES: usize = 1 << 19;
@@ -42,12 +51,14 @@ struct Job {
     token_file: Option<PathBuf>,
     /// The nodes, whose processor time is measured.
     pids: Vec<u32>,
-    /// Without one, every key is written once, in batches.
+    /// Without a mix or a task, every key is written once, in batches.
     mix: Option<String>,
+    task: Option<Task>,
     connections: usize,
     size: usize,
     keys: u64,
     zipfian: bool,
+    warmup: f64,
     seconds: f64,
     timeout: f64,
 }
@@ -64,17 +75,20 @@ async fn main() -> Result<(), Error> {
     for target in &mut targets {
         target.timeout = Duration::from_secs_f64(job.timeout);
     }
-    let measured = match job.protocol {
-        Protocol::Kvstore => drive::<Connection>(&job, &targets).await,
-        Protocol::Etcd => drive::<Etcd>(&job, &targets).await,
-        Protocol::Redis => drive::<Redis>(&job, &targets).await,
+    let measured = match (&job.protocol, job.task) {
+        (Protocol::Kvstore, None) => drive::<Connection>(&job, &targets).await,
+        (Protocol::Kvstore, Some(task)) => drive_task::<Connection>(&job, task, &targets).await,
+        (Protocol::Etcd, None) => drive::<Etcd>(&job, &targets).await,
+        (Protocol::Etcd, Some(task)) => drive_task::<Etcd>(&job, task, &targets).await,
+        (Protocol::Redis, None) => drive::<Redis>(&job, &targets).await,
+        (Protocol::Redis, Some(_)) => Err("Redis takes only puts and gets".into()),
     };
     println!("{}", measured?);
     Ok(())
 }
 
-async fn drive<C: Batching>(job: &Job, targets: &[Target]) -> Result<Value, Error> {
-    let plan = Plan {
+fn plan(job: &Job) -> Result<Plan, Error> {
+    Ok(Plan {
         connections: job.connections,
         mix: job.mix.as_deref().unwrap_or("put").parse()?,
         value_size: job.size,
@@ -82,33 +96,54 @@ async fn drive<C: Batching>(job: &Job, targets: &[Target]) -> Result<Value, Erro
         chooser: Chooser::new(job.keys, if job.zipfian { Distribution::Zipfian } else { Distribution::Uniform }),
         prefix: format!("{}/", job.size),
         duration: Duration::from_secs_f64(job.seconds),
-        warmup: WARMUP,
+        warmup: Duration::from_secs_f64(job.warmup),
         // A repeated sequence of keys would find them all in a cache.
         seed: rand::random(),
-    };
+    })
+}
+
+/// The CPU time of the nodes during the measurement, in microseconds.
+async fn cpu_time(job: &Job, plan: &Plan) -> Result<u64, Error> {
+    clock::sleep(plan.warmup).await;
+    let before = ticks(&job.pids)?;
+    clock::sleep(plan.duration).await;
+    Ok((ticks(&job.pids)? - before) * TICK_MICROS)
+}
+
+fn summary(job: &Job, latencies: &Histogram<u64>, spent: u64) -> Value {
+    let millis = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e6;
+    json!({
+        "rate": latencies.len() as f64 / job.seconds,
+        "p50": millis(0.5),
+        "p99": millis(0.99),
+        "p999": millis(0.999),
+        "cpu": spent / latencies.len().max(1),
+        "errors": 0,
+        "gaps": [],
+    })
+}
+
+async fn drive_task<C: Coordinating>(job: &Job, task: Task, targets: &[Target]) -> Result<Value, Error> {
+    let (plan, mut latencies) = (plan(job)?, Histogram::new(3)?);
+    let (measured, spent) = tokio::join!(tasks::run::<C>(task, targets, &plan), cpu_time(job, &plan));
+    for nanos in measured.map_err(Failure::name)? {
+        latencies.record(nanos)?;
+    }
+    Ok(summary(job, &latencies, spent?))
+}
+
+async fn drive<C: Batching>(job: &Job, targets: &[Target]) -> Result<Value, Error> {
+    let plan = plan(job)?;
     if job.mix.is_none() {
         let fillers = (0..plan.connections).map(|filler| fill::<C>(&targets[filler % targets.len()], &plan, filler));
         try_join_all(fillers).await.map_err(Failure::name)?;
         return Ok(Value::Null);
     }
-    let spent = async {
-        clock::sleep(plan.warmup).await;
-        let before = ticks(&job.pids)?;
-        clock::sleep(plan.duration).await;
-        Ok::<_, Error>((ticks(&job.pids)? - before) * TICK_MICROS)
-    };
-    let (measured, spent) = tokio::join!(load::run_with::<C>(targets, &plan), spent);
-    let latencies = measured.puts.clone() + &measured.gets;
-    let millis = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e6;
-    Ok(json!({
-        "rate": measured.operations() as f64 / job.seconds,
-        "p50": millis(0.5),
-        "p99": millis(0.99),
-        "p999": millis(0.999),
-        "cpu": spent? / measured.operations().max(1),
-        "errors": measured.errors(),
-        "gaps": measured.gaps_without.iter().map(Duration::as_secs_f64).collect::<Vec<_>>(),
-    }))
+    let (measured, spent) = tokio::join!(load::run_with::<C>(targets, &plan), cpu_time(job, &plan));
+    let mut found = summary(job, &(measured.puts.clone() + &measured.gets), spent?);
+    found["errors"] = measured.errors().into();
+    found["gaps"] = measured.gaps_without.iter().map(Duration::as_secs_f64).collect();
+    Ok(found)
 }
 
 /// Writes one connection's share of the keys.

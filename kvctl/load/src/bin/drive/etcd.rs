@@ -1,0 +1,180 @@
+//! The benchmark's operations in etcd's gRPC protocol.
+//!
+//! The numbers of the fields are those of etcd's `rpc.proto` and `kv.proto`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use load::Client;
+use load::connection::{Failure, Target};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+
+use crate::clients::{Batching, Coordinating, Watch, broken, within};
+use crate::protobuf::{field, fields, first, integer, number_field};
+
+/// Reads are linearizable, which is etcd's default.
+pub(crate) struct Etcd {
+    sender: h2::client::SendRequest<Bytes>,
+    connection: h2::client::Connection<TlsStream<TcpStream>>,
+    timeout: Duration,
+}
+
+impl Etcd {
+    /// Above the largest answer, so that flow control never waits.
+    const WINDOW: u32 = 8 << 20;
+
+    /// Opens a stream with one message on it.
+    fn start(&mut self, method: &str, message: &[u8], is_last: bool) -> Result<Started, Failure> {
+        let request = Request::post(format!("https://etcd/etcdserverpb.{method}"));
+        let request = request.header("content-type", "application/grpc").header("te", "trailers");
+        let length = u32::try_from(message.len()).map_err(broken)?.to_be_bytes();
+        let (response, mut stream) =
+            self.sender.send_request(request.body(()).map_err(broken)?, false).map_err(broken)?;
+        stream.send_data([&[0], &length[..], message].concat().into(), is_last).map_err(broken)?;
+        Ok((response, stream))
+    }
+
+    /// Does the connection's own work until `work` ends.
+    async fn driven<T>(&mut self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            result = within(self.timeout, work) => result,
+            _ = &mut self.connection => Err(Failure::Broken),
+        }
+    }
+
+    async fn call(&mut self, method: &str, message: &[u8]) -> Result<Vec<u8>, Failure> {
+        let (response, _stream) = self.start(method, message, true)?;
+        let exchange = async {
+            let (mut body, mut bytes) = (response.await.map_err(broken)?.into_body(), Vec::new());
+            while read_more(&mut body, &mut bytes).await? {}
+            let trailers = body.trailers().await.map_err(broken)?.unwrap_or_default();
+            let is_ok = trailers.get("grpc-status").is_some_and(|status| status == "0");
+            take_message(&mut bytes).filter(|_| is_ok).ok_or(Failure::Broken)
+        };
+        self.driven(exchange).await
+    }
+}
+
+type Started = (h2::client::ResponseFuture, h2::SendStream<Bytes>);
+
+/// Appends the next part of a body; false at its end.
+async fn read_more(body: &mut h2::RecvStream, bytes: &mut Vec<u8>) -> Result<bool, Failure> {
+    let Some(data) = body.data().await.transpose().map_err(broken)? else { return Ok(false) };
+    body.flow_control().release_capacity(data.len()).map_err(broken)?;
+    bytes.extend_from_slice(&data);
+    Ok(true)
+}
+
+/// Removes the first gRPC message, if it is complete.
+fn take_message(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
+    let end = 5 + usize::try_from(u32::from_be_bytes(bytes.get(1..5)?.try_into().ok()?)).ok()?;
+    let message = bytes.get(5..end)?.to_vec();
+    bytes.drain(..end);
+    Some(message)
+}
+
+fn put_request(key: &str, value: &[u8]) -> Vec<u8> {
+    [field(1, key.as_bytes()), field(2, value)].concat()
+}
+
+impl Client for Etcd {
+    async fn open(target: &Target) -> Result<Self, Failure> {
+        let mut builder = h2::client::Builder::new();
+        builder.initial_window_size(Self::WINDOW).initial_connection_window_size(Self::WINDOW);
+        let stream = within(target.timeout, target.connect(Some("h2"))).await?;
+        let (sender, connection) = builder.handshake(stream).await.map_err(broken)?;
+        Ok(Self { sender, connection, timeout: target.timeout })
+    }
+
+    async fn put(&mut self, key: &str, value: Bytes) -> Result<(), Failure> {
+        self.call("KV/Put", &put_request(key, &value)).await.map(drop)
+    }
+
+    async fn get(&mut self, key: &str, length: usize) -> Result<(), Failure> {
+        let response = self.call("KV/Range", &field(1, key.as_bytes())).await?;
+        let value = first(&response, 2).and_then(|pair| first(pair, 5));
+        value.filter(|value| value.len() == length).map(|_| ()).ok_or(Failure::WrongValue)
+    }
+}
+
+impl Batching for Etcd {
+    async fn put_all(&mut self, items: &[(String, Bytes)]) -> Result<(), Failure> {
+        let on_success: Vec<_> =
+            items.iter().map(|(key, value)| field(2, &field(2, &put_request(key, value)))).collect();
+        self.call("KV/Txn", &on_success.concat()).await.map(drop)
+    }
+}
+
+impl Coordinating for Etcd {
+    /// The revision of the key's last change.
+    type Version = u64;
+    type Watch = EtcdWatch;
+
+    async fn list(&mut self, prefix: &str, limit: u64, with_values: bool) -> Result<usize, Failure> {
+        let end = [prefix.as_bytes(), &[0xFF]].concat();
+        let keys_only = number_field(8, u64::from(!with_values));
+        let request = [field(1, prefix.as_bytes()), field(2, &end), number_field(3, limit), keys_only].concat();
+        Ok(fields(&self.call("KV/Range", &request).await?, 2).count())
+    }
+
+    async fn read(&mut self, key: &str) -> Result<(Bytes, u64), Failure> {
+        let response = self.call("KV/Range", &field(1, key.as_bytes())).await?;
+        let pair = first(&response, 2).ok_or(Failure::WrongValue)?;
+        Ok((Bytes::copy_from_slice(first(pair, 5).unwrap_or_default()), integer(pair, 3)))
+    }
+
+    async fn swap(&mut self, key: &str, expected: Option<&u64>, value: Bytes) -> Result<Option<u64>, Failure> {
+        const LAST_CHANGE: u64 = 2;
+        // The last change of a key that does not exist is at revision 0.
+        let revision = number_field(6, expected.copied().unwrap_or(0));
+        let compare = [number_field(2, LAST_CHANGE), field(3, key.as_bytes()), revision].concat();
+        let request = [field(1, &compare), field(2, &field(2, &put_request(key, &value)))].concat();
+        let response = self.call("KV/Txn", &request).await?;
+        let header = first(&response, 1).ok_or(Failure::Broken)?;
+        Ok((integer(&response, 2) == 1).then(|| integer(header, 3)))
+    }
+
+    async fn watch(mut self, key: &str) -> Result<EtcdWatch, Failure> {
+        let (response, stream) = self.start("Watch/Watch", &field(1, &field(1, key.as_bytes())), false)?;
+        let body = self.driven(async { response.await.map_err(broken) }).await?.into_body();
+        let mut watch = EtcdWatch { client: self, body, bytes: Vec::new(), _stream: stream };
+        // The first message confirms the watch.
+        watch.message().await?;
+        Ok(watch)
+    }
+}
+
+pub(crate) struct EtcdWatch {
+    client: Etcd,
+    body: h2::RecvStream,
+    bytes: Vec<u8>,
+    /// Dropping it would end the watch.
+    _stream: h2::SendStream<Bytes>,
+}
+
+impl EtcdWatch {
+    async fn message(&mut self) -> Result<Vec<u8>, Failure> {
+        loop {
+            if let Some(message) = take_message(&mut self.bytes) {
+                return Ok(message);
+            }
+            if !self.client.driven(read_more(&mut self.body, &mut self.bytes)).await? {
+                return Err(Failure::Broken);
+            }
+        }
+    }
+}
+
+impl Watch for EtcdWatch {
+    async fn until(&mut self, value: &[u8]) -> Result<(), Failure> {
+        loop {
+            let message = self.message().await?;
+            if fields(&message, 11).any(|event| first(event, 2).and_then(|pair| first(pair, 5)) == Some(value)) {
+                return Ok(());
+            }
+        }
+    }
+}

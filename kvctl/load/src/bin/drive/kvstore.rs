@@ -1,0 +1,117 @@
+//! The benchmark's operations in kvstore's REST API.
+//!
+//! A listing is parsed as an application would parse it, but its items are only counted, as they are for etcd.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use kvnode::api::types::BatchResponse;
+use load::connection::{Connection, Failure};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::clients::{Batching, Coordinating, Watch, broken, within};
+
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Batching for Connection {
+    async fn put_all(&mut self, items: &[(String, Bytes)]) -> Result<(), Failure> {
+        let put =
+            |(key, value): &(_, _)| format!(r#"{{"op":"put","key":"{key}","value":"{}"}}"#, STANDARD.encode(value));
+        let body = format!(r#"{{"operations":[{}]}}"#, items.iter().map(put).collect::<Vec<_>>().join(","));
+        let (status, answer) = self.exchange(Method::POST, "/v1/batch?timeout=20s", body.into()).await?;
+        let answer: BatchResponse = serde_json::from_slice(&answer).map_err(|_| Failure::Status(status.as_u16()))?;
+        let failed = answer.results.iter().find(|result| result.status >= 300);
+        failed.map_or(Ok(()), |result| Err(Failure::Status(result.status)))
+    }
+}
+
+#[derive(Deserialize)]
+struct Page {
+    items: Vec<IgnoredAny>,
+}
+
+fn etag(status: StatusCode, mut headers: HeaderMap) -> Result<HeaderValue, Failure> {
+    headers.remove(ETAG).filter(|_| status.is_success()).ok_or(Failure::Status(status.as_u16()))
+}
+
+impl Coordinating for Connection {
+    type Version = HeaderValue;
+    type Watch = Events;
+
+    async fn list(&mut self, prefix: &str, limit: u64, with_values: bool) -> Result<usize, Failure> {
+        let path = format!("/v1/kv?prefix={prefix}&limit={limit}&values={with_values}");
+        let (status, body) = self.exchange(Method::GET, &path, Bytes::new()).await?;
+        let page: Page = serde_json::from_slice(&body).map_err(|_| Failure::Status(status.as_u16()))?;
+        Ok(page.items.len())
+    }
+
+    async fn read(&mut self, key: &str) -> Result<(Bytes, HeaderValue), Failure> {
+        let (status, headers, value) =
+            self.exchange_with(Method::GET, &format!("/v1/kv/{key}"), None, Bytes::new()).await?;
+        Ok((value, etag(status, headers)?))
+    }
+
+    async fn swap(
+        &mut self,
+        key: &str,
+        expected: Option<&HeaderValue>,
+        value: Bytes,
+    ) -> Result<Option<HeaderValue>, Failure> {
+        let condition =
+            expected.map_or((IF_NONE_MATCH, HeaderValue::from_static("*")), |etag| (IF_MATCH, etag.clone()));
+        let (status, headers, _) =
+            self.exchange_with(Method::PUT, &format!("/v1/kv/{key}"), Some(condition), value).await?;
+        (status != StatusCode::PRECONDITION_FAILED).then(|| etag(status, headers)).transpose()
+    }
+
+    async fn increment(&mut self, key: &str) -> Result<(), Failure> {
+        let (status, _) = self.exchange(Method::POST, &format!("/v1/kv/{key}?op=increment"), Bytes::new()).await?;
+        if status.is_success() { Ok(()) } else { Err(Failure::Status(status.as_u16())) }
+    }
+
+    async fn watch(self, key: &str) -> Result<Events, Failure> {
+        let (body, connection) = self.stream(&format!("/v1/kv?watch&prefix={key}")).await?;
+        let mut events = Events { body, connection: Box::pin(connection.map(drop)), text: String::new() };
+        events.skip_past("event: complete").await?;
+        Ok(events)
+    }
+}
+
+pub(crate) struct Events {
+    body: Incoming,
+    connection: Pin<Box<dyn Future<Output = ()>>>,
+    text: String,
+}
+
+impl Events {
+    async fn skip_past(&mut self, wanted: &str) -> Result<(), Failure> {
+        loop {
+            if let Some(at) = self.text.find(wanted) {
+                self.text.drain(..at + wanted.len());
+                return Ok(());
+            }
+            let next = async { self.body.frame().await.ok_or(Failure::Broken)?.map_err(broken) };
+            let frame = tokio::select! {
+                biased;
+                frame = within(WATCH_TIMEOUT, next) => frame?,
+                () = &mut self.connection => return Err(Failure::Broken),
+            };
+            self.text += &String::from_utf8_lossy(&frame.into_data().unwrap_or_default());
+        }
+    }
+}
+
+impl Watch for Events {
+    async fn until(&mut self, value: &[u8]) -> Result<(), Failure> {
+        self.skip_past(&format!(r#""value":"{}""#, STANDARD.encode(value))).await
+    }
+}

@@ -1,0 +1,48 @@
+//! The two kinds of protobuf fields that etcd's messages consist of: integers and byte strings.
+//!
+//! Generated code would copy every key and value that it decodes, and so take CPU time from etcd.
+
+const INTEGER: u8 = 0;
+const BYTES: u8 = 2;
+
+fn head(number: u8, kind: u8, mut value: u64) -> Vec<u8> {
+    let mut head = vec![number << 3 | kind];
+    while value >= 0x80 {
+        head.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    head.push(value.to_le_bytes()[0]);
+    head
+}
+
+pub(crate) fn number_field(number: u8, value: u64) -> Vec<u8> {
+    head(number, INTEGER, value)
+}
+
+pub(crate) fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [&head(number, BYTES, bytes.len() as u64), bytes].concat()
+}
+
+/// Each field's number, its integer or length, and its bytes. Ends early at a malformed field.
+fn parse(mut rest: &[u8]) -> impl Iterator<Item = (u8, u64, &[u8])> {
+    std::iter::from_fn(move || {
+        let tag = *rest.split_off_first()?;
+        let digits = rest.split_off(..=rest.iter().position(|byte| *byte < 0x80)?)?;
+        let value = digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7F));
+        let length = if tag & 7 == BYTES { usize::try_from(value).ok()? } else { 0 };
+        Some((tag >> 3, value, rest.split_off(..length)?))
+    })
+}
+
+pub(crate) fn fields(message: &[u8], number: u8) -> impl Iterator<Item = &[u8]> {
+    parse(message).filter(move |field| field.0 == number).map(|field| field.2)
+}
+
+pub(crate) fn first(message: &[u8], number: u8) -> Option<&[u8]> {
+    fields(message, number).next()
+}
+
+/// An absent integer is zero.
+pub(crate) fn integer(message: &[u8], number: u8) -> u64 {
+    parse(message).find(|field| field.0 == number).map_or(0, |field| field.1)
+}

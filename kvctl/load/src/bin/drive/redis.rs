@@ -1,0 +1,71 @@
+//! Put, get and a batch of puts in RESP, the protocol of Redis.
+//!
+//! Redis takes part in the plain loads only: with asynchronous replicas, its other operations promise something else.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use load::Client;
+use load::connection::{Failure, Target};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+
+use crate::clients::{Batching, broken, within};
+
+/// A write waits for one replica.
+pub(crate) struct Redis {
+    stream: BufReader<TlsStream<TcpStream>>,
+    timeout: Duration,
+}
+
+impl Redis {
+    async fn send(&mut self, commands: &[&[&[u8]]]) -> Result<(), Failure> {
+        let mut bytes = Vec::new();
+        for words in commands {
+            bytes.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
+            for word in *words {
+                for part in [format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"] {
+                    bytes.extend_from_slice(part);
+                }
+            }
+        }
+        self.stream.write_all(&bytes).await.map_err(broken)?;
+        self.stream.flush().await.map_err(broken)
+    }
+
+    async fn expect(&mut self, one_of: &[&str]) -> Result<(), Failure> {
+        let mut line = String::new();
+        within(self.timeout, async { self.stream.read_line(&mut line).await.map_err(broken) }).await?;
+        if one_of.contains(&line.trim_end()) { Ok(()) } else { Err(Failure::Broken) }
+    }
+
+    async fn write(&mut self, command: &[&[u8]]) -> Result<(), Failure> {
+        self.send(&[command, &[b"WAIT", b"1", b"0"]]).await?;
+        self.expect(&["+OK"]).await?;
+        self.expect(&[":1", ":2"]).await
+    }
+}
+
+impl Client for Redis {
+    async fn open(target: &Target) -> Result<Self, Failure> {
+        Ok(Self { stream: BufReader::new(target.connect(None).await?), timeout: target.timeout })
+    }
+
+    async fn put(&mut self, key: &str, value: Bytes) -> Result<(), Failure> {
+        self.write(&[b"SET", key.as_bytes(), &value]).await
+    }
+
+    async fn get(&mut self, key: &str, length: usize) -> Result<(), Failure> {
+        self.send(&[&[b"GET", key.as_bytes()]]).await?;
+        self.expect(&[&format!("${length}")]).await?;
+        self.stream.read_exact(&mut vec![0; length + 2]).await.map(drop).map_err(broken)
+    }
+}
+
+impl Batching for Redis {
+    async fn put_all(&mut self, items: &[(String, Bytes)]) -> Result<(), Failure> {
+        let pairs = items.iter().flat_map(|(key, value)| [key.as_bytes(), value]);
+        self.write(&std::iter::once(&b"MSET"[..]).chain(pairs).collect::<Vec<_>>()).await
+    }
+}
