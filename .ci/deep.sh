@@ -129,12 +129,13 @@ run() {
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients health page fuzz dist
+[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients health page fuzz dist arm
 # Said now, and not when the part's turn has come after hours.
 missing=
 for part; do
     case $part in
     clients) needed="haproxy nginx prometheus node npm java" ;;
+    arm) needed="qemu-aarch64 readelf" ;;
     fuzz) needed="c++ prlimit basenc" ;;
     health) needed="faketime mount" ;;
     hosts) needed="nft debootstrap" ;;

@@ -26,7 +26,7 @@ trap '[ -z "$node" ] || kill -KILL "$node"; rm -rf "$work"' EXIT
 host=127.77.0.1
 request() {
     curl --silent --fail --max-time 10 --cacert "$data/credentials/ca.pem" \
-        --header "Authorization: Bearer $(cat "$data/credentials/token" 2>/dev/null)" "$@" "https://$host:28080/v1/kv/greeting"
+        --header "Authorization: Bearer $(cat "$data/credentials/admin.token" 2>/dev/null)" "$@" "https://$host:28080/v1/kv/greeting"
 }
 start() {
     $run "$kvnode" --data-dir "$data" --engine "$engine" --listen-api "$host:28080" --listen-peer "$host:27946" \
