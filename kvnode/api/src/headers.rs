@@ -8,7 +8,7 @@ use http::header::HeaderName;
 pub const KV_ACKS: HeaderName = HeaderName::from_static("kv-acks");
 /// The ring epoch that an operation ran under.
 pub const KV_EPOCH: HeaderName = HeaderName::from_static("kv-epoch");
-/// When the value that was read expires, RFC 3339 in UTC; absent if it has no TTL.
+/// When the value that was read or written expires, RFC 3339 in UTC; absent if it has no TTL.
 pub const KV_EXPIRES: HeaderName = HeaderName::from_static("kv-expires");
 /// Set to `one` on responses that promise less than a quorum does.
 pub const KV_CONSISTENCY: HeaderName = HeaderName::from_static("kv-consistency");
@@ -16,3 +16,7 @@ pub const KV_CONSISTENCY: HeaderName = HeaderName::from_static("kv-consistency")
 pub const KV_OPERATION: HeaderName = HeaderName::from_static("kv-operation");
 /// Marks a batch as part of a prefix delete, for the audit log. The value is the prefix, percent-encoded like a key.
 pub const KV_DELETE_PREFIX: HeaderName = HeaderName::from_static("kv-delete-prefix");
+/// The version of a value or a deletion, which is a fencing token; see [`crate::version`].
+pub const KV_VERSION: HeaderName = HeaderName::from_static("kv-version");
+/// Numbers the updates of a session, whose id is then in [`KV_OPERATION`].
+pub const KV_SEQUENCE: HeaderName = HeaderName::from_static("kv-sequence");

@@ -2,7 +2,7 @@
 //!
 //! `types` has the JSON bodies and `headers` the header names. `key_text` and `times` define how keys, durations and
 //! timestamps are written, `tokens` defines bearer tokens and their file, and `limits` the fixed limits.
-//! `health` is the pure model behind `/v1/health`.
+//! `health` is the pure model behind `/v1/health`, and `version` derives fencing tokens.
 //!
 //! The crate does no I/O, reads no clock and does not depend on the daemon, so a client links neither the server nor a
 //! storage engine.
@@ -14,3 +14,4 @@ pub mod limits;
 pub mod times;
 pub mod tokens;
 pub mod types;
+pub mod version;

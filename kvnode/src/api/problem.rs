@@ -52,6 +52,8 @@ kinds! {
     KEY_ABSENT = "key-absent", NOT_FOUND, "The key does not exist";
     METHOD_NOT_ALLOWED = "method-not-allowed", METHOD_NOT_ALLOWED, "The method is not allowed for this resource";
     BODY_TIMEOUT = "body-timeout", REQUEST_TIMEOUT, "The body did not arrive in time";
+    NOT_A_NUMBER = "not-a-number", CONFLICT, "The value is not a number";
+    OVERFLOW = "overflow", CONFLICT, "The result is out of range";
     RING_CONFLICT = "ring-conflict", CONFLICT, "The request conflicts with the state of the ring";
     RING_BUSY = "ring-moved-on", CONFLICT, "Another ring change is in progress";
     RING_RISK = "ring-risk", CONFLICT, "The change would reduce fault tolerance";
@@ -66,13 +68,14 @@ kinds! {
     STORE_FAILED = "store-failed", SERVICE_UNAVAILABLE, "Storage failed on too many replicas";
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
-    OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without conditional writes";
+    OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without this kind of write";
     OLD_NODE = "old-node", SERVICE_UNAVAILABLE, "A node runs a release without watches";
     WRONG_CLOCK = "wrong-clock", SERVICE_UNAVAILABLE, "The node's clock is wrong";
     NOT_AGREED = "not-agreed", SERVICE_UNAVAILABLE, "The nodes did not agree on a ring";
     DEADLINE = "deadline", GATEWAY_TIMEOUT, "The request timed out";
     RING_UNCONFIRMED = "ring-unconfirmed", GATEWAY_TIMEOUT, "The ring may or may not have been formed";
     UNCONFIRMED = "unconfirmed", GATEWAY_TIMEOUT, "Not enough replicas confirmed the write";
+    FORGOTTEN = "forgotten", GATEWAY_TIMEOUT, "The outcome of an earlier attempt is not known";
     DISK_FULL = "disk-full", INSUFFICIENT_STORAGE, "The disks of too many replicas are full";
     NOT_KEPT = "not-kept", INSUFFICIENT_STORAGE, "The node could not persist the change";
 }
@@ -205,6 +208,10 @@ impl Refused {
             headers.insert(super::KV_EPOCH, HeaderValue::from(epoch));
         }
         if let Some((name, value)) = header {
+            let etag = value.to_str().ok().filter(|_| name == header::ETAG);
+            if let Some(Ok(version)) = etag.and_then(kvnode_api::version::of_etag).map(HeaderValue::try_from) {
+                headers.insert(kvnode_api::headers::KV_VERSION, version);
+            }
             headers.insert(name, value);
         }
         response
@@ -231,7 +238,7 @@ fn detail_of(failed: &Failed, required: usize, received: usize) -> Cow<'static, 
         FailureKind::NoRing => Cow::Borrowed("this node has no ring, so it cannot locate the key's replicas"),
         FailureKind::NotReplica => Cow::Borrowed("the nodes are switching to a new ring epoch"),
         FailureKind::OldReplica => {
-            Cow::Borrowed("a conditional write needs every replica of the key to run a release that supports it")
+            Cow::Borrowed("this kind of write needs every replica of the key to run a release that supports it")
         }
         FailureKind::WrongClock => {
             Cow::Borrowed("the other nodes do not confirm this node's clock, so it cannot set an expiry time")

@@ -28,7 +28,7 @@ const CONTENT_TYPE: u8 = 2;
 const OUTCOME_BYTES: usize = 38;
 
 /// Most bytes beside the value: ballots, outcomes and a content type, with room to spare.
-pub(super) const MAX_OVERHEAD_BYTES: usize = 4096;
+pub(super) const MAX_OVERHEAD_BYTES: usize = 12 << 10;
 
 /// The stored form.
 pub(super) fn encode(acceptor: &Acceptor) -> Bytes {

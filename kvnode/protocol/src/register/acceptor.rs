@@ -10,12 +10,12 @@
 use super::super::id::EpochNumber;
 use super::super::record::{Record, Version};
 use super::super::stamp::Stamp;
+use super::history::{self, History};
 
 /// Outcomes that a proposal remembers: enough for an operation that is repeated within its time, at the price of a few
 /// hundred bytes for each key that has conditional writes.
 pub const REMEMBERED: usize = 8;
-/// Older writes that a proposal remembers in addition, if they are [pinned](Proposal::pinning_last). With them a
-/// proposal still fits one row of the store.
+/// Older writes that a proposal remembers in addition, if they are [pinned](Proposal::pinning_last).
 pub const PINNED: usize = 64;
 
 /// The order of proposals. A proposer never uses one twice.
@@ -25,7 +25,7 @@ pub struct Ballot {
     pub epoch: EpochNumber,
     /// Rises with each attempt; near the wall clock in microseconds, so that a first attempt usually suffices.
     pub round: u64,
-    /// Drawn at random for each operation.
+    /// Drawn at random for each operation, and counted up while the ballot is kept.
     pub proposer: u64,
 }
 
@@ -61,7 +61,7 @@ pub struct Proposal {
     /// How many conditional writes the key has had.
     pub count: u64,
     /// The last of them, oldest first: at most [`REMEMBERED`] that were applied, as many that were refused, and [`PINNED`]
-    /// older ones.
+    /// older ones. Before them come the items that carry the key's [`history`] of updates, if it has one.
     pub decided: Vec<Decided>,
 }
 
@@ -98,6 +98,11 @@ impl Proposal {
     #[must_use]
     pub fn without_writes_after(mut self, newest: Stamp) -> Self {
         self.decided.retain(|decided| !decided.took_place || decided.stamp <= newest);
+        if history::items_in(&self.decided) > 0 {
+            let (mut history, at) = (History::of(&self, 0), history::proposed_at(&self));
+            history.forget_after(newest);
+            history.store(&mut self, at);
+        }
         Self { stamp: newest, record: None, ..self }
     }
 
@@ -129,14 +134,14 @@ impl Proposal {
     /// What became of an operation; none if it is not among those remembered.
     #[must_use]
     pub fn outcome_of(&self, id: OperationId) -> Option<Decided> {
-        self.decided.iter().find(|decided| decided.id == id).copied()
+        self.decided[history::items_in(&self.decided)..].iter().find(|decided| decided.id == id).copied()
     }
 }
 
 /// Where the writes, or else the refusals, are in a list of outcomes. A pinned write counts once.
 fn positions(decided: &[Decided], took_place: bool) -> impl DoubleEndedIterator<Item = usize> {
     let is_first = move |at: &usize| *at == 0 || decided[at - 1] != decided[*at];
-    (0..decided.len()).filter(move |at| decided[*at].took_place == took_place).filter(is_first)
+    (history::items_in(decided)..decided.len()).filter(move |at| decided[*at].took_place == took_place).filter(is_first)
 }
 
 /// A proposal that a replica voted for.
@@ -218,7 +223,10 @@ impl Acceptor {
     /// nobody repeats an operation whose outcome is remembered here.
     #[must_use]
     pub fn may_be_forgotten_with(&self, record: Stamp, epoch: EpochNumber, before_micros: u64) -> bool {
-        let is_older = |accepted: &Accepted| accepted.proposal.stamp <= record;
+        // The round of a kept ballot is older than its last proposal.
+        let is_older = |Accepted { proposal, .. }: &Accepted| {
+            proposal.stamp <= record && history::proposed_at(proposal) < before_micros
+        };
         let is_quiet = self.promised.epoch < epoch && self.promised.round < before_micros;
         is_quiet && self.accepted.as_ref().is_none_or(is_older)
     }

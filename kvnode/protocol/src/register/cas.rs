@@ -5,12 +5,22 @@
 //! met is answered from a read alone. What others left half done is finished first. Once something was proposed, "not
 //! applied" is answered only after the vote was won by something else; until then, and when time runs out, it is unknown.
 //! It knows no time but what it is given, and draws no random number.
+//!
+//! `batch` proposes updates instead of one write, and `shortcut` leaves out the prepare.
 
+mod batch;
+mod shortcut;
+
+pub use self::shortcut::Kept;
+
+use self::batch::Batch;
 use super::super::id::{ClusterId, EpochNumber};
 use super::super::record::{Content, Record, Version};
 use super::super::stamp::Stamp;
 use super::acceptor::{Ballot, OperationId, Proposal, REMEMBERED};
 use super::floor::Floor;
+use super::history::{History, News, seconds};
+use super::update::{Ending, Name, Verdict};
 use super::vote::Granted;
 
 /// What must hold for a write to take place.
@@ -139,6 +149,15 @@ pub struct Cas {
     tags_stamps: bool,
     /// See [`Cas::pin_name`].
     pins_name: bool,
+    /// See [`Cas::set_time`].
+    time: Option<u64>,
+    /// The updates to propose instead of `change`.
+    batch: Option<Batch>,
+    /// The ballot that needs no prepare, until it is given up.
+    shortcut: Option<Ballot>,
+    kept: Option<Kept>,
+    /// What the last proposal evicted.
+    news: Option<News>,
 }
 
 impl Cas {
@@ -166,6 +185,11 @@ impl Cas {
             origin: Stamp::ZERO,
             tags_stamps: false,
             pins_name: false,
+            time: None,
+            batch: None,
+            shortcut: None,
+            kept: None,
+            news: None,
         };
         (cas, step)
     }
@@ -197,6 +221,29 @@ impl Cas {
         self.pins_name = self.change.earlier != Earlier::None && !matches!(self.change.condition, Condition::OneOf(_));
     }
 
+    /// Has proposals carry this time, and the expiry time of a named write. Shortcuts need it, because their ballots do
+    /// not show how recent a vote is. Not for keys with a replica of release 0.2.0, which would drop both.
+    pub fn set_time(&mut self, micros: u64) {
+        self.time = Some(micros);
+    }
+
+    /// When the value of the applied attempt expires, if it has a TTL and that is remembered.
+    #[must_use]
+    pub fn expires_at(&self) -> Option<u64> {
+        self.history_of(self.latest.as_ref()?, 0).find(self.change.id.0)?.verdict.expires_at
+    }
+
+    /// What the replicas must keep in memory, once the write is done.
+    pub fn take_news(&mut self) -> Option<News> {
+        self.news.take().filter(|_| self.kept.is_some())
+    }
+
+    fn history_of(&self, proposal: &Proposal, now_micros: u64) -> History {
+        let mut history = History::of(proposal, self.ballot.proposer);
+        history.age(seconds(now_micros));
+        history
+    }
+
     /// Whether the write may have taken place, or come to, should it be given up now.
     #[must_use]
     pub fn may_be_applied(&self) -> bool {
@@ -215,6 +262,9 @@ impl Cas {
                 Step::Done(Outcome::NotMet(version))
             };
         };
+        if self.is_overtaken(&latest, version) {
+            return self.take_long_way();
+        }
         let is_forgotten = version.stamp == Stamp::ZERO && self.floor.forgets(self.newest, true);
         if is_forgotten && version.stamp < latest.stamp && latest.stamp <= self.newest.stamp {
             // The others have dropped this tombstone or never got it; the stamp of a conditional delete does not tell which.
@@ -225,6 +275,9 @@ impl Cas {
             // The read went past the one replica that has the newest record: the next ballot will find it, or its proposal.
             return Step::Pause;
         }
+        if self.batch.is_some() {
+            return self.propose_batch(latest, version, now_micros);
+        }
         let is_decided = latest.outcome_of(self.change.id).is_some();
         if is_met && !is_decided {
             return self.propose(version, now_micros);
@@ -233,14 +286,15 @@ impl Cas {
             return Step::Done(Outcome::NotMet(version));
         }
         // An attempt may lie with a minority, or be under way on another node: the refusal holds once it is voted for.
-        let outcome = if is_decided {
+        let mut outcome = if is_decided {
             Proposal { record: None, ..latest }
         } else {
             latest.refusing(self.change.id, version.stamp, version.is_live(now_micros), self.remembered)
         };
-        self.motion = Motion::Settle;
-        self.latest = Some(outcome.clone());
-        Step::Accept(self.ballot, outcome)
+        if let Some(at) = self.time {
+            self.history_of(&outcome, now_micros).store(&mut outcome, at);
+        }
+        self.accept(Motion::Settle, outcome)
     }
 
     /// The newest version of all replicas, read because [`Cas::on_read`] said [`Step::Pause`].
@@ -260,9 +314,11 @@ impl Cas {
         self.newest = granted.newest;
         let latest = granted.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
         if latest.stamp > granted.newest.stamp && latest.record.is_some() {
-            self.motion = Motion::Finish;
-            self.latest = Some(latest.clone());
-            return Step::Accept(self.ballot, latest);
+            return self.accept(Motion::Finish, latest);
+        }
+        if self.batch.is_some() {
+            self.latest = Some(latest);
+            return Step::Read;
         }
         let is_decided = latest.outcome_of(self.change.id).is_some();
         if !is_decided && (self.may_be_forgotten_by(&latest) || self.may_come_again()) {
@@ -298,21 +354,46 @@ impl Cas {
         self.change.earlier == Earlier::Unanswered && !matches!(self.change.condition, Condition::OneOf(_))
     }
 
-    fn propose(&mut self, base: Version, now_micros: u64) -> Step {
-        let latest = self.latest.take().unwrap_or(Proposal::NONE);
-        let is_live = base.is_live(now_micros);
+    /// The stamp that a write on top of this version extends, and the one that it gets.
+    fn stamps_after(&self, base: Version, now_micros: u64) -> (Stamp, Stamp) {
         let dead = if base.stamp == Stamp::ZERO { self.origin } else { base.stamp };
-        let extended = if is_live { base.stamp } else { self.floor.base_of(dead) };
-        let stamp = if self.tags_stamps { next_in_epoch(extended, self.ballot.epoch) } else { next_to(extended) };
+        let extended = if base.is_live(now_micros) { base.stamp } else { self.floor.base_of(dead) };
+        (extended, if self.tags_stamps { next_in_epoch(extended, self.ballot.epoch) } else { next_to(extended) })
+    }
+
+    fn propose(&mut self, base: Version, now_micros: u64) -> Step {
+        if self.needs_promise(base, &self.change.content, now_micros) {
+            return self.take_long_way();
+        }
+        let latest = self.latest.take().unwrap_or(Proposal::NONE);
+        let (_, stamp) = self.stamps_after(base, now_micros);
         let record = Record { stamp, content: self.change.content.clone() };
-        let proposal = latest.followed_by(record, self.change.id, is_live, self.remembered);
-        let proposal = if self.pins_name { proposal.pinning_last() } else { proposal };
+        let expires_at = record.version().expires_at;
+        let proposal = latest.followed_by(record, self.change.id, base.is_live(now_micros), self.remembered);
+        let mut proposal = if self.pins_name { proposal.pinning_last() } else { proposal };
+        if let Some(at) = self.time {
+            let mut history = self.history_of(&proposal, now_micros);
+            if expires_at.is_some() && self.change.earlier != Earlier::None {
+                let name = Name { slot: self.change.id.0, sequence: 0 };
+                let verdict = Verdict { expires_at, ..Verdict::of(Ending::Replaced, stamp) };
+                self.news = history.record(&[(name, verdict)], seconds(at), seconds(now_micros));
+            }
+            history.store(&mut proposal, at);
+        }
+        self.accept_own(proposal)
+    }
+
+    fn accept_own(&mut self, proposal: Proposal) -> Step {
         self.proposed_before = self.proposed;
         self.proposed.get_or_insert(proposal.count);
         self.is_unsettled = true;
-        self.motion = Motion::Own;
+        self.accept(Motion::Own, proposal)
+    }
+
+    fn accept(&mut self, motion: Motion, proposal: Proposal) -> Step {
+        (self.motion, self.kept) = (motion, None);
         self.latest = Some(proposal.clone());
-        Step::Accept(self.ballot, proposal)
+        Step::Accept(self.shortcut.unwrap_or(self.ballot), proposal)
     }
 
     /// A majority voted for the proposal: it is chosen.
@@ -326,12 +407,19 @@ impl Cas {
 
     /// The chosen record is durable on a quorum.
     pub fn on_written(&mut self) -> Step {
-        self.outcome().map_or_else(|| self.retry(), Step::Done)
+        let Some(outcome) = self.outcome() else { return self.retry() };
+        let ballot = self.shortcut.unwrap_or(self.ballot);
+        self.kept = self.latest.clone().map(|latest| Kept { ballot, proposal: Proposal { record: None, ..latest } });
+        Step::Done(outcome)
     }
 
     /// What became of this operation, as the newest proposal tells it.
     fn outcome(&self) -> Option<Outcome> {
-        let decided = self.latest.as_ref()?.outcome_of(self.change.id)?;
+        let latest = self.latest.as_ref()?;
+        let decided = match &self.batch {
+            Some(batch) => batch.decided_in(latest)?.0,
+            None => latest.outcome_of(self.change.id)?,
+        };
         let (stamp, replaced) = (decided.stamp, decided.found_value);
         Some(if decided.took_place {
             Outcome::Applied { stamp, replaced }
@@ -343,7 +431,12 @@ impl Cas {
     /// Somebody prepared a higher ballot.
     pub fn on_outbid(&mut self, promised: Ballot) -> Step {
         self.ballot.round = self.ballot.round.max(promised.round);
-        Step::Pause
+        if self.shortcut.is_none() {
+            return Step::Pause;
+        }
+        // The other proposer is most likely long done, so there is no reason to wait.
+        let prepare = self.retry();
+        if self.is_unsettled || self.batch.is_some() { prepare } else { Step::Read }
     }
 
     /// Too few replicas took part in a step: over if nothing was proposed, else tried again until it is known.
@@ -369,8 +462,7 @@ impl Cas {
     /// The next attempt, after [`Step::Pause`].
     pub fn retry(&mut self) -> Step {
         self.ballot.round = self.ballot.round.saturating_add(1);
-        self.latest = None;
-        Step::Prepare(self.ballot)
+        self.take_long_way()
     }
 }
 

@@ -4,15 +4,19 @@
 //! what it saw before it answers whenever replicas differ; a write learns the highest stamp of a quorum first.
 //! A coordinator runs one small machine per request ([`get::Get`], [`put::Put`]); a replica answers
 //! [`Request`]s. A conditional write ([`cas::Cas`]) is a few of them in a row, with votes ([`vote::Vote`]) in between. No machine sends, waits or reads a clock: the shell in `node` does.
+//! An [`update`] is proposed in the same way; [`history`] and [`recall`] keep its result for retries.
 
 pub mod acceptor;
 pub mod cas;
 pub mod floor;
 pub mod get;
+pub mod history;
 pub mod put;
+pub mod recall;
 pub mod replicas;
 #[cfg(test)]
 mod tests;
+pub mod update;
 pub mod vote;
 
 use super::id::{EpochNumber, PartitionId};

@@ -105,9 +105,10 @@ impl Action {
         if path.starts_with(KEY_PREFIX) {
             return match *method {
                 Method::GET | Method::HEAD => Ok(Self::Get),
-                Method::PUT => Ok(Self::Put),
+                // An update is a write of the key, with the same role, scope and metrics.
+                Method::PUT | Method::POST => Ok(Self::Put),
                 Method::DELETE => Ok(Self::Delete),
-                _ => Err(Refused::method_not_allowed(method, "GET, HEAD, PUT, DELETE")),
+                _ => Err(Refused::method_not_allowed(method, "GET, HEAD, PUT, POST, DELETE")),
             };
         }
         if path.starts_with(STATE_PREFIX) {
@@ -200,7 +201,8 @@ mod tests {
         check("GET", "/ui/style.css", Ok(Action::Page));
         check("GET", "/ui/../v1/kv", Err("unknown path"));
         check("POST", "/ui/", Err("POST is not one of GET, HEAD"));
-        check("POST", "/v1/kv/a", Err("POST is not one of GET, HEAD, PUT, DELETE"));
+        check("POST", "/v1/kv/a", Ok(Action::Put));
+        check("PATCH", "/v1/kv/a", Err("PATCH is not one of GET, HEAD, PUT, POST, DELETE"));
         check("PATCH", "/v1/kv", Err("PATCH is not one of GET, HEAD"));
         check("GET", "/v1/admin/drain", Err("GET is not one of POST"));
         check("GET", "/v1/kvx", Err("unknown path"));

@@ -4,6 +4,7 @@
 //! is rejected, never ignored. This file parses conditions; the node evaluates them.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use kvnode_api::headers::KV_SEQUENCE;
 use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::stamp::Stamp;
@@ -15,7 +16,7 @@ use crate::api::problem::{CONDITIONAL_WRITE, RATE_LIMITED, Refused, UNCONFIRMED}
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
-use crate::node::operation::{Changed, Condition, ConditionalWrite, OperationId, Options, PutValue, Wrote};
+use crate::node::operation::{Changed, Condition, ConditionalWrite, Name, OperationId, Options, PutValue, Wrote};
 use crate::node::service::NodeService;
 
 pub use kvnode_api::headers::KV_OPERATION;
@@ -41,21 +42,49 @@ pub(super) struct Texts<'a> {
 
 /// The condition of a write; none if it has none.
 pub(super) fn of_headers(headers: &HeaderMap, consistency: Consistency) -> Result<Option<Conditional>, Refused> {
+    if headers.contains_key(KV_SEQUENCE) {
+        return Err(refused("kv-sequence is only for increments, renewals and puts with keep_ttl")
+            .with_hint("give this write a kv-operation of its own"));
+    }
+    parse(texts_of(headers)?, consistency)
+}
+
+/// The condition and the idempotency key of an update. It may have either without the other.
+pub(super) fn of_update(
+    headers: &HeaderMap,
+    consistency: Consistency,
+) -> Result<(Option<Condition>, Option<Name>), Refused> {
+    if consistency == Consistency::One {
+        return Err(refused("an update needs a quorum, so it cannot be used with consistency=one"));
+    }
+    let texts = texts_of(headers)?;
+    let condition = parse(Texts { operation: None, ..texts }, consistency)?.map(|parsed| parsed.condition);
+    let number = |text: &str| text.parse().ok().filter(|number| *number > 0);
+    let sequence = match text_of(headers, &KV_SEQUENCE)? {
+        None => 0,
+        Some(_) if texts.operation.is_none() => return Err(refused("kv-sequence needs a session id in kv-operation")),
+        Some(text) => number(text).ok_or_else(|| refused("kv-sequence is not a positive 64-bit integer"))?,
+    };
+    Ok((condition, texts.operation.map(name).transpose()?.map(|id| Name { slot: id.0, sequence })))
+}
+
+fn text_of<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, Refused> {
+    let mut values = headers.get_all(name).iter();
+    match (values.next(), values.next()) {
+        (None, _) => Ok(None),
+        (Some(value), None) => value.to_str().map(Some).map_err(|_| refused(format!("{name} is not plain text"))),
+        (Some(_), Some(_)) => Err(refused(format!("{name} is there twice"))),
+    }
+}
+
+fn texts_of(headers: &HeaderMap) -> Result<Texts<'_>, Refused> {
     if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
         return Err(
             refused("dates cannot distinguish two writes in the same second").with_hint("use if-match with an ETag")
         );
     }
-    let text = |name: HeaderName| {
-        let mut values = headers.get_all(&name).iter();
-        match (values.next(), values.next()) {
-            (None, _) => Ok(None),
-            (Some(value), None) => value.to_str().map(Some).map_err(|_| refused(format!("{name} is not plain text"))),
-            (Some(_), Some(_)) => Err(refused(format!("{name} is there twice"))),
-        }
-    };
-    let (if_match, if_none_match) = (text(header::IF_MATCH)?, text(header::IF_NONE_MATCH)?);
-    parse(Texts { if_match, if_none_match, operation: text(KV_OPERATION)? }, consistency)
+    let (if_match, if_none_match) = (text_of(headers, &header::IF_MATCH)?, text_of(headers, &header::IF_NONE_MATCH)?);
+    Ok(Texts { if_match, if_none_match, operation: text_of(headers, &KV_OPERATION)? })
 }
 
 /// Reads the condition of a write; none if it has none.
@@ -63,7 +92,7 @@ pub(super) fn parse(texts: Texts<'_>, consistency: Consistency) -> Result<Option
     let condition = match (texts.if_match, texts.if_none_match) {
         (None, None) if texts.operation.is_some() => {
             return Err(refused(
-                "only a conditional write can have an idempotency key; plain writes are not deduplicated",
+                "only a conditional write or an update can have an idempotency key; plain writes are not deduplicated",
             ));
         }
         (None, None) => return Ok(None),
@@ -78,11 +107,6 @@ pub(super) fn parse(texts: Texts<'_>, consistency: Consistency) -> Result<Option
     }
     let has_weak = texts.if_match.is_some_and(outcome::has_weak);
     Ok(Some(Conditional { condition, id: texts.operation.map(name).transpose()?, has_weak }))
-}
-
-/// Whether a write has an idempotency key.
-pub(super) fn is_named(conditional: Option<&Conditional>) -> bool {
-    conditional.is_some_and(|conditional| conditional.id.is_some())
 }
 
 /// Adapts a refusal for lack of capacity. A 503 promises `not_applied`, which is not known of a named write: it may be a
@@ -134,12 +158,23 @@ pub(super) async fn write<S: NodeService>(
     value: Option<PutValue>,
     options: Options,
 ) -> Result<Wrote, Refused> {
+    write_until(api, key, conditional, value, options).await.map(|(wrote, _)| wrote)
+}
+
+/// The same, and also returns when the value expires.
+pub(super) async fn write_until<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    conditional: Conditional,
+    value: Option<PutValue>,
+    options: Options,
+) -> Result<(Wrote, Option<u64>), Refused> {
     let operation = if value.is_some() { Operation::Put } else { Operation::Delete };
     let Conditional { condition, id, has_weak } = conditional;
-    let changed = api.node.write_if(key, ConditionalWrite { condition, id, value }, options).await;
+    let changed = api.node.write_if_until(key, ConditionalWrite { condition, id, value }, options).await;
     match changed.map_err(|failed| failed_as(api, operation, &failed))? {
-        Changed::Wrote(wrote) => Ok(wrote),
-        Changed::NotMet { current, epoch } => {
+        (Changed::Wrote(wrote), expires_at) => Ok((wrote, expires_at)),
+        (Changed::NotMet { current, epoch }, _) => {
             let detail = current.map_or("the key has no value", |_| "the key has another value");
             let refused = outcome::mismatch(detail, has_weak && current.is_some()).with_epoch(epoch.0);
             Err(match current {

@@ -9,8 +9,11 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
+use kvnode_api::headers::KV_VERSION;
+use kvnode_api::version;
 use protocol::key::Key;
 use protocol::quorum::Consistency;
+use protocol::record::Value;
 use protocol::stamp::Stamp;
 
 use super::action::KEY_PREFIX;
@@ -29,7 +32,7 @@ use crate::api::tokens::Role;
 use crate::api::types::{ExplainDocument, ExplainReplica, times};
 use crate::api::{KV_ACKS, KV_CONSISTENCY, KV_EPOCH, KV_EXPIRES, body, key_text};
 use crate::metrics::Operation;
-use crate::node::operation::{Explained, Got, Options, PutValue, Wrote};
+use crate::node::operation::{Effect, Ending, Explained, Got, Options, PutValue, UpdateWrite, Updated, Wrote};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
@@ -44,7 +47,7 @@ const ASK_EACH_TIME: HeaderValue = HeaderValue::from_static("private, no-cache")
 const SANDBOX: HeaderValue = HeaderValue::from_static("sandbox; default-src 'none'");
 const NO_SNIFFING: HeaderValue = HeaderValue::from_static("nosniff");
 /// Headers of a usual read, so that their map is allocated once.
-const GET_HEADERS: usize = 10;
+const GET_HEADERS: usize = 11;
 
 /// GET and HEAD of a key.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv/{key}", operation_id = "getKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::Explain, openapi::Conditions), responses(
@@ -126,7 +129,7 @@ fn answer_get(got: Got, consistency: Consistency, headers: &HeaderMap) -> Result
 }
 
 /// PUT of a key.
-#[cfg_attr(test, utoipa::path(put, path = "/v1/kv/{key}", operation_id = "putKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::TimeToLive, openapi::WriteConditions),
+#[cfg_attr(test, utoipa::path(put, path = "/v1/kv/{key}", operation_id = "putKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::TimeToLive, openapi::KeepTtl, openapi::WriteConditions, openapi::Sequence),
     request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
         description = "The value, at most 1 MiB. Any Content-Type is accepted and stored, as is Content-Encoding"),
     responses(
@@ -146,22 +149,65 @@ pub(super) async fn put<S: NodeService>(
 ) -> Result<Answer, Refused> {
     let key = key_of(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::PUT)?;
-    let conditional = conditional::of_headers(&parts.headers, query.consistency)?;
+    let update = query.keep_ttl.then(|| conditional::of_update(&parts.headers, query.consistency)).transpose()?;
+    let conditional = if query.keep_ttl { None } else { conditional::of_headers(&parts.headers, query.consistency)? };
     let content_type = media::of_headers(&parts.headers)?;
-    let shed = |refused| conditional::shed(conditional::is_named(conditional.as_ref()), refused);
+    let shed = |refused| conditional::shed(parts.headers.contains_key(conditional::KV_OPERATION), refused);
     let max = api.shared.limits.max_value_bytes;
     api.shared.reserve(ticket, body::expected(body, max)?, query.admitted_by(started)).await.map_err(shed)?;
     let bytes = body::tie(body::read(body, max).await?, ticket, &api.shared.bodies);
     // The time of the operation begins with the last byte: a slow client must not use up that of the replicas.
     let (now, work) = (clock::monotonic_now(), if bytes.len() > SMALL_BYTES { Work::Bulk } else { Work::Write });
     api.shared.start(ticket, work, now, query.admitted_by(now)).await.map_err(shed)?;
-    let (value, options) = (PutValue { bytes, content_type, ttl: query.ttl }, options_of(&query, now));
-    let wrote = match conditional {
-        None => api.node.put(key, value, options).await.map_err(|failed| failed_as(api, Operation::Put, &failed))?,
-        Some(conditional) => Box::pin(conditional::write(api, key, conditional, Some(value), options)).await?,
+    let options = options_of(&query, now);
+    if let Some((condition, name)) = update {
+        let effect = Effect::Replace(Value { bytes, content_type, expires_at: None });
+        return Box::pin(answer_update(
+            api,
+            parts,
+            key,
+            UpdateWrite { name, condition, effect, ttl: query.ttl },
+            options,
+        ))
+        .await;
+    }
+    let (value, failed) =
+        (PutValue { bytes, content_type, ttl: query.ttl }, |failed| failed_as(api, Operation::Put, &failed));
+    let (wrote, expires_at) = match conditional {
+        None if query.ttl.is_none() => (api.node.put(key, value, options).await.map_err(failed)?, None),
+        None => Box::pin(api.node.put_until(key, value, options)).await.map_err(failed)?,
+        Some(conditional) => Box::pin(conditional::write_until(api, key, conditional, Some(value), options)).await?,
     };
     let status = if wrote.replaced { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
-    Ok(answer_write(&wrote, status, query.consistency))
+    Ok(answer_write(&wrote, (etag_of(wrote.stamp), expires_at), status, query.consistency))
+}
+
+/// Carries out an update.
+pub(super) async fn answer_update<S: NodeService>(
+    api: &Api<S>,
+    parts: &Parts,
+    key: Key,
+    mut write: UpdateWrite,
+    options: Options,
+) -> Result<Answer, Refused> {
+    let is_increment = matches!(write.effect, Effect::Increment(_));
+    // An idempotency key that is reused for another kind of update must not return a result of the wrong kind.
+    let kind = if is_increment { 1 } else { 2 + u128::from(write.effect == Effect::Renew) };
+    write.name.iter_mut().for_each(|name| name.slot ^= kind);
+    let updated = api.node.update(key, write, options).await;
+    let Updated { verdict, wrote } = updated.map_err(|failed| failed_as(api, Operation::Put, &failed))?;
+    let etag = outcome::judge(verdict, &parts.headers).map_err(|refused| refused.with_epoch(wrote.epoch.0))?;
+    let status = match verdict.ending {
+        Ending::Created => StatusCode::CREATED,
+        _ if is_increment => StatusCode::OK,
+        _ => StatusCode::NO_CONTENT,
+    };
+    let mut answer = answer_write(&wrote, (etag, verdict.expires_at), status, options.consistency);
+    if is_increment {
+        answer.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        *answer.body_mut() = Full::new(verdict.number.to_string().into());
+    }
+    Ok(answer)
 }
 
 /// DELETE of a key.
@@ -179,26 +225,37 @@ pub(super) async fn delete<S: NodeService>(
     let key = key_of(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::PLAIN)?;
     let conditional = conditional::of_headers(&parts.headers, query.consistency)?;
-    let shed = |refused| conditional::shed(conditional::is_named(conditional.as_ref()), refused);
+    let shed = |refused| conditional::shed(parts.headers.contains_key(conditional::KV_OPERATION), refused);
     api.shared.start(ticket, Work::Write, started, query.admitted_by(started)).await.map_err(shed)?;
     let options = options_of(&query, started);
     let wrote = match conditional {
         None => api.node.delete(key, options).await.map_err(|failed| failed_as(api, Operation::Delete, &failed))?,
         Some(conditional) => Box::pin(conditional::write(api, key, conditional, None, options)).await?,
     };
-    Ok(answer_write(&wrote, StatusCode::NO_CONTENT, query.consistency))
+    Ok(answer_write(&wrote, (etag_of(wrote.stamp), None), StatusCode::NO_CONTENT, query.consistency))
 }
 
-fn answer_write(wrote: &Wrote, status: StatusCode, consistency: Consistency) -> Answer {
+fn answer_write(
+    wrote: &Wrote,
+    (etag, expires_at): (String, Option<u64>),
+    status: StatusCode,
+    consistency: Consistency,
+) -> Answer {
     let mut answer = Response::new(Full::default());
     *answer.status_mut() = status;
     answer.headers_mut().insert(KV_ACKS, header_value(acks_of(wrote)));
-    finish(&mut answer, etag_of(wrote.stamp), wrote.epoch.0, consistency);
+    if let Some(end) = expires_at.and_then(times::moment) {
+        answer.headers_mut().insert(KV_EXPIRES, header_value(end));
+    }
+    finish(&mut answer, etag, wrote.epoch.0, consistency);
     answer
 }
 
 fn finish(answer: &mut Answer, etag: String, epoch: u64, consistency: Consistency) {
     let headers = answer.headers_mut();
+    if let Some(version) = version::of_etag(&etag) {
+        headers.insert(KV_VERSION, header_value(version));
+    }
     headers.insert(header::ETAG, header_value(etag));
     headers.insert(KV_EPOCH, HeaderValue::from(epoch));
     if consistency == Consistency::One {

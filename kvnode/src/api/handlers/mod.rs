@@ -1,7 +1,7 @@
 //! Request handling: from a parsed HTTP request to a response. Nothing here knows sockets, TLS or connections.
 //!
 //! `service` is the entry point. It routes (`action`), validates (`headers`, `query`), authorizes (`auth`, `scope`) and
-//! calls a handler: `kv`, `conditional`, `list`, `batch` and `events` for keys; `cluster`, `ring`, `repair` and `load` for
+//! calls a handler: `kv`, `update`, `conditional`, `list`, `batch` and `events` for keys; `cluster`, `ring`, `repair` and `load` for
 //! operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` logs who did what. Handlers share `state`,
 //! and those of keys get a ticket of the token's account (`accounts`). `terraform` is the state backend.
 
@@ -40,3 +40,4 @@ mod state;
 mod terraform;
 mod timestamps;
 pub mod ui;
+mod update;

@@ -117,6 +117,37 @@ pub(super) struct TimeToLive {
     ttl: Option<String>,
 }
 
+/// What only a put takes.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only its derived description is used")]
+pub(super) struct KeepTtl {
+    /// `true`: keep the current expiry time; `ttl` then applies only if the put creates the key
+    keep_ttl: Option<bool>,
+}
+
+/// Parameters of an update by POST.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only its derived description is used")]
+pub(super) struct Update {
+    /// `increment` adds to a decimal number, with `ttl` only for a key that it creates; `renew` needs `ttl`
+    #[param(pattern = "^(increment|renew)$")]
+    op: String,
+    /// What `increment` adds; 1 if absent
+    by: Option<i64>,
+}
+
+/// The header that numbers updates.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only its derived description is used")]
+pub(super) struct Sequence {
+    /// For updates only: makes `Kv-Operation` a session id, and numbers the session's updates in increasing order
+    #[param(rename = "Kv-Sequence", nullable = false, pattern = "^[1-9][0-9]{0,17}$")]
+    kv_sequence: Option<String>,
+}
+
 /// Parameters of a listing.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -176,7 +207,7 @@ pub(super) struct WriteConditions {
     /// `*`: only if the key does not exist
     #[param(rename = "If-None-Match", nullable = false, pattern = r"^\*$")]
     if_none_match: Option<String>,
-    /// Idempotency key of a conditional write, 1 to 128 characters; a retry with the same key is applied only once
+    /// Idempotency key of a conditional write or an update, 1 to 128 characters; a retry with the same key is applied only once
     #[param(rename = "Kv-Operation", nullable = false, pattern = "^[!-~]([ -~]{0,126}[!-~])?$")]
     kv_operation: Option<String>,
 }
@@ -207,7 +238,7 @@ impl Modify for BearerToken {
             `X-Request-Id` and `traceparent`, which are echoed in the response",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")),
     paths(
-        super::kv::get, super::kv::put, super::kv::delete, super::list::list, super::batch::batch,
+        super::kv::get, super::kv::put, super::kv::delete, super::update::post, super::list::list, super::batch::batch,
         super::cluster::cluster, super::cluster::ring, super::cluster::nodes, super::cluster::partitions,
         super::cluster::bootstrap, super::cluster::drain, super::cluster::undrain, super::cluster::lease,
         super::terraform::read, super::terraform::write, super::terraform::delete,

@@ -2,12 +2,15 @@
 //!
 //! It imports no handler.
 
+use http::{HeaderMap, header};
 use protocol::stamp::Stamp;
 
 use super::state::Api;
-use crate::api::problem::{PRECONDITION_FAILED, Refused};
+use crate::api::problem::{FORGOTTEN, KEY_ABSENT, NOT_A_NUMBER, OVERFLOW, PRECONDITION_FAILED, Refused};
+use crate::api::response::header_value;
+use crate::api::types::Outcome;
 use crate::metrics::Operation;
-use crate::node::operation::{Failed, FailureKind};
+use crate::node::operation::{Ending, Failed, FailureKind, Verdict};
 use crate::node::service::NodeService;
 
 /// The problem of a failed operation, counted.
@@ -45,4 +48,30 @@ pub(super) fn mismatch(detail: &'static str, has_weak: bool) -> Refused {
     }
     Refused::new(PRECONDITION_FAILED, "if-match has a weak ETag (W/), which never matches")
         .with_hint("a proxy that compresses responses, such as nginx, adds the W/; remove it, or turn compression off")
+}
+
+/// The ETag of an update that was applied, or its refusal. A state that was replaced within its own batch gets an ETag
+/// with a fourth part, which matches nothing.
+pub(super) fn judge(Verdict { ending, stamp, step, .. }: Verdict, headers: &HeaderMap) -> Result<String, Refused> {
+    let etag = if step == 0 { etag_of(stamp) } else { format!("\"{stamp}-{step:x}\"") };
+    Err(match ending {
+        Ending::Created | Ending::Replaced => return Ok(etag),
+        Ending::NotMet if stamp == Stamp::ZERO => mismatch("the key has no value", false),
+        Ending::NotMet => {
+            let is_weak = headers.get(header::IF_MATCH).is_some_and(|etags| etags.to_str().is_ok_and(has_weak));
+            mismatch("the key has another value", is_weak).with_header(header::ETAG, header_value(etag))
+        }
+        Ending::Absent => Refused::new(KEY_ABSENT, "it was never written, was deleted or has expired"),
+        Ending::NotANumber => Refused::new(NOT_A_NUMBER, "the value is not a signed 64-bit integer in decimal text")
+            .with_hint("put a number such as 0, or delete the key"),
+        Ending::Overflow => Refused::new(OVERFLOW, "the sum does not fit a signed 64-bit integer")
+            .with_hint("use a smaller increment, or put a new value"),
+        Ending::Forgotten => {
+            Refused::new(FORGOTTEN, "the replicas cannot tell whether this update was already applied")
+                .with_outcome(Outcome::Unknown)
+                .with_hint(
+                    "retry with the same idempotency key; on busy keys, number a session's updates with kv-sequence",
+                )
+        }
+    })
 }

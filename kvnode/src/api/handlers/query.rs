@@ -50,18 +50,38 @@ pub(super) struct DataQuery {
     pub(super) timeout: Duration,
     pub(super) ttl: Option<Duration>,
     pub(super) explain: bool,
+    pub(super) keep_ttl: bool,
+    pub(super) op: Option<Op>,
+    pub(super) by: Option<i64>,
+}
+
+/// What a POST to a key does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Op {
+    Increment,
+    Renew,
 }
 
 impl Default for DataQuery {
     fn default() -> Self {
-        Self { consistency: Consistency::Quorum, timeout: DEFAULT_TIMEOUT, ttl: None, explain: false }
+        Self {
+            consistency: Consistency::Quorum,
+            timeout: DEFAULT_TIMEOUT,
+            ttl: None,
+            explain: false,
+            keep_ttl: false,
+            op: None,
+            by: None,
+        }
     }
 }
 
 /// Parameters of a read.
 pub(super) const GET: &[&str] = &["consistency", "timeout", "explain"];
 /// Parameters of a write.
-pub(super) const PUT: &[&str] = &["consistency", "timeout", "ttl"];
+pub(super) const PUT: &[&str] = &["consistency", "timeout", "ttl", "keep_ttl"];
+/// Parameters of an update by POST.
+pub(super) const POST: &[&str] = &["op", "by", "ttl", "consistency", "timeout"];
 /// Parameters of a delete and a batch.
 pub(super) const PLAIN: &[&str] = &["consistency", "timeout"];
 /// Parameters of a listing.
@@ -81,6 +101,11 @@ impl DataQuery {
                 "consistency" => parsed.consistency = parse_consistency(name, value)?,
                 "timeout" => parsed.timeout = parse_timeout(name, value)?,
                 "ttl" => parsed.ttl = Some(parse_ttl(name, value)?),
+                "keep_ttl" => parsed.keep_ttl = parse_flag(name, value)?,
+                "op" if value == "increment" => parsed.op = Some(Op::Increment),
+                "op" if value == "renew" => parsed.op = Some(Op::Renew),
+                "op" => return Err(bad(name, value, "increment or renew")),
+                "by" => parsed.by = Some(value.parse().map_err(|_| bad(name, value, "a signed 64-bit integer"))?),
                 _ => parsed.explain = parse_flag(name, value)?,
             }
             Ok(())
@@ -322,8 +347,11 @@ mod tests {
         check("ttl=2d", "quorum 2s Some(172800s)");
         check("ttl=1h30m", "quorum 2s Some(5400s)");
         check("consistency=most", "consistency=\"most\" is not one, quorum or all");
-        check("consistancy=all", "there is no parameter \"consistancy\" here; there is consistency, timeout, ttl");
-        check("explain=true", "there is no parameter \"explain\" here; there is consistency, timeout, ttl");
+        check(
+            "consistancy=all",
+            "there is no parameter \"consistancy\" here; there is consistency, timeout, ttl, keep_ttl",
+        );
+        check("explain=true", "there is no parameter \"explain\" here; there is consistency, timeout, ttl, keep_ttl");
         check("ttl=1s&ttl=1s", "the parameter \"ttl\" is given more than once");
         for timeout in ["0s", "31s", "2", "2m", "5ms1s", "-1s", "1.5s", "99999999999999999999s", ""] {
             check(

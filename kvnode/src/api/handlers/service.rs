@@ -112,6 +112,9 @@ impl<S: NodeService> Api<S> {
                 Box::pin(events::watch(self, &parts, caller.ticket, session)).await
             }
             Action::Get | Action::List => self.read_in_turn(action, &parts, started, caller.ticket, session).await,
+            Action::Put if parts.method == Method::POST => {
+                Box::pin(super::update::post(self, &parts, body, &mut caller.ticket)).await
+            }
             Action::Put => kv::put(self, &parts, body, started, &mut caller.ticket).await,
             Action::Delete => kv::delete(self, &parts, started, &mut caller.ticket).await,
             // Boxed, so that what is rare does not make the future of every request larger.

@@ -31,8 +31,8 @@ fn every_resource_is_described_and_nothing_else() {
         })
         .collect();
     let fixed = FIXED.iter().map(|(path, action)| format!("{} {path}", if action.is_post() { "post" } else { "get" }));
-    let keyed =
-        ["get", "head", "put", "delete"].map(|method| ["{key}", ""].map(|key| format!("{method} /v1/kv/{key}")));
+    let keyed = ["get", "head", "put", "post", "delete"]
+        .map(|method| ["{key}", ""].map(|key| format!("{method} /v1/kv/{key}")));
     let states = ["get", "post", "delete"].map(|method| format!("{method} /v1/terraform/{{name}}"));
     assert_eq!(described, fixed.chain(states).chain(keyed.into_iter().flatten()).collect());
 }

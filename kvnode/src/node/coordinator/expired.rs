@@ -43,12 +43,12 @@ pub(super) async fn read(
     Box::pin(read_settled(coordinator, &route, &key, options, (record, version))).await
 }
 
-fn is_unsettled(coordinator: &Coordinator, key: &Key, version: Version) -> bool {
+pub(super) fn is_unsettled(coordinator: &Coordinator, key: &Key, version: Version) -> bool {
     let has_expired = version.is_value && !clocks::is_live(&coordinator.members, version);
     has_expired && !coordinator.settled.contains(key, version.stamp) && Safeguard::SettledExpiry.is_on()
 }
 
-async fn read_settled(
+pub(super) async fn read_settled(
     coordinator: &Arc<Coordinator>,
     route: &Route,
     key: &Key,
@@ -60,6 +60,8 @@ async fn read_settled(
     }
     let turn = clock::until(options.deadline, coordinator.key_queues.take(key)).await.flatten();
     let _turn = turn.ok_or_else(|| failure::too_late(route, false))?;
+    // The ballots below outbid the kept one.
+    drop(coordinator.key_queues.take_kept(key));
     let mut ballot = Ballot { epoch: route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() };
     // A record that the votes named before all replicas were read. If that read did not find it, it is lost.
     let mut sought = Stamp::ZERO;

@@ -24,6 +24,10 @@ pub(super) fn too_late(route: &Route, may_be_applied: bool) -> Failed {
     with_context(route, OperationFailure { kind, may_be_applied, required: 1, received: 0 })
 }
 
+pub(super) fn of_kind(route: &Route, kind: FailureKind, may_be_applied: bool) -> Failed {
+    with_context(route, OperationFailure { kind, may_be_applied, required: 0, received: 0 })
+}
+
 pub(super) fn with_context(route: &Route, failure: OperationFailure) -> Failed {
     Failed {
         failure,

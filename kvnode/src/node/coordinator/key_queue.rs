@@ -1,22 +1,95 @@
 //! A FIFO queue per key, so that this node runs one conditional write of a key at a time.
 //!
 //! All nodes route the conditional writes of a key to the same replica, where they queue instead of outbidding each
-//! other. The queue only improves speed and fairness; correctness comes from the votes.
+//! other. The queue only improves speed and fairness; correctness comes from the votes. What one turn leaves for the next
+//! is here too: the kept ballots, and the work that gathered meanwhile.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use parking_lot::Mutex;
+use protocol::id::EpochNumber;
 use protocol::key::Key;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use protocol::register::cas::{Change, Kept};
+use protocol::register::history::News;
+use protocol::register::recall::{Memory, Recalled, Sought};
+use protocol::register::update::Update;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+use crate::node::operation::{Failed, Options, Updated};
+use crate::runtime::clock;
 
 /// Most writes that wait for one key: at a few milliseconds each, more would wait longer than clients do.
 const MAX_WAITING: usize = 1024;
+/// The size of each of the two generations of kept ballots. A key that falls out of both needs a prepare again.
+const KEPT_BYTES: usize = 12 << 20;
+/// Bits of a number of round 0 that count within one process. The others count the starts of the node.
+const NUMBER_BITS: u32 = 40;
+
+type Keys = Arc<Mutex<HashMap<Key, Arc<Semaphore>>>>;
 
 /// The queues of this node. A key has one only while somebody is in it.
-#[derive(Debug, Clone, Default)]
+#[derive(Default)]
 pub(super) struct KeyQueues {
-    keys: Arc<Mutex<HashMap<Key, Arc<Semaphore>>>>,
+    keys: Keys,
+    /// Updates that wait for the next batch.
+    pub(super) updates: Gathered<Update>,
+    /// Changes that are ruled out, and wait for the next read.
+    pub(super) refusals: Gathered<()>,
+    ballots: Mutex<Ballots>,
+    numbers: AtomicU64,
+    /// With the time from which it counts.
+    memory: Mutex<Option<(Instant, Memory)>>,
+}
+
+/// Keys are copied, because one may be a slice of a large read buffer.
+#[derive(Default)]
+struct Ballots {
+    recent: HashMap<Vec<u8>, Kept>,
+    recent_bytes: usize,
+    older: HashMap<Vec<u8>, Kept>,
+}
+
+/// Work that waits to be done together with other work on its key.
+pub(super) struct Waiting<T> {
+    pub(super) work: T,
+    pub(super) options: Options,
+    pub(super) answer: oneshot::Sender<Result<Updated, Failed>>,
+}
+
+/// Waiting work by key. A key has an entry while a task serves it.
+pub(super) struct Gathered<T>(Mutex<HashMap<Key, Vec<Waiting<T>>>>);
+
+impl<T> Default for Gathered<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> Gathered<T> {
+    /// Adds work, and returns whether the caller must start the task that serves the key; `None` if too much waits.
+    pub(super) fn push(&self, key: &Key, waiting: Waiting<T>) -> Option<bool> {
+        let mut keys = self.0.lock();
+        let is_first = !keys.contains_key(key);
+        let queue = keys.entry(key.clone()).or_default();
+        (queue.len() < MAX_WAITING).then(|| queue.push(waiting)).map(|()| is_first)
+    }
+
+    /// The oldest work of one consistency, with its latest deadline. After `None` the task must end.
+    pub(super) fn take(&self, key: &Key, most: usize) -> Option<(Vec<Waiting<T>>, Options)> {
+        let mut keys = self.0.lock();
+        let queue = keys.get_mut(key)?;
+        queue.retain(|waiting| !waiting.answer.is_closed());
+        let Some(first) = queue.first().map(|waiting| waiting.options) else {
+            keys.remove(key);
+            return None;
+        };
+        let count = queue.iter().take(most).take_while(|it| it.options.consistency == first.consistency).count();
+        let deadline = queue[..count].iter().map(|waiting| waiting.options.deadline).fold(first.deadline, Instant::max);
+        Some((queue.drain(..count).collect(), Options { deadline, ..first }))
+    }
 }
 
 /// Exclusive use of a key. Dropping it admits the next write in the queue.
@@ -28,7 +101,7 @@ pub(super) struct KeyGuard {
 
 /// A place in a queue, before and after it is one's turn.
 struct Place {
-    queues: KeyQueues,
+    keys: Keys,
     key: Key,
     queue: Option<Arc<Semaphore>>,
 }
@@ -45,15 +118,62 @@ impl KeyQueues {
             }
             Arc::clone(queue)
         };
-        let place = Place { queues: self.clone(), key: key.clone(), queue: Some(Arc::clone(&queue)) };
+        let place = Place { keys: Arc::clone(&self.keys), key: key.clone(), queue: Some(Arc::clone(&queue)) };
         let permit = queue.acquire_owned().await.ok();
         Some(KeyGuard { _permit: permit, _place: place })
     }
+
+    /// Keeps a ballot for the key's next turn.
+    pub(super) fn keep(&self, key: &Key, kept: Kept) {
+        let mut ballots = self.ballots.lock();
+        if ballots.recent_bytes >= KEPT_BYTES {
+            ballots.older = std::mem::take(&mut ballots.recent);
+            ballots.recent_bytes = 0;
+        }
+        ballots.recent_bytes += bytes_of(key, &kept);
+        ballots.recent.insert(key.as_bytes().to_vec(), kept);
+    }
+
+    /// Removes the kept ballot, so that it is used at most once.
+    pub(super) fn take_kept(&self, key: &Key) -> Option<Kept> {
+        let mut ballots = self.ballots.lock();
+        let Some(kept) = ballots.recent.remove(key.as_bytes()) else { return ballots.older.remove(key.as_bytes()) };
+        ballots.recent_bytes -= bytes_of(key, &kept);
+        Some(kept)
+    }
+
+    /// Whether the key's last proposal in this epoch shows that a change will never be applied.
+    pub(super) fn rules_out(&self, key: &Key, epoch: EpochNumber, change: &Change) -> bool {
+        let ballots = self.ballots.lock();
+        let kept = ballots.recent.get(key.as_bytes()).or_else(|| ballots.older.get(key.as_bytes()));
+        kept.is_some_and(|kept| kept.ballot().epoch == epoch && kept.rules_out(change))
+    }
+
+    /// A number for round 0 above all earlier ones of this node, given how often it has started.
+    pub(super) fn next_number(&self, start: u64) -> Option<u64> {
+        let count = self.numbers.fetch_add(1, Ordering::Relaxed);
+        start.checked_mul(1 << NUMBER_BITS).filter(|_| count < 1 << NUMBER_BITS).map(|first| first + count)
+    }
+
+    pub(super) fn learn(&self, news: &News) {
+        let (mut memory, now) = (self.memory.lock(), clock::monotonic_now());
+        let (began, memory) = memory.get_or_insert_with(|| (now, Memory::default()));
+        memory.learn(news, now.saturating_duration_since(*began));
+    }
+
+    pub(super) fn recall(&self, sought: &Sought) -> Recalled {
+        self.memory.lock().as_ref().map(|(_, memory)| memory.recall(sought)).unwrap_or_default()
+    }
+}
+
+/// With an allowance for the map's spare slots and the allocator.
+fn bytes_of(key: &Key, kept: &Kept) -> usize {
+    key.as_bytes().len() + kept.bytes() + 128
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut keys = self.queues.keys.lock();
+        let mut keys = self.keys.lock();
         drop(self.queue.take());
         if keys.get(&self.key).is_some_and(|queue| Arc::strong_count(queue) == 1) {
             keys.remove(&self.key);

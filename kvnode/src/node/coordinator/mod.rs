@@ -3,6 +3,8 @@
 //! Reading order: `dispatch` (the entry points), `state`, `route` and `routing` (which replicas, in which order),
 //! `flight` (an operation in flight), `outbox` (its messages), `schedule` (its timers), `request` (reads and votes),
 //! `write`, `batch`, `conditional`, `forward`, `listing`, `explain`. `failure`, `hedging` and `key_queue` support them.
+//!
+//! Conditional writes and updates go from `updates` through `conditional` and `turns` to `proposer` and `recalling`.
 
 pub(super) mod batch;
 mod conditional;
@@ -16,6 +18,8 @@ mod hedging;
 mod key_queue;
 pub(super) mod listing;
 mod outbox;
+mod proposer;
+mod recalling;
 mod request;
 mod route;
 mod routing;
@@ -23,4 +27,6 @@ mod schedule;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
+mod turns;
+pub(super) mod updates;
 mod write;

@@ -13,6 +13,7 @@ mod proposal;
 mod record;
 mod reply;
 mod request;
+pub mod update;
 
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,8 @@ pub const DIGESTS: u16 = 3;
 pub const REPORTS: u16 = 4;
 /// The first layout in which requests to a replica share a message.
 pub const MANY: u16 = 4;
+/// The first layout with atomic updates, and with proposals that need no prepare.
+pub const UPDATES: u16 = 4;
 /// The oldest layout this release still speaks: that of the release before it.
 pub const OLDEST_WIRE_VERSION: u16 = 1;
 

@@ -71,14 +71,8 @@ pub(super) fn accepted(reader: &mut Reader) -> Result<Option<Accepted>, Malforme
     Ok(Some(Accepted { ballot: ballot(reader)?, proposal: proposal(reader)? }))
 }
 
-pub(super) fn put_change(out: &mut BytesMut, change: &Change) -> Result<(), TooLarge> {
-    out.put_u128(change.id.0);
-    out.put_u8(match change.earlier {
-        Earlier::None => 0,
-        Earlier::Perhaps => 1,
-        Earlier::Unanswered => 2,
-    });
-    match &change.condition {
+pub(super) fn put_condition(out: &mut BytesMut, condition: &Condition) -> Result<(), TooLarge> {
+    match condition {
         Condition::Absent => out.put_u8(ABSENT),
         Condition::Present => out.put_u8(PRESENT),
         Condition::OneOf(stamps) => {
@@ -87,22 +81,12 @@ pub(super) fn put_change(out: &mut BytesMut, change: &Change) -> Result<(), TooL
             stamps.iter().for_each(|stamp| put_stamp(out, *stamp));
         }
     }
-    match &change.content {
-        Content::Value(value) => put_optional_value(out, Some(value)),
-        Content::Tombstone => put_optional_value(out, None),
-    }
+    Ok(())
 }
 
-pub(super) fn change(reader: &mut Reader) -> Result<Change, Malformed> {
+pub(super) fn condition(reader: &mut Reader) -> Result<Condition, Malformed> {
     let what = "condition";
-    let id = OperationId(reader.u128("operation id")?);
-    let earlier = match reader.u8("retry flag")? {
-        0 => Earlier::None,
-        1 => Earlier::Perhaps,
-        2 => Earlier::Unanswered,
-        _ => return Err(Malformed { what: "retry flag" }),
-    };
-    let condition = match reader.u8(what)? {
+    Ok(match reader.u8(what)? {
         ABSENT => Condition::Absent,
         PRESENT => Condition::Present,
         ONE_OF => {
@@ -113,7 +97,32 @@ pub(super) fn change(reader: &mut Reader) -> Result<Change, Malformed> {
             Condition::OneOf(reader.items(length, STAMP_BYTES, what, stamp)?)
         }
         _ => return Err(Malformed { what }),
+    })
+}
+
+pub(super) fn put_change(out: &mut BytesMut, change: &Change) -> Result<(), TooLarge> {
+    out.put_u128(change.id.0);
+    out.put_u8(match change.earlier {
+        Earlier::None => 0,
+        Earlier::Perhaps => 1,
+        Earlier::Unanswered => 2,
+    });
+    put_condition(out, &change.condition)?;
+    match &change.content {
+        Content::Value(value) => put_optional_value(out, Some(value)),
+        Content::Tombstone => put_optional_value(out, None),
+    }
+}
+
+pub(super) fn change(reader: &mut Reader) -> Result<Change, Malformed> {
+    let id = OperationId(reader.u128("operation id")?);
+    let earlier = match reader.u8("retry flag")? {
+        0 => Earlier::None,
+        1 => Earlier::Perhaps,
+        2 => Earlier::Unanswered,
+        _ => return Err(Malformed { what: "retry flag" }),
     };
+    let condition = condition(reader)?;
     let content = optional_value(reader)?.map_or(Content::Tombstone, Content::Value);
     Ok(Change { id, earlier, condition, content })
 }

@@ -69,9 +69,15 @@ impl Vote {
 
 impl Draft<'_> {
     pub(super) fn vote(&mut self, vote: &Vote) -> Result<Outcome, WriteError> {
-        let newest = self.stored(&vote.record_row)?.map_or(Version::NONE, |stored| stored.version);
+        let stored = self.stored(&vote.record_row)?;
+        let newest = stored.map_or(Version::NONE, |stored| stored.version);
         let row = keyspace::proposal_row(&vote.record_row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
+        // The zero ballot only asks whether the key has votes. If it has, the ballot is outbid below.
+        if matches!(vote.ask, Ask::Prepare(Ballot::ZERO)) && acceptor == Acceptor::NEW {
+            *vote.answer.lock() = Some(Reply::Promised { newest, accepted: None });
+            return Ok(if stored.is_some_and(|stored| stored.in_batch) { Outcome::InBatch } else { Outcome::Durable });
+        }
         if matches!(vote.ask, Ask::Accept(..)) && !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;
         }

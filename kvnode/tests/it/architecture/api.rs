@@ -45,6 +45,7 @@ const CONTRACT: MayImport = &[
     ("times", &[]),
     ("tokens", &["key_text", "times"]),
     ("types", &["times"]),
+    ("version", &["types"]),
     ("health", &["times", "types"]),
     ("lib", &[]),
 ];

@@ -12,7 +12,10 @@ pub(super) struct ByQuery;
 impl Modify for ByQuery {
     fn modify(&self, openapi: &mut OpenApi) {
         let Some(mut item) = openapi.paths.paths.get("/v1/kv/{key}").cloned() else { return };
-        [&mut item.get, &mut item.head, &mut item.put, &mut item.delete].into_iter().flatten().for_each(move_key);
+        [&mut item.get, &mut item.head, &mut item.put, &mut item.post, &mut item.delete]
+            .into_iter()
+            .flatten()
+            .for_each(move_key);
         openapi.paths.paths.insert("/v1/kv/".to_owned(), item);
     }
 }

@@ -18,6 +18,11 @@ impl Modify for Exact {
                 ("BootstrapRequest" | "RingChangeRequest" | "RecoveryRequest", RefOr::T(Schema::Object(request))) => {
                     request.properties.values_mut().for_each(name_nodes);
                 }
+                ("ListItem" | "BatchResult", RefOr::T(Schema::Object(item))) => {
+                    let says = "As in the `Kv-Version` header; present with `etag`.";
+                    let version = ObjectBuilder::new().schema_type(Type::String).description(Some(says));
+                    item.properties.insert("version".to_owned(), version.into());
+                }
                 _ => {}
             }
         }

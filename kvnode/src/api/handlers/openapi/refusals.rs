@@ -25,6 +25,7 @@ fn own(operation: &str) -> &'static [u16] {
     match operation {
         "getKey" => &[404, 412, 503, 504],
         "putKey" | "deleteKey" => &[412, 503, 504, 507],
+        "updateKey" => &[404, 409, 412, 503, 504, 507],
         "listKeys" => &[503, 504],
         "batch" => &[415, 503],
         "bootstrap" | "changeRing" | "forceRecovery" => &[409, 415, 503, 504],
@@ -84,6 +85,19 @@ fn complete(operation: &mut Operation) {
         responses.entry(status.to_string()).or_insert_with(described);
     }
     for (status, response) in responses {
+        if let RefOr::T(response) = response
+            && name.ends_with("Key")
+            && response.headers.contains_key("etag")
+        {
+            add_header(
+                response,
+                "kv-version",
+                "Fencing token, with every ETag: it sorts as a string and increases with each write",
+            );
+            if matches!(name.as_str(), "putKey" | "updateKey") && status.starts_with('2') {
+                add_header(response, "kv-expires", "Expiry time, RFC 3339 in UTC; only if the value has one");
+            }
+        }
         if let RefOr::T(response) = response
             && status.starts_with('2')
         {

@@ -1,0 +1,149 @@
+//! The proposer's decisions for a batch of [updates](crate::register::update).
+//!
+//! A batch takes the same steps as a conditional write and counts as one in the key's outcomes. Each attempt has an id
+//! of its own, because two attempts can read different values and so give different results.
+
+use super::{Cas, Change, Condition, Earlier, Motion, Step};
+use crate::record::{Content, Record, Value, Version};
+use crate::register::acceptor::{Ballot, Decided, OperationId, Proposal};
+use crate::register::floor::Floor;
+use crate::register::history::{History, seconds};
+use crate::register::recall::{Recalled, Sought};
+use crate::register::update::{Ending, MAX_BATCH, Name, State, Update, Verdict};
+use crate::stamp::Stamp;
+
+const FORGOTTEN: Verdict = Verdict::of(Ending::Forgotten, Stamp::ZERO);
+
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    updates: Vec<Update>,
+    /// The value that was read last.
+    value: Option<Value>,
+    recalled: Recalled,
+    /// The results of each proposal made.
+    attempts: Vec<(OperationId, Vec<Verdict>)>,
+    /// The results, if they needed no vote.
+    unvoted: Option<Vec<Verdict>>,
+}
+
+impl Batch {
+    /// The attempt that a proposal includes.
+    pub(super) fn decided_in(&self, proposal: &Proposal) -> Option<(Decided, &[Verdict])> {
+        self.attempts.iter().find_map(|(id, verdicts)| Some((proposal.outcome_of(*id)?, verdicts.as_slice())))
+    }
+
+    /// The result that a name already has, if the update must not be applied.
+    fn earlier(&self, name: Name, history: &History) -> Option<Verdict> {
+        let kept = history.find(name.slot);
+        match kept.or_else(|| self.recalled.find(name.slot)) {
+            Some(entry) if entry.name.sequence == name.sequence => Some(entry.verdict),
+            Some(entry) if entry.name.sequence > name.sequence => Some(FORGOTTEN),
+            _ if kept.is_some() || history.missing().is_none_or(|range| self.recalled.covers(range)) => None,
+            _ => Some(FORGOTTEN),
+        }
+    }
+
+    /// Applies the updates. Returns their results, and the positions of the named ones that were decided now.
+    fn apply(&self, state: &mut State, history: &History, may_be_applied: bool) -> (Vec<Verdict>, Vec<(Name, usize)>) {
+        let (mut verdicts, mut named) = (Vec::<Verdict>::new(), Vec::<(Name, usize)>::new());
+        for (position, update) in self.updates.iter().enumerate() {
+            let Some(name) = update.name else {
+                verdicts.push(if may_be_applied { FORGOTTEN } else { state.apply(update) });
+                continue;
+            };
+            // A retry can wait in the same batch as its first attempt.
+            let earlier = match named.iter().rfind(|(other, _)| other.slot == name.slot) {
+                Some((other, at)) if other.sequence == name.sequence => Some(verdicts[*at]),
+                Some((other, _)) => (other.sequence > name.sequence).then_some(FORGOTTEN),
+                None => self.earlier(name, history),
+            };
+            named.extend(earlier.is_none().then_some((name, position)));
+            verdicts.push(earlier.unwrap_or_else(|| state.apply(update)));
+        }
+        (verdicts, named)
+    }
+}
+
+impl Cas {
+    /// Starts a batch of at most [`MAX_BATCH`] updates. `id` must be random. After [`Step::Read`], pass what was read to
+    /// [`Cas::set_record`] and answer [`Cas::sought`] before [`Cas::on_read`].
+    #[must_use]
+    pub fn start_batch(updates: Vec<Update>, id: OperationId, ballot: Ballot, floor: Floor) -> (Self, Step) {
+        debug_assert!(updates.len() <= MAX_BATCH);
+        let change = Change { id, earlier: Earlier::None, condition: Condition::Present, content: Content::Tombstone };
+        let (cas, _) = Self::start(change, ballot, floor);
+        (Self { batch: Some(Batch { updates, ..Batch::default() }), ..cas }, Step::Prepare(ballot))
+    }
+
+    /// The record that was read.
+    pub fn set_record(&mut self, record: Option<Record>) {
+        if let Some(batch) = &mut self.batch {
+            batch.value = record.and_then(|record| match record.content {
+                Content::Value(value) => Some(value),
+                Content::Tombstone => None,
+            });
+        }
+    }
+
+    /// The names to look for in the replicas' memory, if the key's history may have evicted them.
+    #[must_use]
+    pub fn sought(&self, now_micros: u64) -> Option<Sought> {
+        let batch = self.batch.as_ref()?;
+        let history = self.history_of(self.latest.as_ref()?, now_micros);
+        let range = history.missing()?;
+        let slots = batch.updates.iter().filter_map(|update| Some(update.name?.slot));
+        let slots: Vec<u128> = slots.filter(|slot| history.find(*slot).is_none()).collect();
+        (!slots.is_empty()).then_some(Sought { lineage: history.lineage, range, slots })
+    }
+
+    /// What the replicas remember of [`Cas::sought`].
+    pub fn set_recalled(&mut self, recalled: Recalled) {
+        if let Some(batch) = &mut self.batch {
+            batch.recalled = recalled;
+        }
+    }
+
+    /// The result of each update, once the batch is done and has not failed.
+    #[must_use]
+    pub fn verdicts(&self) -> Option<&[Verdict]> {
+        let batch = self.batch.as_ref()?;
+        batch.unvoted.as_deref().or_else(|| Some(batch.decided_in(self.latest.as_ref()?)?.1))
+    }
+
+    pub(super) fn propose_batch(&mut self, latest: Proposal, version: Version, now_micros: u64) -> Step {
+        let Some(batch) = &self.batch else { return Step::Pause };
+        if batch.decided_in(&latest).is_some() {
+            return self.accept(Motion::Settle, Proposal { record: None, ..latest });
+        }
+        let (is_live, (base, stamp)) = (version.is_live(now_micros), self.stamps_after(version, now_micros));
+        let mut state = State { value: batch.value.clone().filter(|_| is_live), read: version.stamp, base, steps: 0 };
+        let mut history = self.history_of(&latest, now_micros);
+        let may_be_applied = self.proposed.is_some() && self.may_be_forgotten_by(&latest);
+        let (mut verdicts, named) = batch.apply(&mut state, &history, may_be_applied);
+        for verdict in verdicts.iter_mut().filter(|it| state.steps > 0 && (it.stamp, it.step) == (base, state.steps)) {
+            (verdict.stamp, verdict.step) = (stamp, 0);
+        }
+        let id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
+        let is_unnamed = batch.updates.iter().all(|update| update.name.is_none());
+        let content = state.value.filter(|_| state.steps > 0).map(Content::Value);
+        let needs_no_vote = content.is_none() && is_unnamed && !self.is_unsettled && !version.ended_by(now_micros);
+        if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
+            return self.take_long_way();
+        }
+        let results: Vec<_> = named.into_iter().map(|(name, position)| (name, verdicts[position])).collect();
+        let Some(batch) = &mut self.batch else { return Step::Pause };
+        if needs_no_vote {
+            batch.unvoted = Some(verdicts);
+            return Step::Done(super::Outcome::NotMet(version));
+        }
+        batch.attempts.push((id, verdicts));
+        let mut proposal = match content {
+            Some(content) => latest.followed_by(Record { stamp, content }, id, is_live, self.remembered),
+            None => latest.refusing(id, version.stamp, is_live, self.remembered),
+        };
+        let at = self.time.unwrap_or(now_micros);
+        self.news = history.record(&results, seconds(at), seconds(now_micros));
+        history.store(&mut proposal, at);
+        self.accept_own(proposal)
+    }
+}

@@ -1,0 +1,285 @@
+//! The results of a key's last named updates, which every proposal carries. Its bytes are a stability boundary.
+//!
+//! Entries are numbered. The history knows which numbers it evicted within [`WINDOW_SECONDS`], so a name that it lacks
+//! counts as new only if [`super::recall`] covers all of those. Release 0.2.0 must be able to read, store and send
+//! proposals, so the bytes travel as leading items of [`Proposal::decided`], which it takes for refusals of other writes.
+//!
+//! ```text
+//! first item   id MARK | stamp: time of the proposal, lineage, number of items that follow
+//! the others   36 bytes each, in id and stamp, of: last 8 | evicted 8 | stale 8 | spans 1, 12 each | entries 1, 74 each
+//! ```
+
+use bytes::{Buf as _, BufMut};
+
+use super::super::stamp::Stamp;
+use super::acceptor::{Decided, OperationId, Proposal};
+use super::update::{Ending, Name, Verdict};
+
+/// For how long a retry is recognized: twice the longest timeout of a request.
+pub const WINDOW_SECONDS: u32 = 60;
+/// Most entries. With the outcomes of conditional writes, they fit the 255 items that a proposal can have.
+pub const KEPT: usize = 72;
+/// Entries that stay however old they are.
+const ALWAYS_KEPT: usize = 16;
+/// Evictions are timed this coarsely, which lengthens the window by as much.
+const SPAN_SECONDS: u32 = 15;
+const MAX_SPANS: usize = 6;
+const ITEM_BYTES: usize = 36;
+const MARK: OperationId = OperationId(u128::from_be_bytes(*b"kvstore history1"));
+
+/// The result of one named update.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Entry {
+    /// Its idempotency key.
+    pub name: Name,
+    /// Its number in the key's history, from 1.
+    pub serial: u64,
+    /// When it was proposed, in seconds since 1970.
+    pub seconds: u32,
+    /// Its result.
+    pub verdict: Verdict,
+}
+
+/// What replicas keep in memory of a chosen proposal that evicted recent entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct News {
+    /// Which history it is of.
+    pub lineage: u64,
+    /// `entries` has every number above the first and up to the second, unless its session has a later one there.
+    pub covers: (u64, u64),
+    /// The entries, oldest first.
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct History {
+    /// Random. It tells this history from one that the key had before its votes were collected.
+    pub(super) lineage: u64,
+    last: u64,
+    /// The highest number that was evicted.
+    evicted: u64,
+    /// Evicted entries up to this number are older than the window.
+    stale: u64,
+    /// For the later ones, oldest first: a number, and the latest time of the entries up to it.
+    spans: Vec<(u64, u32)>,
+    entries: Vec<Entry>,
+}
+
+pub(super) fn seconds(micros: u64) -> u32 {
+    u32::try_from(micros / 1_000_000).unwrap_or(u32::MAX)
+}
+
+/// How many leading items of a proposal carry its history.
+pub(super) fn items_in(decided: &[Decided]) -> usize {
+    let head = decided.first().filter(|head| head.id == MARK);
+    head.map_or(0, |head| (head.stamp.rmw as usize).saturating_add(1).min(decided.len()))
+}
+
+/// When a proposal was made; 0 if it does not say.
+pub(super) fn proposed_at(proposal: &Proposal) -> u64 {
+    proposal.decided.first().filter(|head| head.id == MARK).map_or(0, |head| head.stamp.time)
+}
+
+impl History {
+    /// The history of a proposal. A key without one starts this lineage.
+    pub(super) fn of(proposal: &Proposal, lineage: u64) -> Self {
+        let Some((head, items)) = proposal.decided[..items_in(&proposal.decided)].split_first() else {
+            return Self { lineage, ..Self::default() };
+        };
+        let mut bytes = Vec::with_capacity(items.len() * ITEM_BYTES);
+        for item in items {
+            bytes.put_u128(item.id.0);
+            put_stamp(&mut bytes, item.stamp);
+        }
+        Self::decode(&mut bytes.as_slice(), head.stamp.writer).unwrap_or(Self { lineage, ..Self::default() })
+    }
+
+    fn decode(bytes: &mut &[u8], lineage: u64) -> Option<Self> {
+        let (last, evicted, stale) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
+        let count = bytes.try_get_u8().ok()?;
+        let spans =
+            (0..count).map(|_| bytes.try_get_u64().ok().zip(bytes.try_get_u32().ok())).collect::<Option<_>>()?;
+        let count = bytes.try_get_u8().ok()?;
+        let entries = (0..count).map(|_| Entry::decode(bytes)).collect::<Option<_>>()?;
+        Some(Self { lineage, last, evicted, stale, spans, entries })
+    }
+
+    /// Replaces the history of a proposal.
+    pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
+        let mut bytes = Vec::new();
+        if self.last > 0 {
+            [self.last, self.evicted, self.stale].into_iter().for_each(|number| bytes.put_u64(number));
+            bytes.put_u8(u8::try_from(self.spans.len()).unwrap_or(u8::MAX));
+            for (serial, seconds) in &self.spans {
+                bytes.put_u64(*serial);
+                bytes.put_u32(*seconds);
+            }
+            bytes.put_u8(u8::try_from(self.entries.len()).unwrap_or(u8::MAX));
+            self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
+        }
+        let count = bytes.len().div_ceil(ITEM_BYTES);
+        bytes.resize(count * ITEM_BYTES, 0);
+        let item = |id, stamp| Decided { id, took_place: false, stamp, found_value: false };
+        let head = Stamp { time: at_micros, writer: self.lineage, rmw: u32::try_from(count).unwrap_or(u32::MAX) };
+        let items = bytes.chunks(ITEM_BYTES).map(|mut chunk| {
+            let id = OperationId(chunk.get_u128());
+            item(id, stamp(&mut chunk).unwrap_or_default())
+        });
+        let old = items_in(&proposal.decided);
+        proposal.decided.splice(..old, std::iter::once(item(MARK, head)).chain(items));
+    }
+
+    pub(super) fn find(&self, slot: u128) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.name.slot == slot)
+    }
+
+    /// The evicted numbers that a retry may still ask for: above the first, and up to the second.
+    pub(super) fn missing(&self) -> Option<(u64, u64)> {
+        (self.stale < self.evicted).then_some((self.stale, self.evicted))
+    }
+
+    /// Moves the window to a time that has certainly passed; 0 if none is known.
+    pub(super) fn age(&mut self, now: u32) {
+        for (_, seconds) in &mut self.spans {
+            // A wrong clock must not keep the window from ever moving.
+            if now > 0 && *seconds > now.saturating_add(WINDOW_SECONDS) {
+                *seconds = now;
+            }
+        }
+        let is_old = |(_, seconds): &&(u64, u32)| seconds.saturating_add(WINDOW_SECONDS + 1) < now;
+        let old = self.spans.iter().take_while(is_old).count();
+        self.stale = self.spans.drain(..old).next_back().map_or(self.stale, |(serial, _)| serial);
+    }
+
+    /// Adds results. Returns what replicas must keep in memory, if recent entries had to make room.
+    pub(super) fn record(&mut self, results: &[(Name, Verdict)], at: u32, now: u32) -> Option<News> {
+        for &(name, verdict) in results {
+            self.entries.retain(|entry| entry.name.slot != name.slot);
+            self.last += 1;
+            self.entries.push(Entry { name, serial: self.last, seconds: at, verdict });
+        }
+        let is_old = |entry: &&Entry| entry.seconds.saturating_add(2 * WINDOW_SECONDS) < now;
+        let old = self.entries.iter().take_while(is_old).count().min(self.entries.len().saturating_sub(ALWAYS_KEPT));
+        let leaving = old.max(self.entries.len().saturating_sub(KEPT));
+        if leaving == 0 {
+            return None;
+        }
+        let news = News { lineage: self.lineage, covers: (self.evicted, self.last), entries: self.entries.clone() };
+        for entry in self.entries.drain(..leaving) {
+            self.evicted = entry.serial;
+            let is_full = self.spans.len() >= MAX_SPANS;
+            match self.spans.last_mut() {
+                Some(span) if is_full || entry.seconds / SPAN_SECONDS <= span.1 / SPAN_SECONDS => {
+                    *span = (entry.serial, span.1.max(entry.seconds));
+                }
+                _ => self.spans.push((entry.serial, entry.seconds)),
+            }
+        }
+        self.age(now);
+        self.missing().map(|_| news)
+    }
+
+    /// Drops the results of writes that no replica holds any more.
+    pub(super) fn forget_after(&mut self, newest: Stamp) {
+        let is_lost = |verdict: Verdict| verdict.ending.is_applied() && (verdict.stamp, verdict.step) > (newest, 0);
+        self.entries.retain(|entry| !is_lost(entry.verdict));
+    }
+}
+
+impl Entry {
+    /// The length of its encoding.
+    pub const BYTES: usize = 74;
+
+    /// Appends it.
+    pub fn encode(&self, out: &mut impl BufMut) {
+        out.put_u128(self.name.slot);
+        out.put_u64(self.name.sequence);
+        out.put_u64(self.serial);
+        out.put_u32(self.seconds);
+        self.verdict.encode(out);
+    }
+
+    /// Reads one from the front; `None` if it is malformed.
+    pub fn decode(bytes: &mut &[u8]) -> Option<Self> {
+        let name = Name { slot: bytes.try_get_u128().ok()?, sequence: bytes.try_get_u64().ok()? };
+        let (serial, seconds) = (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?);
+        Some(Self { name, serial, seconds, verdict: Verdict::decode(bytes)? })
+    }
+}
+
+impl Verdict {
+    /// The length of its encoding.
+    pub const BYTES: usize = 38;
+
+    /// Appends it.
+    pub fn encode(&self, out: &mut impl BufMut) {
+        out.put_u8(self.ending as u8);
+        put_stamp(out, self.stamp);
+        out.put_u8(self.step);
+        out.put_i64(self.number);
+        out.put_u64(self.expires_at.unwrap_or(0));
+    }
+
+    /// Reads one from the front; `None` if it is malformed.
+    pub fn decode(bytes: &mut &[u8]) -> Option<Self> {
+        let code = bytes.try_get_u8().ok()?;
+        let ending = Ending::ALL.into_iter().find(|ending| *ending as u8 == code)?;
+        let (stamp, step, number) = (stamp(bytes)?, bytes.try_get_u8().ok()?, bytes.try_get_i64().ok()?);
+        Some(Self { ending, stamp, step, number, expires_at: Some(bytes.try_get_u64().ok()?).filter(|at| *at > 0) })
+    }
+}
+
+fn put_stamp(out: &mut impl BufMut, stamp: Stamp) {
+    out.put_u64(stamp.time);
+    out.put_u64(stamp.writer);
+    out.put_u32(stamp.rmw);
+}
+
+fn stamp(bytes: &mut &[u8]) -> Option<Stamp> {
+    Some(Stamp { time: bytes.try_get_u64().ok()?, writer: bytes.try_get_u64().ok()?, rmw: bytes.try_get_u32().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{Content, Record};
+    use crate::register::acceptor::REMEMBERED;
+
+    fn result(slot: u128, sequence: u64) -> [(Name, Verdict); 1] {
+        let stamp = Stamp { time: 1, writer: 2, rmw: 3 };
+        [(
+            Name { slot, sequence },
+            Verdict { ending: Ending::Replaced, stamp, step: 4, number: -5, expires_at: Some(6) },
+        )]
+    }
+
+    #[test]
+    fn the_fullest_history_fits_a_proposal_and_comes_back() {
+        let (mut proposal, mut history) = (Proposal::NONE, History::of(&Proposal::NONE, 7));
+        for number in 1..500u32 {
+            let (id, stamp) = (u128::from(number), Stamp { rmw: number, ..Stamp::ZERO });
+            let record = Record { stamp, content: Content::Tombstone };
+            proposal = proposal.followed_by(record, OperationId(id), true, REMEMBERED).pinning_last();
+            proposal = proposal.refusing(OperationId(id << 64), stamp, true, REMEMBERED);
+            history.record(&result(id, 0), number, 0);
+            history.store(&mut proposal, 9);
+            assert!(proposal.decided.len() <= 255);
+            assert_eq!((&History::of(&proposal, 0), proposed_at(&proposal)), (&history, 9));
+        }
+        assert_eq!((history.entries.len(), history.spans.len()), (KEPT, MAX_SPANS));
+    }
+
+    #[test]
+    fn sessions_evict_nothing_and_evictions_leave_the_window() {
+        let mut history = History::default();
+        for number in 0..1000 {
+            assert_eq!(history.record(&result(u128::from(number % 16), number), 100, 100), None);
+        }
+        let news: Vec<_> = (100..200).filter_map(|slot| history.record(&result(slot, 0), 100, 100)).collect();
+        assert_eq!(news.len(), 116 - KEPT);
+        history.age(100 + WINDOW_SECONDS);
+        assert_eq!(history.missing(), Some((0, 1100 - KEPT as u64)));
+        history.age(102 + WINDOW_SECONDS);
+        assert_eq!(history.missing(), None);
+    }
+}

@@ -1,0 +1,198 @@
+//! Atomic updates of one key: functions from the key's state to its next state.
+//!
+//! [`super::cas`] applies all updates that wait for a key in one proposal, and only the last state becomes a record. The
+//! states in between share the stamp that the proposal extends and differ in [`Verdict::step`]. So each update has a
+//! version of its own, while every proposal on one record still gets the same stamp, which tombstone GC relies on.
+
+use super::super::record::Value;
+use super::super::stamp::Stamp;
+use super::cas::Condition;
+
+/// Most updates in one proposal. All their results must fit the key's [history](super::history::KEPT).
+pub const MAX_BATCH: usize = 64;
+
+/// An idempotency key. A client that numbers its updates reuses one slot, so it takes one entry of the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Name {
+    /// The hash of the client's text.
+    pub slot: u128,
+    /// The number of the update in its session; 0 without a session.
+    pub sequence: u64,
+}
+
+/// What an update does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// Adds to a decimal number. A key without a value counts as 0.
+    Increment(i64),
+    /// Keeps the value and replaces its expiry time.
+    Renew,
+    /// Replaces the value and keeps its expiry time.
+    Replace(Value),
+}
+
+/// One update.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Update {
+    /// Its idempotency key, if it has one.
+    pub name: Option<Name>,
+    /// What must hold, if anything.
+    pub condition: Option<Condition>,
+    /// What it does.
+    pub effect: Effect,
+    /// The expiry time of a renewed value, or of a key that the update creates.
+    pub expires_at: Option<u64>,
+}
+
+/// How an update ended. The numbers are stored and sent to peers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Ending {
+    /// It was applied to a key without a value.
+    Created = 1,
+    /// It was applied to a value.
+    Replaced = 2,
+    /// Its condition did not hold.
+    NotMet = 3,
+    /// There is no value to renew.
+    Absent = 4,
+    /// The value is not a signed 64-bit decimal number.
+    NotANumber = 5,
+    /// The sum does not fit 64 bits.
+    Overflow = 6,
+    /// It is not known whether an earlier attempt was applied, so this one was not.
+    Forgotten = 7,
+}
+
+impl Ending {
+    pub(super) const ALL: [Self; 7] =
+        [Self::Created, Self::Replaced, Self::NotMet, Self::Absent, Self::NotANumber, Self::Overflow, Self::Forgotten];
+
+    /// Whether the update changed the key.
+    #[must_use]
+    pub fn is_applied(self) -> bool {
+        matches!(self, Self::Created | Self::Replaced)
+    }
+}
+
+/// The result of an update, as a retry gets it again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verdict {
+    /// How it ended.
+    pub ending: Ending,
+    /// With `step`, the version that it wrote or that it was refused on; zero if the key had no value then.
+    pub stamp: Stamp,
+    /// 0 for a stored record. Otherwise the position of a state between `stamp` and the next record.
+    pub step: u8,
+    /// The result of an increment.
+    pub number: i64,
+    /// When the value that it wrote expires.
+    pub expires_at: Option<u64>,
+}
+
+impl Verdict {
+    /// A verdict without a number or an expiry time.
+    #[must_use]
+    pub const fn of(ending: Ending, stamp: Stamp) -> Self {
+        Self { ending, stamp, step: 0, number: 0, expires_at: None }
+    }
+}
+
+/// A key while a batch is applied to it.
+#[derive(Debug)]
+pub(super) struct State {
+    /// The live value.
+    pub(super) value: Option<Value>,
+    /// The stamp of the record that was read.
+    pub(super) read: Stamp,
+    /// The stamp that the proposal extends.
+    pub(super) base: Stamp,
+    /// How many updates were applied.
+    pub(super) steps: u8,
+}
+
+impl State {
+    pub(super) fn apply(&mut self, update: &Update) -> Verdict {
+        match self.next(update) {
+            Ok((value, number)) => {
+                let ending = if self.value.is_some() { Ending::Replaced } else { Ending::Created };
+                let expires_at = value.expires_at;
+                self.value = Some(value);
+                self.steps += 1;
+                Verdict { ending, stamp: self.base, step: self.steps, number, expires_at }
+            }
+            Err(ending) if self.steps > 0 => Verdict { step: self.steps, ..Verdict::of(ending, self.base) },
+            Err(ending) => Verdict::of(ending, if self.value.is_some() { self.read } else { Stamp::ZERO }),
+        }
+    }
+
+    fn next(&self, update: &Update) -> Result<(Value, i64), Ending> {
+        let current = self.value.as_ref();
+        let is_met = match &update.condition {
+            None => true,
+            Some(Condition::Absent) => current.is_none(),
+            Some(Condition::Present) => current.is_some(),
+            Some(Condition::OneOf(stamps)) => current.is_some() && self.steps == 0 && stamps.contains(&self.read),
+        };
+        let kept_expiry = current.map_or(update.expires_at, |value| value.expires_at);
+        match (&update.effect, current) {
+            (Effect::Renew, None) => Err(Ending::Absent),
+            _ if !is_met => Err(Ending::NotMet),
+            (Effect::Renew, Some(value)) => Ok((Value { expires_at: update.expires_at, ..value.clone() }, 0)),
+            (Effect::Replace(value), _) => Ok((Value { expires_at: kept_expiry, ..value.clone() }, 0)),
+            (Effect::Increment(by), _) => {
+                let before = current.map_or(Some(0), number_in).ok_or(Ending::NotANumber)?;
+                let sum = before.checked_add(*by).ok_or(Ending::Overflow)?;
+                let content_type = current.map_or_else(|| Some("text/plain".into()), |it| it.content_type.clone());
+                Ok((Value { bytes: sum.to_string().into(), content_type, expires_at: kept_expiry }, sum))
+            }
+        }
+    }
+}
+
+fn number_in(value: &Value) -> Option<i64> {
+    std::str::from_utf8(value.bytes.trim_ascii()).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(text: &'static str, expires_at: Option<u64>) -> Value {
+        Value { bytes: text.into(), content_type: None, expires_at }
+    }
+
+    type After = Option<(Vec<u8>, Option<u64>)>;
+
+    fn apply(before: Option<Value>, effect: Effect) -> (Ending, After) {
+        let mut state = State { value: before, read: Stamp::ZERO, base: Stamp::ZERO, steps: 0 };
+        let verdict = state.apply(&Update { name: None, condition: None, effect, expires_at: Some(9) });
+        (verdict.ending, state.value.map(|value| (value.bytes.to_vec(), value.expires_at)))
+    }
+
+    #[test]
+    fn only_creation_and_renewal_set_the_expiry() {
+        let after = |text: &str, expires_at| Some((text.as_bytes().to_vec(), expires_at));
+        let replace = || Effect::Replace(value("new", None));
+        assert_eq!(apply(None, Effect::Increment(-2)), (Ending::Created, after("-2", Some(9))));
+        assert_eq!(apply(Some(value(" 7\n", None)), Effect::Increment(1)), (Ending::Replaced, after("8", None)));
+        assert_eq!(apply(None, replace()), (Ending::Created, after("new", Some(9))));
+        assert_eq!(apply(Some(value("v", Some(3))), replace()), (Ending::Replaced, after("new", Some(3))));
+        assert_eq!(apply(Some(value("v", Some(3))), Effect::Renew), (Ending::Replaced, after("v", Some(9))));
+        assert_eq!(apply(None, Effect::Renew), (Ending::Absent, None));
+    }
+
+    #[test]
+    fn a_refused_increment_changes_nothing() {
+        for (text, by, ending) in [
+            ("", 1, Ending::NotANumber),
+            ("1.5", 1, Ending::NotANumber),
+            ("9223372036854775808", -1, Ending::NotANumber),
+            ("9223372036854775807", 1, Ending::Overflow),
+            ("-9223372036854775808", -1, Ending::Overflow),
+        ] {
+            let unchanged = Some((text.as_bytes().to_vec(), None));
+            assert_eq!(apply(Some(value(text, None)), Effect::Increment(by)), (ending, unchanged));
+        }
+    }
+}

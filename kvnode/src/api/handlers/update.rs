@@ -1,0 +1,66 @@
+//! `POST` to a key: increments and renewals.
+//!
+//! The request is all in its query and headers. `kv` carries the update out, as it does for a put that keeps the TTL.
+
+use http::request::Parts;
+
+#[cfg(test)]
+use super::openapi;
+use super::query::{self, DataQuery, Op};
+use super::state::Api;
+use super::{conditional, kv};
+use crate::admission::{Ticket, Work};
+use crate::api::body::{self, Upload};
+use crate::api::problem::{INVALID_BODY, INVALID_QUERY, Refused, TOO_LARGE};
+use crate::api::response::Answer;
+use crate::node::operation::{Effect, UpdateWrite};
+use crate::node::service::NodeService;
+use crate::runtime::clock;
+
+/// Increments or renews a key atomically.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/kv/{key}", operation_id = "updateKey", tag = "data",
+    params(openapi::KeyPath, openapi::Update, openapi::TimeToLive, openapi::Data, openapi::WriteConditions, openapi::Sequence),
+    responses(
+    (status = 200, description = "Durable; the number after the increment", body = String, content_type = "text/plain",
+     headers(("etag" = String, description = "Version of the value, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
+             ("kv-acks" = String, description = "Durability receipt: `replicas=3/3; zones=3`"))),
+    (status = 201, description = "Durable; the number that the increment created", body = String, content_type = "text/plain",
+     headers(("etag" = String, description = "Version of the value, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
+             ("kv-acks" = String, description = "Durability receipt: `replicas=3/3; zones=3`"))),
+    (status = 204, description = "Durable; the value was renewed",
+     headers(("etag" = String, description = "Version of the value, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
+             ("kv-acks" = String, description = "Durability receipt: `replicas=3/3; zones=3`"))),
+    (status = "default", response = openapi::ProblemAnswer))))]
+pub(super) async fn post<S: NodeService>(
+    api: &Api<S>,
+    parts: &Parts,
+    body: Upload<'_>,
+    ticket: &mut Ticket,
+) -> Result<Answer, Refused> {
+    let key = kv::key_of(parts)?;
+    let query = DataQuery::parse(parts.uri.query(), query::POST)?;
+    let effect = effect_of(&query)?;
+    let (condition, name) = conditional::of_update(&parts.headers, query.consistency)?;
+    body::read(body, 0).await.map_err(|refused| match refused.kind() {
+        TOO_LARGE => {
+            Refused::new(INVALID_BODY, "an update has no body").with_hint("give the amount as by=N in the query")
+        }
+        _ => refused,
+    })?;
+    let now = clock::monotonic_now();
+    let started = api.shared.start(ticket, Work::Write, now, query.admitted_by(now)).await;
+    started.map_err(|refused| conditional::shed(name.is_some(), refused))?;
+    let write = UpdateWrite { name, condition, effect, ttl: query.ttl };
+    kv::answer_update(api, parts, key, write, kv::options_of(&query, now)).await
+}
+
+fn effect_of(query: &DataQuery) -> Result<Effect, Refused> {
+    let detail = match (query.op, query.by, query.ttl) {
+        (Some(Op::Increment), by, _) => return Ok(Effect::Increment(by.unwrap_or(1))),
+        (Some(Op::Renew), None, Some(_)) => return Ok(Effect::Renew),
+        (Some(Op::Renew), Some(_), _) => "by is only for op=increment",
+        (Some(Op::Renew), None, None) => "op=renew needs the new time to live, such as ttl=30s",
+        (None, ..) => "a POST to a key needs op=increment or op=renew; to store a value, use PUT",
+    };
+    Err(Refused::new(INVALID_QUERY, detail))
+}

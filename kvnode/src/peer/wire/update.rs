@@ -1,0 +1,252 @@
+//! Bytes of the messages about atomic updates, inside `PeerRequest::Update` and `PeerReply::Update`. Spoken from wire
+//! version 4 on.
+//!
+//! What they mean is described in `protocol::register::update`.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use protocol::id::{EpochNumber, NodeName};
+use protocol::key::Key;
+use protocol::quorum::Consistency;
+use protocol::register::cas::Change;
+use protocol::register::history::{Entry, News};
+use protocol::register::recall::{Recalled, Sought};
+use protocol::register::update::{Effect, Name, Update, Verdict};
+
+use super::proposal::{change, condition, put_change, put_condition};
+use super::record::{key, name, optional_value, put_key, put_name, put_value};
+use super::{Malformed, Reader, TooLarge, decode_all};
+
+const RUN: u8 = 1;
+const DONE: u8 = 2;
+const LEARN: u8 = 3;
+const RECALL: u8 = 4;
+const RECALLED: u8 = 5;
+
+const CHANGE: u8 = 1;
+const INCREMENT: u8 = 2;
+const RENEW: u8 = 3;
+const REPLACE: u8 = 4;
+
+/// What queues at a key's replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Work {
+    /// A conditional write.
+    Change(Change),
+    /// An update.
+    Update(Update),
+}
+
+/// Work that is handed to the replica that queues for its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Run {
+    /// When its time is up, in microseconds of the sender's wall clock.
+    pub until: u64,
+    /// The epoch under which the replica was chosen.
+    pub epoch: EpochNumber,
+    /// The key.
+    pub key: Key,
+    /// Quorum or all.
+    pub consistency: Consistency,
+    /// What to do.
+    pub work: Work,
+}
+
+/// A request or a reply.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Message {
+    /// Asks to carry out work.
+    Run(Run),
+    /// To `Run`: the result, and the replicas that hold it.
+    Done(Verdict, Vec<NodeName>),
+    /// Asks to keep results in memory.
+    Learn(News),
+    /// Asks for results from memory.
+    Recall(Sought),
+    /// To `Recall`.
+    Recalled(Recalled),
+}
+
+impl Message {
+    /// Its bytes.
+    pub fn encode(&self) -> Result<Bytes, TooLarge> {
+        let mut bytes = BytesMut::with_capacity(128);
+        let out = &mut bytes;
+        match self {
+            Self::Run(run) => {
+                out.put_u8(RUN);
+                put_pair(out, (run.until, run.epoch.0));
+                out.put_u8(u8::from(run.consistency == Consistency::All));
+                put_key(out, &run.key)?;
+                put_work(out, &run.work)?;
+            }
+            Self::Done(verdict, acked) => {
+                out.put_u8(DONE);
+                verdict.encode(out);
+                put_count(out, acked.len())?;
+                acked.iter().try_for_each(|name| put_name(out, name))?;
+            }
+            Self::Learn(news) => {
+                out.put_u8(LEARN);
+                out.put_u64(news.lineage);
+                put_pair(out, news.covers);
+                put_entries(out, &news.entries)?;
+            }
+            Self::Recall(sought) => {
+                out.put_u8(RECALL);
+                out.put_u64(sought.lineage);
+                put_pair(out, sought.range);
+                put_count(out, sought.slots.len())?;
+                sought.slots.iter().for_each(|slot| out.put_u128(*slot));
+            }
+            Self::Recalled(recalled) => {
+                out.put_u8(RECALLED);
+                put_count(out, recalled.covered.len())?;
+                recalled.covered.iter().for_each(|range| put_pair(out, *range));
+                put_entries(out, &recalled.entries)?;
+            }
+        }
+        Ok(bytes.freeze())
+    }
+
+    /// Reads one back; refuses bytes after its end.
+    pub fn decode(body: Bytes) -> Result<Self, Malformed> {
+        let what = "update message";
+        decode_all(body, |reader| match reader.u8(what)? {
+            RUN => {
+                let (until, epoch) = pair(reader)?;
+                let consistency = if reader.bool(what)? { Consistency::All } else { Consistency::Quorum };
+                let (key, work) = (key(reader)?, work(reader)?);
+                Ok(Self::Run(Run { until, epoch: EpochNumber(epoch), key, consistency, work }))
+            }
+            DONE => {
+                let verdict =
+                    Verdict::decode(&mut &reader.take(Verdict::BYTES, what)?[..]).ok_or(Malformed { what })?;
+                Ok(Self::Done(verdict, list(reader, 2, name)?))
+            }
+            LEARN => {
+                Ok(Self::Learn(News { lineage: reader.u64(what)?, covers: pair(reader)?, entries: entries(reader)? }))
+            }
+            RECALL => {
+                let (lineage, range) = (reader.u64(what)?, pair(reader)?);
+                Ok(Self::Recall(Sought { lineage, range, slots: list(reader, 16, |reader| reader.u128(what))? }))
+            }
+            RECALLED => Ok(Self::Recalled(Recalled { covered: list(reader, 16, pair)?, entries: entries(reader)? })),
+            _ => Err(Malformed { what }),
+        })
+    }
+}
+
+fn put_work(out: &mut BytesMut, work: &Work) -> Result<(), TooLarge> {
+    let update = match work {
+        Work::Update(update) => update,
+        Work::Change(change) => {
+            out.put_u8(CHANGE);
+            return put_change(out, change);
+        }
+    };
+    match &update.effect {
+        Effect::Increment(by) => {
+            out.put_u8(INCREMENT);
+            out.put_i64(*by);
+        }
+        Effect::Renew => out.put_u8(RENEW),
+        Effect::Replace(value) => {
+            out.put_u8(REPLACE);
+            put_value(out, value)?;
+        }
+    }
+    out.put_u64(update.expires_at.unwrap_or(0));
+    out.put_u8(u8::from(update.name.is_some()));
+    if let Some(name) = update.name {
+        out.put_u128(name.slot);
+        out.put_u64(name.sequence);
+    }
+    out.put_u8(u8::from(update.condition.is_some()));
+    update.condition.as_ref().map_or(Ok(()), |condition| put_condition(out, condition))
+}
+
+fn work(reader: &mut Reader) -> Result<Work, Malformed> {
+    let what = "update";
+    let effect = match reader.u8(what)? {
+        CHANGE => return change(reader).map(Work::Change),
+        INCREMENT => Effect::Increment(i64::from_be_bytes(reader.array(what)?)),
+        RENEW => Effect::Renew,
+        REPLACE => Effect::Replace(optional_value(reader)?.ok_or(Malformed { what })?),
+        _ => return Err(Malformed { what }),
+    };
+    let expires_at = Some(reader.u64(what)?).filter(|at| *at > 0);
+    let name =
+        if reader.bool(what)? { Some(Name { slot: reader.u128(what)?, sequence: reader.u64(what)? }) } else { None };
+    let condition = if reader.bool(what)? { Some(condition(reader)?) } else { None };
+    Ok(Work::Update(Update { name, condition, effect, expires_at }))
+}
+
+fn put_pair(out: &mut BytesMut, (first, second): (u64, u64)) {
+    out.put_u64(first);
+    out.put_u64(second);
+}
+
+fn pair(reader: &mut Reader) -> Result<(u64, u64), Malformed> {
+    Ok((reader.u64("number")?, reader.u64("number")?))
+}
+
+fn put_count(out: &mut BytesMut, count: usize) -> Result<(), TooLarge> {
+    out.put_u16(u16::try_from(count).map_err(|_| TooLarge { what: "list" })?);
+    Ok(())
+}
+
+fn list<T>(
+    reader: &mut Reader,
+    least: usize,
+    item: impl FnMut(&mut Reader) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let count = usize::from(reader.u16("list")?);
+    reader.items(count, least, "list", item)
+}
+
+fn put_entries(out: &mut BytesMut, entries: &[Entry]) -> Result<(), TooLarge> {
+    put_count(out, entries.len())?;
+    entries.iter().for_each(|entry| entry.encode(out));
+    Ok(())
+}
+
+fn entries(reader: &mut Reader) -> Result<Vec<Entry>, Malformed> {
+    let what = "result of an update";
+    list(reader, Entry::BYTES, |reader| {
+        Entry::decode(&mut &reader.take(Entry::BYTES, what)?[..]).ok_or(Malformed { what })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::record::Value;
+    use protocol::register::cas::Condition;
+    use protocol::register::update::Ending;
+    use protocol::stamp::Stamp;
+
+    use super::*;
+
+    #[test]
+    fn messages_come_back_and_no_part_of_one_is_read() {
+        let (name, verdict) = (Name { slot: 1, sequence: 2 }, Verdict::of(Ending::Overflow, Stamp::ZERO));
+        let entries = vec![Entry { name, serial: 3, seconds: 4, verdict }];
+        let run = |effect| {
+            let update = Update { name: Some(name), condition: Some(Condition::Present), effect, expires_at: Some(5) };
+            let (key, work) = (Key::parse("k").expect("a key"), Work::Update(update));
+            Message::Run(Run { until: 6, epoch: EpochNumber(7), key, consistency: Consistency::All, work })
+        };
+        for message in [
+            run(Effect::Increment(-1)),
+            run(Effect::Renew),
+            run(Effect::Replace(Value { bytes: "v".into(), content_type: None, expires_at: None })),
+            Message::Done(verdict, vec!["a1".parse().expect("a name")]),
+            Message::Learn(News { lineage: 8, covers: (1, 3), entries: entries.clone() }),
+            Message::Recall(Sought { lineage: 8, range: (1, 3), slots: vec![1] }),
+            Message::Recalled(Recalled { covered: vec![(1, 3)], entries }),
+        ] {
+            let bytes = message.encode().expect("small");
+            assert!((0..bytes.len()).all(|length| Message::decode(bytes.slice(..length)).is_err()));
+            assert_eq!(Message::decode(bytes), Ok(message));
+        }
+    }
+}
