@@ -14,12 +14,12 @@ use super::admin::{
     Bootstrap, BootstrapError, Bootstrapped, Check, ClusterView, EpochView, LeaseError, Recovered, RingChange,
     RingChangeError, RingChanged,
 };
-use super::coordinator::{batch, dispatch, explain};
+use super::coordinator::{batch, dispatch, explain, updates};
 use super::groups::Groups;
 use super::lease;
 use super::operation::{
     BatchItem, BatchOutcome, Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue,
-    Wrote,
+    UpdateWrite, Updated, Wrote,
 };
 use super::replica::{claim, saved_feed};
 use super::ring::{adoption, bootstrap, history, rebalance, recovery};
@@ -108,6 +108,23 @@ impl NodeService for Node {
 
     async fn write_if(&self, key: Key, write: ConditionalWrite, options: Options) -> Result<Changed, Failed> {
         dispatch::write_if(&self.groups.coordinator, key, write, options).await
+    }
+
+    async fn put_until(&self, key: Key, value: PutValue, options: Options) -> Result<(Wrote, Option<u64>), Failed> {
+        updates::put_until(&self.groups.coordinator, key, value, options).await
+    }
+
+    async fn write_if_until(
+        &self,
+        key: Key,
+        write: ConditionalWrite,
+        options: Options,
+    ) -> Result<(Changed, Option<u64>), Failed> {
+        updates::write_if_until(&self.groups.coordinator, key, write, options).await
+    }
+
+    async fn update(&self, key: Key, write: UpdateWrite, options: Options) -> Result<Updated, Failed> {
+        updates::update(&self.groups.coordinator, key, write, options).await
     }
 
     async fn list(&self, query: ListQuery) -> Result<Listed, Failed> {

@@ -13,6 +13,7 @@ use protocol::stamp::Stamp;
 pub use crate::peer::{FailureKind, OperationFailure};
 pub use protocol::register::acceptor::OperationId;
 pub use protocol::register::cas::Condition;
+pub use protocol::register::update::{Effect, Ending, Name, Verdict};
 
 /// How long and how strictly an operation is carried out.
 #[derive(Debug, Clone, Copy)]
@@ -77,6 +78,28 @@ pub enum BatchOutcome {
     Wrote(Wrote),
     /// The failure of either.
     Failed(Failed),
+}
+
+/// An atomic update of one key.
+#[derive(Debug, Clone)]
+pub struct UpdateWrite {
+    /// Its idempotency key, if it has one.
+    pub name: Option<Name>,
+    /// What must hold, if anything.
+    pub condition: Option<Condition>,
+    /// What it does.
+    pub effect: Effect,
+    /// The TTL of a renewed value, or of a key that the update creates.
+    pub ttl: Option<Duration>,
+}
+
+/// How an update ended.
+#[derive(Debug, Clone)]
+pub struct Updated {
+    /// Its result.
+    pub verdict: Verdict,
+    /// The replicas that hold the result. It is a durability receipt only if the update was applied.
+    pub wrote: Wrote,
 }
 
 /// A successful read.

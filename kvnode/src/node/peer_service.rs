@@ -11,7 +11,7 @@ use protocol::id::EpochNumber;
 use protocol::register::{Refusal, Request};
 use protocol::watch::feed::Since;
 
-use super::coordinator::dispatch;
+use super::coordinator::{dispatch, updates};
 use super::groups::Groups;
 use super::node::Node;
 use super::repair::anti_entropy;
@@ -51,6 +51,7 @@ impl PeerService for Node {
             PeerRequest::ScanVotes(request) => self.scan(Scanned::Votes, request, deadline, respond),
             PeerRequest::Changes { since, wait_millis } => self.changes(since, wait_millis, respond),
             PeerRequest::Digests { epoch, roots } => anti_entropy::answer(repair, epoch, roots, deadline, respond),
+            PeerRequest::Update(body) => updates::answer(&self.groups.coordinator, from.id, body, deadline, respond),
             PeerRequest::Pace => respond(PeerReply::Pace(repair.throttle.ask())),
             PeerRequest::Report => respond(PeerReply::Report(report::message(&self.groups.status))),
             PeerRequest::GossipExchange(bytes) => respond(match members.gossip.handle_exchange(&bytes) {

@@ -11,8 +11,8 @@ use protocol::key::Key;
 use protocol::lease;
 
 use super::operation::{
-    BatchItem, BatchOutcome, Changed, ConditionalWrite, Explained, Failed, Got, ListQuery, Listed, Options, PutValue,
-    Wrote,
+    BatchItem, BatchOutcome, Changed, ConditionalWrite, Explained, Failed, FailureKind, Got, ListQuery, Listed,
+    OperationFailure, Options, PutValue, UpdateWrite, Updated, Wrote,
 };
 use super::watch::{Notices, WatchError, WatchQuery};
 use crate::admission::{Account, Capacity};
@@ -45,6 +45,35 @@ pub trait NodeService: Clone + Send + Sync + 'static {
         _options: Options,
     ) -> impl Future<Output = Vec<Option<BatchOutcome>>> + Send {
         std::future::ready(vec![None; items.len()])
+    }
+    /// [`Self::put`] that also returns when the value expires, in microseconds since 1970. The default does not know.
+    fn put_until(
+        &self,
+        key: Key,
+        value: PutValue,
+        options: Options,
+    ) -> impl Future<Output = Result<(Wrote, Option<u64>), Failed>> + Send {
+        async move { Ok((self.put(key, value, options).await?, None)) }
+    }
+    /// The same for [`Self::write_if`]. A retry returns the expiry time of the attempt that was applied.
+    fn write_if_until(
+        &self,
+        key: Key,
+        write: ConditionalWrite,
+        options: Options,
+    ) -> impl Future<Output = Result<(Changed, Option<u64>), Failed>> + Send {
+        async move { Ok((self.write_if(key, write, options).await?, None)) }
+    }
+    /// Updates a key atomically. The default refuses, as a release without updates does.
+    fn update(
+        &self,
+        _key: Key,
+        _write: UpdateWrite,
+        _options: Options,
+    ) -> impl Future<Output = Result<Updated, Failed>> + Send {
+        let failure =
+            OperationFailure { kind: FailureKind::OldReplica, may_be_applied: false, required: 0, received: 0 };
+        std::future::ready(Err(Failed { failure, epoch: EpochNumber(0), partition: None, replicas_total: 0 }))
     }
     /// One page of keys in order.
     fn list(&self, query: ListQuery) -> impl Future<Output = Result<Listed, Failed>> + Send;

@@ -105,6 +105,8 @@ pub enum PeerRequest {
     Pace,
     /// The node's report on its own health. Only for peers that speak wire version 4.
     Report,
+    /// A message about atomic updates; bytes of `wire::update`. Only for peers that speak wire version 4.
+    Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.
     GossipExchange(Bytes),
     /// The current ring epoch; answered with its canonical bytes, empty if there is none.
@@ -231,6 +233,8 @@ pub enum PeerReply {
     Pace(u8),
     /// To `Report`: JSON that `node::status` defines.
     Report(Bytes),
+    /// To `Update`.
+    Update(Bytes),
     /// To `GossipExchange`.
     GossipExchange(Bytes),
     /// To `FetchEpoch`.

@@ -26,7 +26,7 @@ use crate::runtime::safeguard::Safeguard;
 /// compared with any deadline.
 const PATIENCE: Duration = Duration::from_millis(300);
 /// The pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(30);
+pub(super) const PAUSE: Duration = Duration::from_millis(30);
 
 /// Reads the live value of a key.
 pub(in crate::node) async fn get(coordinator: &Arc<Coordinator>, key: Key, options: Options) -> Result<Got, Failed> {
@@ -61,6 +61,16 @@ pub(in crate::node) async fn put(
     options: Options,
 ) -> Result<Wrote, Failed> {
     let intent = value.map(|value| write::intent_of(coordinator, value)).transpose()?;
+    put_intent(coordinator, key, intent, options).await
+}
+
+/// The same for a value whose expiry time is already set.
+pub(super) async fn put_intent(
+    coordinator: &Arc<Coordinator>,
+    key: Key,
+    intent: write::Intent,
+    options: Options,
+) -> Result<Wrote, Failed> {
     let began = clock::monotonic_now();
     loop {
         let result = write_once(coordinator, coordinator.route(&key)?, key.clone(), intent.clone(), options).await;
@@ -159,7 +169,12 @@ fn write_once(
 /// Whether an operation found too few replicas, certainly did nothing, and there is time to try again: connections
 /// to a node that has just returned take a few milliseconds, and a client should not have to know. Adopting an epoch takes
 /// as long as the slowest disk, so patience lasts while nodes are seen to differ in theirs.
-fn worth_repeating<T>(coordinator: &Coordinator, result: &Result<T, Failed>, began: Instant, options: Options) -> bool {
+pub(super) fn worth_repeating<T>(
+    coordinator: &Coordinator,
+    result: &Result<T, Failed>,
+    began: Instant,
+    options: Options,
+) -> bool {
     let Err(Failed { failure, .. }) = result else { return false };
     let harmless = failure.kind == FailureKind::QuorumUnavailable && !failure.may_be_applied;
     let since = coordinator.epochs_differed.lock().map_or(began, |differed| differed.max(began));

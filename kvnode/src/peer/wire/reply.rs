@@ -43,6 +43,7 @@ const DIGESTS: u8 = 19;
 const PACE: u8 = 20;
 // From wire version 4 on.
 const REPORT: u8 = 21;
+const UPDATE: u8 = 22;
 const MANY: u8 = 32;
 /// In place of a tag inside [`MANY`].
 const LEFT_OUT: u8 = 0;
@@ -95,6 +96,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
         PeerReply::WrittenMany => out.put_u8(WRITTEN_MANY),
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
+        PeerReply::Update(body) => put_opaque(out, UPDATE, body),
         PeerReply::Epoch(body) => put_opaque(out, EPOCH, body),
         PeerReply::RingCommit(body) => put_opaque(out, RING_COMMIT, body),
         PeerReply::Refused(refusal) => {
@@ -120,6 +122,7 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         PACE => reader.u8("rest").map(PeerReply::Pace),
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),
         REPORT => Ok(PeerReply::Report(reader.rest())),
+        UPDATE => Ok(PeerReply::Update(reader.rest())),
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),
         REFUSED => refusal(reader).map(PeerReply::Refused),

@@ -39,6 +39,7 @@ const DIGESTS: u8 = 18;
 const PACE: u8 = 19;
 // From wire version 4 on.
 const REPORT: u8 = 20;
+const UPDATE: u8 = 21;
 const MANY: u8 = 31;
 
 /// Appends a request. On an error `out` holds a part of it, which the caller cuts off.
@@ -72,6 +73,10 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
         }
         PeerRequest::Report => {
             out.put_u8(REPORT);
+            Ok(())
+        }
+        PeerRequest::Update(body) => {
+            put_opaque(out, UPDATE, body);
             Ok(())
         }
         PeerRequest::GossipExchange(body) => {
@@ -111,6 +116,7 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         DIGESTS => Ok(PeerRequest::Digests { epoch: epoch(reader)?, roots: roots(reader)? }),
         PACE => Ok(PeerRequest::Pace),
         REPORT => Ok(PeerRequest::Report),
+        UPDATE => Ok(PeerRequest::Update(reader.rest())),
         GOSSIP_EXCHANGE => Ok(PeerRequest::GossipExchange(reader.rest())),
         FETCH_EPOCH => Ok(PeerRequest::FetchEpoch),
         RING_COMMIT => Ok(PeerRequest::RingCommit(reader.rest())),
