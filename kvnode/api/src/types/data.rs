@@ -68,6 +68,7 @@ pub struct CountDocument {
 /// A listed key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(remote = "Self")] // `version` implements the traits, and adds its field.
 pub struct ListItem {
     /// Percent-encoded, as in a path.
     pub key: String,
@@ -172,6 +173,7 @@ pub struct BatchResponse {
 /// The result of one operation of a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
+#[serde(remote = "Self")] // `version` implements the traits, and adds its field.
 pub struct BatchResult {
     /// The key as sent.
     pub key: String,
