@@ -68,7 +68,7 @@ run() {
         ;;
     simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 cargo test -p kvctl-infra --lib --locked apply::simulation ;;
     repairs) KVSTORE_DEEP=1 cargo test --workspace --lib --locked verify::tests::heal ;;
-    histories) KVSTORE_DEEP=1 cargo test --workspace --locked --test it -- linearizability:: conditional:: ;;
+    histories) KVSTORE_DEEP=1 cargo test --workspace --locked --test it -- linearizability:: conditional:: updates:: ;;
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
     kvsim)
         cargo test --locked --profile simulation -p kvsim-cluster --lib -- --ignored

@@ -44,7 +44,7 @@ fn assert_not_grown(cluster: &Cluster, before: &[u64]) {
 }
 
 /// A plain HTTPS client that sends what it is told.
-fn https(cluster: &Cluster) -> reqwest::Client {
+pub(super) fn https(cluster: &Cluster) -> reqwest::Client {
     let tls = client_config(&cluster.ca_pem(), None);
     reqwest::Client::builder().tls_backend_preconfigured(tls).http1_only().no_proxy().build().expect("a client")
 }
@@ -94,7 +94,8 @@ fn bad_requests() -> Vec<Bad<'static>> {
         case("GET", "/v1/kv/a?timeout=1s&timeout=2s", admin, 0, 400, "timeout"),
         case("PUT", "/v1/kv/a?ttl=-1s", admin, 1, 400, "ttl"),
         case("GET", "/v1/kv?limit=1001", admin, 0, 400, "limit"),
-        case("POST", "/v1/kv/a", admin, 0, 405, "POST"),
+        case("PATCH", "/v1/kv/a", admin, 0, 405, "PATCH"),
+        case("POST", "/v1/kv/a", admin, 0, 400, "op=increment"),
         case("GET", "/v1/nothing", admin, 0, 404, "unknown path"),
         case("GET", "/v1/kv/a", None, 0, 401, "token"),
         case("PUT", "/v1/kv/a", Some(Role::Read), 1, 403, "write"),

@@ -37,5 +37,6 @@ mod replacement;
 mod reshaping;
 mod roll;
 mod sources;
+mod updates;
 mod watch;
 mod workload;

@@ -51,6 +51,17 @@ pub(crate) fn start(sim: &Rc<Sim>) -> Clients {
             }
         });
     }
+    // In one run of three, so that the others keep their pace.
+    if sim.random(1000).random_ratio(1, 3) {
+        let seen = Rc::new(std::cell::RefCell::default());
+        for number in 1001..1005 {
+            let (sim, running, seen) = (Rc::clone(sim), Rc::clone(&running), Rc::clone(&seen));
+            kvsim_world::spawn(async move {
+                let (_running, random) = (running, sim.random(number));
+                crate::updates::run(&sim, &seen, number.to_string(), random).await;
+            });
+        }
+    }
     Clients(running)
 }
 

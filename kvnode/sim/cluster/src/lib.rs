@@ -23,6 +23,7 @@ mod scale;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod updates;
 mod watchers;
 
 pub use cli::Cli;

@@ -98,8 +98,13 @@ async fn bad_keys_and_queries_are_named() {
     )
     .await;
     check("GET /v2/kv/a", &[], "", "404 no-such-resource NotApplied: unknown path").await;
-    check("POST /v1/kv/a", &[], "", "405 method-not-allowed NotApplied: POST is not one of GET, HEAD, PUT, DELETE")
-        .await;
+    check(
+        "PATCH /v1/kv/a",
+        &[],
+        "",
+        "405 method-not-allowed NotApplied: PATCH is not one of GET, HEAD, PUT, POST, DELETE",
+    )
+    .await;
 }
 
 #[tokio::test]

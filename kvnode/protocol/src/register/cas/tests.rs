@@ -1,5 +1,7 @@
 //! The steps of one conditional write, for each reply that it can get.
 
+mod batches;
+
 use super::super::acceptor::{Accepted, PINNED};
 use super::*;
 

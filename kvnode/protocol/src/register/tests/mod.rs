@@ -171,3 +171,30 @@ fn refuted_conditional_deletes_forgotten_unseen() {
 fn refuted_votes_that_outlive_their_key() {
     check_refuted_while_forgetting(Weakness::KeepsVotes);
 }
+
+fn with_shortcuts(seed: u64, weakness: Weakness, mix: Mix) -> (World, bool) {
+    let mut world = World::new(seed, weakness, mix);
+    world.kept = Some(Vec::new());
+    let is_linearizable = history::is_linearizable(&world.run());
+    (world, is_linearizable)
+}
+
+#[test]
+fn every_history_with_kept_ballots_and_round_0_has_a_legal_order() {
+    let mut shortcuts = 0;
+    for (mix, seeds) in [(Mix::Swaps, SEEDS), (Mix::Forgetting, SEEDS / 4)] {
+        for seed in 0..seeds {
+            let (world, is_linearizable) = with_shortcuts(seed, Weakness::None, mix);
+            assert!(is_linearizable, "seed {seed} of {mix:?}");
+            shortcuts += world.shortcuts;
+        }
+    }
+    assert!(shortcuts > 250, "only {shortcuts} ballots were kept");
+}
+
+#[test]
+fn refuted_round_0_without_its_rules() {
+    for weakness in [Weakness::RoundZeroForAnyone, Weakness::RoundZeroDespiteVotes] {
+        assert!((0..SEEDS).any(|seed| !with_shortcuts(seed, weakness, Mix::Swaps).1), "{weakness:?} was not refuted");
+    }
+}

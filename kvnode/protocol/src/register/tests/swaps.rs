@@ -12,7 +12,7 @@ use super::world::{Machine, Operation, Outcome, Weakness, World, content};
 use crate::quorum::Consistency;
 use crate::record::{Record, version_of};
 use crate::register::Reply;
-use crate::register::acceptor::{Accepted, Ballot, OperationId, Proposal};
+use crate::register::acceptor::{Accepted, Acceptor, Ballot, OperationId, Proposal};
 use crate::register::cas::{self, Cas, Change, Condition, Earlier, Step};
 use crate::register::get::{self, Get};
 use crate::register::put::{self, Put};
@@ -87,6 +87,11 @@ impl Replica {
     pub(super) fn vote(&mut self, question: Question, weakness: Weakness) -> Reply {
         let newest = version_of(self.durable.as_ref());
         let voted = match question {
+            Question::Prepare(Ballot::ZERO)
+                if self.acceptor == Acceptor::NEW || weakness == Weakness::RoundZeroDespiteVotes =>
+            {
+                Ok(Reply::Promised { newest, accepted: None })
+            }
             Question::Prepare(ballot) => self.acceptor.prepare(ballot).map(|()| {
                 self.acceptor.settle(newest);
                 Reply::Promised {
@@ -143,8 +148,10 @@ impl World {
         };
         let round = self.random.random_range(0..4);
         let (epoch, floor) = self.present();
-        let ballot = Ballot { epoch, round, proposer: number as u64 + 1 };
-        let (cas, step) = Cas::start_with(change.clone(), ballot, floor, self.remembered);
+        // Far enough apart for kept ballots to count up.
+        let ballot = Ballot { epoch, round, proposer: (number as u64 + 1) << 8 };
+        let (mut cas, step) = Cas::start_with(change.clone(), ballot, floor, self.remembered);
+        let step = self.shortcut(&mut cas, ballot.proposer).unwrap_or(step);
         let machine = Machine::Get(Get::start(&preference, Consistency::Quorum, &mut Vec::new()));
         let swap = Swap { cas, change, when, preference, step: Step::Pause, is_abandoned: false };
         self.begin(machine, Some(swap), value);
@@ -152,6 +159,21 @@ impl World {
             self.operations[number].invoked = invoked;
         }
         self.take(number, step);
+    }
+
+    fn shortcut(&mut self, cas: &mut Cas, number: u64) -> Option<Step> {
+        let kept = self.kept.as_mut()?;
+        cas.set_time(1);
+        if !kept.is_empty() && self.random.random_bool(0.8) {
+            return cas.resume(kept.swap_remove(self.random.random_range(0..kept.len())));
+        }
+        let is_running = |operation: &Operation| !operation.crashed && operation.outcome == Outcome::Unknown;
+        let is_taken = self.in_round_zero.is_some_and(|last| is_running(&self.operations[last]));
+        if is_taken && self.weakness != Weakness::RoundZeroForAnyone {
+            return None;
+        }
+        self.in_round_zero = Some(self.operations.len());
+        Some(cas.try_round_zero(number))
     }
 
     /// The client asks somebody else for an operation that it has no answer to.
@@ -254,7 +276,11 @@ impl World {
     fn end_swap(&mut self, number: usize, outcome: cas::Outcome) {
         let moment = self.now();
         let operation = &mut self.operations[number];
-        let Some(swap) = &operation.swap else { return };
+        let Some(swap) = &mut operation.swap else { return };
+        if let Some((all, kept)) = self.kept.as_mut().zip(swap.cas.take_kept()) {
+            self.shortcuts += usize::from(kept.ballot().proposer % (1 << 8) > 0);
+            all.push(kept);
+        }
         operation.outcome = match outcome {
             cas::Outcome::Applied { stamp, .. } => {
                 self.known.extend(operation.value.map(|value| (stamp, value)));

@@ -18,6 +18,7 @@ use super::replica::Replica;
 use super::swaps::{Question, Swap};
 use crate::quorum::Consistency;
 use crate::record::{Content, Record, Value};
+use crate::register::cas::Kept;
 use crate::register::floor::Floor;
 use crate::register::get::{self, Get};
 use crate::register::put::{self, Put};
@@ -82,6 +83,10 @@ pub(super) enum Weakness {
     ForgetsUnseenDeletes,
     /// Replicas keep their votes on a key that they have forgotten.
     KeepsVotes,
+    /// Several proposers use round 0 at once.
+    RoundZeroForAnyone,
+    /// Round 0 is used on keys that have votes.
+    RoundZeroDespiteVotes,
 }
 
 /// Which operations there are, and whether deletes are forgotten.
@@ -171,6 +176,12 @@ pub(super) struct World {
     pub(super) pages: Vec<Page>,
     /// Deletes forgotten so far.
     pub(super) forgotten: usize,
+    /// The ballots that proposers have kept, however old; none if proposers take no shortcuts.
+    pub(super) kept: Option<Vec<Kept>>,
+    /// The operation that last tried round 0.
+    pub(super) in_round_zero: Option<usize>,
+    /// Writes that ended with a ballot that was counted up.
+    pub(super) shortcuts: usize,
 }
 
 impl World {
@@ -201,6 +212,9 @@ impl World {
             floors: vec![Floor::NONE],
             pages: Vec::new(),
             forgotten: 0,
+            kept: None,
+            in_round_zero: None,
+            shortcuts: 0,
             random,
         }
     }

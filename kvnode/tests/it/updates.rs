@@ -1,0 +1,203 @@
+//! Atomic updates and versions between real processes: an exact counter under faults, retries, and fencing tokens.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use http::HeaderMap;
+use kvnode::api::tokens::Role;
+use kvnode::api::types::RingChangeRequest;
+use kvnode::runtime::clock;
+
+use super::bad_input::https;
+use super::cluster::{Cluster, PATIENCE, sample_or};
+use super::rebalance::{at_rest, change, names};
+
+const CLIENTS: usize = 16;
+const INCREMENT: &str = "POST /v1/kv/counter?op=increment";
+
+#[derive(Clone)]
+struct Http {
+    client: reqwest::Client,
+    nodes: Arc<[String]>,
+    token: String,
+}
+
+#[derive(Debug)]
+struct Reply {
+    status: u16,
+    headers: HeaderMap,
+    body: String,
+}
+
+impl Reply {
+    fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().expect("text"))
+    }
+
+    /// What a retry must return again.
+    fn result(&self) -> (u16, &str, [&str; 3]) {
+        (self.status, &self.body, ["etag", "kv-version", "kv-expires"].map(|name| self.header(name)))
+    }
+}
+
+impl Http {
+    fn new(cluster: &Cluster) -> Self {
+        let nodes = cluster.nodes.iter().map(|node| node.address(8080)).collect();
+        Self { client: https(cluster), nodes, token: cluster.token(Role::Write).to_owned() }
+    }
+
+    /// Sends a request to one node after another until it is decided.
+    async fn send(&self, first: usize, line: &str, headers: &[(&str, &str)], body: &'static str) -> Reply {
+        let ((method, target), began) = (line.split_once(' ').expect("a request line"), clock::monotonic_now());
+        let mut last = None;
+        for node in self.nodes.iter().cycle().skip(first).take_while(|_| began.elapsed() < PATIENCE / 2) {
+            let request = self.client.request(method.parse().expect("a method"), format!("https://{node}{target}"));
+            let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+            if let Ok(response) =
+                request.bearer_auth(&self.token).timeout(Duration::from_secs(5)).body(body).send().await
+            {
+                let (status, headers) = (response.status().as_u16(), response.headers().clone());
+                match response.text().await {
+                    Ok(body) if status < 500 => return Reply { status, headers, body },
+                    other => last = Some(other),
+                }
+            }
+            clock::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("{line} was never decided: {last:?}");
+    }
+
+    /// Increments until `stop`, with a session or with unique keys. Returns each version and number.
+    async fn count(&self, client: usize, has_session: bool, done: &AtomicU64, stop: &AtomicBool) -> Vec<(String, u64)> {
+        let mut results = Vec::new();
+        while !stop.load(Ordering::Relaxed) {
+            let sequence = (results.len() + 1).to_string();
+            let name = if has_session { format!("session-{client}") } else { format!("{client}-{sequence}") };
+            let headers = [("kv-operation", name.as_str()), ("kv-sequence", sequence.as_str())];
+            let reply = self.send(client, INCREMENT, &headers[..=usize::from(has_session)], "").await;
+            results.push((
+                reply.header("kv-version").to_owned(),
+                reply.body.parse().unwrap_or_else(|_| panic!("{reply:?}")),
+            ));
+            done.fetch_add(1, Ordering::Relaxed);
+        }
+        results
+    }
+
+    /// Counts with all clients while `meanwhile` runs, and checks that each number was returned once, in version order.
+    async fn count_during(&self, has_session: bool, meanwhile: impl AsyncFnOnce(&AtomicU64)) -> u64 {
+        let (done, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+        let clients = join_all((0..CLIENTS).map(|client| self.count(client, has_session, &done, &stop)));
+        let faults = async {
+            meanwhile(&done).await;
+            stop.store(true, Ordering::Relaxed);
+        };
+        let mut results = join(clients, faults).await.0.concat();
+        results.sort();
+        assert!(results.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 + 1 == pair[1].1));
+        let last = results.last().expect("some increments").1;
+        assert_eq!(self.send(0, "GET /v1/kv/counter", &[], "").await.body, last.to_string());
+        assert_eq!(results[0].1 + done.load(Ordering::Relaxed), last + 1);
+        last + 1 - results[0].1
+    }
+}
+
+async fn advance(done: &AtomicU64, by: u64) {
+    let goal = done.load(Ordering::Relaxed) + by;
+    while done.load(Ordering::Relaxed) < goal {
+        clock::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn syncs(cluster: &Cluster) -> f64 {
+    cluster.metric(0, "kvnode_log_syncs_total").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_counter_is_exact_while_nodes_are_killed_and_the_ring_changes() {
+    let mut cluster = Cluster::start_six().await;
+    let http = Http::new(&cluster);
+    let counted = http.count_during(true, async |done| {
+        let (mut empty, mut full) = (names(&["a1", "b1", "c1"]), names(&["a2", "b2", "c2"]));
+        for _ in 0..sample_or(1, 6) {
+            let request = RingChangeRequest { drain: empty.clone(), add: full.clone(), ..RingChangeRequest::default() };
+            change(&cluster.client(0), &request).await;
+            at_rest(&cluster.client(0)).await;
+            // These three are now the replicas of every key.
+            for name in &full {
+                let victim = cluster.nodes.iter().position(|node| node.name == *name).expect("a node");
+                cluster.kill(victim);
+                advance(done, 100).await;
+                cluster.start_node(victim);
+                cluster.settled().await;
+            }
+            (empty, full) = (full, empty);
+        }
+    });
+    assert_eq!(counted.await.to_string(), http.send(0, "GET /v1/kv/counter", &[], "").await.body);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_busy_counter_shares_syncs_and_remembers_an_old_increment() {
+    let mut cluster = Cluster::start().await;
+    let (http, name) = (Http::new(&cluster), [("kv-operation", "early")]);
+    let (first, before) = (http.send(0, INCREMENT, &name, "").await, syncs(&cluster).await);
+    let counted = http.count_during(false, async |done| advance(done, 1000).await).await;
+    let synced = syncs(&cluster).await - before;
+    assert!(synced < counted as f64 * 0.75, "{synced} syncs for {counted} increments");
+    for victim in 0..2 {
+        cluster.kill(victim);
+        assert_eq!(http.send(0, INCREMENT, &name, "").await.result(), first.result());
+        cluster.start_node(victim);
+        cluster.settled().await;
+        assert_eq!(http.send(0, INCREMENT, &name, "").await.result(), first.result());
+    }
+    assert_eq!(http.send(0, "GET /v1/kv/counter", &[], "").await.body, (counted + 1).to_string());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn creates_and_swaps_take_two_syncs() {
+    let cluster = Cluster::start().await;
+    let (http, before) = (Http::new(&cluster), syncs(&cluster).await);
+    for key in 0..50 {
+        let line = format!("PUT /v1/kv/{key}");
+        let created = http.send(key, &line, &[("if-none-match", "*")], "v").await;
+        let condition = [("if-match", created.header("etag"))];
+        let (swapped, stale) = (http.send(0, &line, &condition, "w").await, http.send(1, &line, &condition, "x").await);
+        assert_eq!([created.status, swapped.status, stale.status], [201, 204, 412]);
+        assert_eq!(stale.result().2, swapped.result().2);
+    }
+    let synced = syncs(&cluster).await - before;
+    assert!(synced < 225.0, "{synced} syncs for 100 writes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lock_keeps_its_results_and_its_versions_increase() {
+    let cluster = Cluster::start().await;
+    let http = Http::new(&cluster);
+    let acquire = async |name| {
+        http.send(0, "PUT /v1/kv/lock?ttl=1h", &[("if-none-match", "*"), ("kv-operation", name)], "mine").await
+    };
+    let held = acquire("first").await;
+    let renewal = [("if-match", held.header("etag")), ("kv-operation", "renewal")];
+    let renewed = http.send(1, "POST /v1/kv/lock?op=renew&ttl=2h", &renewal, "").await;
+    let kept = http.send(2, "PUT /v1/kv/lock?keep_ttl=true&ttl=1s", &[], "text").await;
+    let read = http.send(0, "GET /v1/kv/lock", &[], "").await;
+    assert!(!held.header("kv-expires").is_empty() && held.header("kv-expires") < renewed.header("kv-expires"));
+    assert_eq!((kept.header("kv-expires"), kept.result().2), (renewed.header("kv-expires"), read.result().2));
+    assert!(http.send(0, "GET /v1/kv", &[], "").await.body.contains(read.header("kv-version")));
+    assert_eq!(http.send(0, "POST /v1/kv/lock?op=increment", &[], "").await.status, 409);
+    assert_eq!(http.send(0, "POST /v1/kv/lock?op=increment", &[], "5").await.status, 400);
+    assert_eq!(http.send(0, "POST /v1/kv/lock?op=renew&ttl=1s", &renewal[..1], "").await.status, 412);
+    let released = http.send(1, "DELETE /v1/kv/lock", &[], "").await;
+    assert_eq!(http.send(0, "POST /v1/kv/lock?op=renew&ttl=1s", &[], "").await.status, 404);
+    let next = acquire("second").await;
+    assert_eq!(acquire("first").await.result(), held.result());
+    assert_eq!(http.send(2, "POST /v1/kv/lock?op=renew&ttl=2h", &renewal, "").await.result(), renewed.result());
+    let plain = http.send(2, "PUT /v1/kv/lock?ttl=1h", &[], "plain").await;
+    assert_eq!(plain.result().2, http.send(0, "GET /v1/kv/lock", &[], "").await.result().2);
+    let versions = [&held, &renewed, &kept, &released, &next, &plain].map(|reply| reply.header("kv-version"));
+    assert!(versions.is_sorted_by(|one, next| one < next && one.len() == next.len()), "{versions:?}");
+}
