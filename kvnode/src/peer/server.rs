@@ -360,7 +360,7 @@ fn may_be_large(reply: &PeerReply) -> bool {
         PeerReply::Register(reply) => has_content(reply),
         PeerReply::Many(replies) => replies.iter().flatten().any(has_content),
         PeerReply::Forward(reply) => matches!(reply, ForwardReply::Got(_)),
-        PeerReply::WrittenMany | PeerReply::Pace(_) | PeerReply::Refused(_) => false,
+        PeerReply::WrittenMany | PeerReply::Update(_) | PeerReply::Pace(_) | PeerReply::Refused(_) => false,
         PeerReply::Scanned { .. }
         | PeerReply::Changes(_)
         | PeerReply::Digests(_)
@@ -415,6 +415,7 @@ fn concerns_data(request: &PeerRequest) -> bool {
         | PeerRequest::WriteMany { .. }
         | PeerRequest::Scan(_)
         | PeerRequest::ScanVotes(_)
+        | PeerRequest::Update(_)
         | PeerRequest::Digests { .. }
         | PeerRequest::Changes { .. } => true,
         // A node that lost its store has to be told of the ring that puts it in its old place.
