@@ -25,7 +25,7 @@ async fn listings_page_through_all_keys_once() {
     }
     assert_eq!(keys, ["a", "b%00", "b%FF", "c/d"]);
     let with_values = ask(&api, "GET /v1/kv?prefix=b&values=true", &[], "").await;
-    insta::assert_snapshot!(with_values.text(), @r#"{"items":[{"key":"b%00","text":"b\u0000","etag":"\"2-a-0\"","value":"dg==","content_type":"t/x"},{"key":"b%FF","etag":"\"3-a-0\"","value":"dg==","content_type":"t/x"}]}"#);
+    insta::assert_snapshot!(with_values.text(), @r#"{"items":[{"key":"b%00","text":"b\u0000","etag":"\"2-a-0\"","value":"dg==","content_type":"t/x","version":"0000000000000002000000000000000a0000000000"},{"key":"b%FF","etag":"\"3-a-0\"","value":"dg==","content_type":"t/x","version":"0000000000000003000000000000000a0000000000"}]}"#);
     assert_eq!(page(ask(&api, "GET /v1/kv?prefix=b&end=a", &[], "").await).items, []);
 }
 
@@ -86,7 +86,7 @@ async fn the_end_of_a_value_is_reported_and_moved_without_the_value() {
     assert_eq!(renew("lock", "").await, (204, Some("\"2-a-0\"".to_owned())));
     assert_eq!(end().await, "2023-11-14T23:43:20.000000Z");
     let listed = ask(&api, "GET /v1/kv?form=records", &[], "").await.text();
-    insta::assert_snapshot!(listed, @r#"{"items":[{"key":"lock","text":"lock","etag":"\"2-a-0\"","value":"bWluZQ==","content_type":"t/x","size":4,"expires_at":"2023-11-14T23:43:20.000000Z"}]}"#);
+    insta::assert_snapshot!(listed, @r#"{"items":[{"key":"lock","text":"lock","etag":"\"2-a-0\"","value":"bWluZQ==","content_type":"t/x","size":4,"expires_at":"2023-11-14T23:43:20.000000Z","version":"0000000000000002000000000000000a0000000000"}]}"#);
     let (before, now) = (r#","if_match":"\"1-a-0\"""#, r#","if_match":"\"2-a-0\"""#);
     assert_eq!(renew("lock", before).await, (412, Some("\"2-a-0\"".to_owned())));
     assert_eq!(renew("lock", now).await.0, 204);

@@ -36,10 +36,10 @@ async fn events_are_what_browsers_read() {
     id: AQAA
 
     event: put
-    data: {"key":"a/1","text":"a/1","etag":"\"1-a-0\"","value":"aGk=","content_type":"text/plain","size":2}
+    data: {"key":"a/1","text":"a/1","etag":"\"1-a-0\"","value":"aGk=","content_type":"text/plain","size":2,"version":"0000000000000001000000000000000a0000000000"}
 
     event: delete
-    data: {"key":"a/2","text":"a/2","etag":"\"3-a-0\""}
+    data: {"key":"a/2","text":"a/2","etag":"\"3-a-0\"","version":"0000000000000003000000000000000a0000000000"}
 
     event: complete
     data: {}

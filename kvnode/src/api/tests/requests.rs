@@ -281,7 +281,7 @@ async fn a_listed_key_is_reported_in_plain_text_too() {
         ask(&api, &format!("PUT /v1/kv/{key}"), &[], "v").await;
     }
     let all = ask(&api, "GET /v1/kv", &[], "").await.text();
-    insta::assert_snapshot!(all, @r#"{"items":[{"key":"a%20b","text":"a b","etag":"\"1-a-0\""},{"key":"%FF","etag":"\"2-a-0\""}]}"#);
+    insta::assert_snapshot!(all, @r#"{"items":[{"key":"a%20b","text":"a b","etag":"\"1-a-0\"","version":"0000000000000001000000000000000a0000000000"},{"key":"%FF","etag":"\"2-a-0\"","version":"0000000000000002000000000000000a0000000000"}]}"#);
     let meant_as_space = ask(&api, "GET /v1/kv?prefix=a+b", &[], "").await.text();
     insta::assert_snapshot!(meant_as_space, @r#"{"items":[],"hint":"a + in the query is a plus sign; a space is %20"}"#);
     ask(&api, "PUT /v1/kv/a+b", &[], "v").await;
