@@ -53,7 +53,7 @@ pub struct News {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct History {
-    /// Random. It tells this history from one that the key had before its votes were collected.
+    /// Random. It distinguishes this history from one that the key had before its votes were collected.
     pub(super) lineage: u64,
     last: u64,
     /// The highest number that was evicted.

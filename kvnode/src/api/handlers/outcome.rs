@@ -67,7 +67,7 @@ pub(super) fn judge(Verdict { ending, stamp, step, .. }: Verdict, headers: &Head
         Ending::Overflow => Refused::new(OVERFLOW, "the sum does not fit a signed 64-bit integer")
             .with_hint("use a smaller increment, or put a new value"),
         Ending::Forgotten => {
-            Refused::new(FORGOTTEN, "the replicas cannot tell whether this update was already applied")
+            Refused::new(FORGOTTEN, "the replicas do not know whether this update was already applied")
                 .with_outcome(Outcome::Unknown)
                 .with_hint(
                     "retry with the same idempotency key; on busy keys, number a session's updates with kv-sequence",

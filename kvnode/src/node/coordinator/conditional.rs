@@ -38,7 +38,7 @@ pub(super) fn change_of(coordinator: &Coordinator, write: ConditionalWrite) -> R
     })
 }
 
-/// What became of handing work to one node.
+/// The result of handing work to one node.
 enum Reported {
     /// It is over.
     Final(Result<Updated, Failed>),
@@ -98,7 +98,7 @@ pub(super) async fn route_to_queue(
                 is_open = true;
                 match work {
                     Work::Change(change) => change.earlier = Earlier::Unanswered,
-                    // The next replica could not tell whether it was applied.
+                    // The next replica would not know whether it was applied.
                     Work::Update(update) if update.name.is_none() => break,
                     Work::Update(_) => {}
                 }

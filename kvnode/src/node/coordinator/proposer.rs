@@ -208,7 +208,7 @@ impl Proposer {
         Ok(())
     }
 
-    /// Goes on under the present epoch, in which the votes are put to the replicas of today.
+    /// Continues under the present epoch, in which the votes are put to the replicas of today.
     fn follow_ring(&mut self, cas: &mut Cas) {
         if let Ok(route) = self.coordinator.route(&self.key)
             && route.includes_self()
@@ -292,7 +292,7 @@ impl Proposer {
 
     fn receipt(&self, stamp: Stamp, replaced: bool) -> Wrote {
         let wrote = self.wrote.clone().filter(|wrote| wrote.stamp == stamp).unwrap_or_else(|| {
-            // Written by another node, and perhaps replaced since: these replicas know what became of it.
+            // Written by another node, and perhaps replaced since: these replicas know its outcome.
             let names = self.voters.iter().filter_map(|replica| self.route.name(*replica)).collect();
             forward::receipt(&self.route, stamp, replaced, names)
         });

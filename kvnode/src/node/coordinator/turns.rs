@@ -22,7 +22,7 @@ use crate::node::operation::{Failed, Options, Updated};
 use crate::peer::FailureKind;
 use crate::runtime::clock;
 
-/// Carries out a change in its turn, in a task that goes on without its client.
+/// Carries out a change in its turn, in a task that continues without its client.
 pub(super) async fn change(
     coordinator: &Arc<Coordinator>,
     route: Route,
@@ -53,7 +53,7 @@ pub(super) async fn change(
         drop(turn);
         drop(answer.send(result));
     });
-    // The task ends without an answer only when the process is going down.
+    // The task ends without a result only when the process is going down.
     answered.await.unwrap_or(Err(unknown))
 }
 

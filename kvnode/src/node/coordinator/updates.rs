@@ -125,7 +125,7 @@ async fn accept(coordinator: &Arc<Coordinator>, run: Run, deadline: Instant) -> 
     }
 }
 
-/// An empty reply tells the sender nothing, whereas a refusal would tell it that nothing was done.
+/// An empty reply leaves the outcome open, whereas a refusal would mean that nothing was done.
 fn reply(message: &Message) -> PeerReply {
     PeerReply::Update(message.encode().unwrap_or_default())
 }

@@ -1,7 +1,7 @@
 //! Two ways to propose without a prepare, which saves one of three syncs.
 //!
 //! *The kept ballot.* A proposer whose proposal was chosen may use the very next ballot: no other lies in between, so a
-//! prepare could tell it nothing new. If another proposer has prepared since, the proposal is outbid. The ballot is kept
+//! prepare could show nothing new. If another proposer has prepared since, the proposal is outbid. The ballot is kept
 //! in memory and used up by one attempt, so it never repeats, not even after a restart.
 //!
 //! *Round 0* belongs to the key's first replica and is below every prepared ballot of the epoch. It may be used if a
