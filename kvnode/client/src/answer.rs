@@ -81,15 +81,10 @@ impl Answer {
         })
     }
 
-    /// The version of a write, which sorts as a plain string: its ETag with numbers of fixed width.
+    /// The version of a write. It is derived from the ETag, because nodes of release 0.2.0 do not send it.
     pub(super) fn version(&self) -> Result<String, Error> {
         let etag = self.required_header(&http::header::ETAG)?;
-        let numbers = etag.trim_matches('"').split('-').map(|part| u64::from_str_radix(part, 16).ok());
-        match numbers.collect::<Option<Vec<_>>>().as_deref() {
-            Some([time, writer, rmw]) => Ok(format!("{time:016x}{writer:016x}{rmw:08x}00")),
-            Some([time, writer, rmw, step]) => Ok(format!("{time:016x}{writer:016x}{rmw:08x}{step:02x}")),
-            _ => Err(self.bad(format!("{etag:?} is not a valid ETag"))),
-        }
+        kvnode_api::version::of_etag(&etag).ok_or_else(|| self.bad(format!("{etag:?} is not a valid ETag")))
     }
 
     /// The ring epoch it ran under.

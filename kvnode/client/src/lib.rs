@@ -9,6 +9,7 @@
 //! no proxy.
 
 mod answer;
+mod atomic;
 mod clock;
 mod conditional;
 mod environment;
@@ -110,6 +111,7 @@ pub struct Client {
     may_be_balanced: bool,
     /// The encoded prefix that this client's batches delete.
     deleted_prefix: Option<String>,
+    sessions: atomic::Sessions,
 }
 
 impl Client {
@@ -144,6 +146,7 @@ impl Client {
             repeat_unknown_writes: config.repeat_unknown_writes,
             may_be_balanced: true,
             deleted_prefix: None,
+            sessions: Arc::default(),
         })
     }
 

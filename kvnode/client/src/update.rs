@@ -16,7 +16,7 @@ use super::{Changed, Client, Error, Options, PutOptions, When};
 use crate::clock;
 use kvnode_api::types::Outcome;
 
-/// The longest attempt: a node's default timeout, and a second for the network.
+/// The usual attempt: a node's default timeout, and a second for the network.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(3);
 /// The longest pause after a conflict.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
@@ -51,6 +51,11 @@ pub(super) fn is_temporary(error: &Error) -> bool {
     }
 }
 
+/// An attempt must outlast the timeout that the node was given.
+pub(super) fn attempt_for(options: Options) -> Duration {
+    options.timeout.map_or(ATTEMPT, |timeout| timeout.saturating_add(Duration::from_secs(1)))
+}
+
 pub(super) fn idempotency_key() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
@@ -75,7 +80,7 @@ impl Client {
         put: &PutOptions,
     ) -> Result<Changed, WriteError> {
         let (call, deadline) = (named_call(key, when, value, put)?, clock::monotonic_now() + self.timeout);
-        Ok(changed(self.settle(&call, ATTEMPT, deadline).await?)?)
+        Ok(changed(self.settle(&call, attempt_for(put.options), deadline).await?)?)
     }
 
     /// Replaces the value of a key by `change(value)` atomically, and returns the new value. None stands for a missing

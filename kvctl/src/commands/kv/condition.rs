@@ -2,7 +2,7 @@
 //!
 //! Whether it holds is decided by the cluster.
 
-use kvclient::{Changed, Receipt, When};
+use kvclient::{Changed, Receipt, When, WriteError};
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -33,6 +33,14 @@ pub(super) fn refused(etag: Option<String>) -> CommandError {
         None => refused("the key does not exist; nothing was changed"),
         Some(etag) => refused("the key has a different value; nothing was changed")
             .hint(format!("its current ETag is {etag}; read the key again before you retry")),
+    }
+}
+
+/// The error of a write that the client has already retried.
+pub(super) fn failed(error: WriteError) -> CommandError {
+    match error {
+        WriteError::NotApplied(error) | WriteError::Unknown(error) => error.into(),
+        other => CommandError::failed(other.to_string()),
     }
 }
 

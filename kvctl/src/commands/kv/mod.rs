@@ -11,6 +11,7 @@ pub mod delete;
 pub mod export;
 pub mod get;
 pub mod import;
+pub mod increment;
 pub mod key;
 pub mod list;
 pub mod put;
@@ -40,6 +41,9 @@ pub enum Command {
   kvctl kv put greeting hello
   kvctl kv put locks/report worker-1 --create --ttl 30s")]
     Put(put::Put),
+    /// Add to a counter atomically and print the sum; a missing key counts as 0
+    #[command(after_help = "Examples:\n  kvctl kv increment visits\n  kvctl kv increment stock --by -3")]
+    Increment(increment::Increment),
     /// Set a new TTL on a value without sending the value again (exit 1: not found)
     #[command(after_help = "Example:\n  kvctl kv renew locks/report --ttl 30s")]
     Renew(renew::Renew),
@@ -121,6 +125,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
     match command {
         Command::Get(get) => get::run(session, get).await,
         Command::Put(put) => put::run(session, put).await,
+        Command::Increment(increment) => increment::run(session, increment).await,
         Command::Delete(delete) => delete::run(session, delete).await,
         Command::List(list) => list::run(session, list).await,
         Command::Count(count) => count::run(session, count).await,

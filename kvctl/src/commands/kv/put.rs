@@ -38,6 +38,9 @@ pub struct Put {
     /// Expire the value after this time [default: never]
     #[arg(long, value_name = "DURATION", value_parser = super::ttl)]
     pub ttl: Option<Duration>,
+    /// Keep the current expiry time; --ttl then applies only to a new key
+    #[arg(long)]
+    pub keep_ttl: bool,
     /// Content-Type to return when the value is read
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
@@ -101,6 +104,10 @@ pub(super) async fn run(session: &Session, put: &Put) -> Result<Exit, CommandErr
     let options = PutOptions { options: put.carried.options(), content_type: put.content_type.clone(), ttl: put.ttl };
     let client = put.carried.client(session)?;
     let receipt = match condition::when(put.create, put.if_match.as_deref()) {
+        when if put.keep_ttl => {
+            let changed = client.put_keeping_ttl(&key, value, &options, when.as_ref()).await;
+            condition::receipt(changed.map_err(condition::failed)?)?
+        }
         None => client.put(&key, value, &options).await?,
         Some(when) => condition::receipt(client.put_if(&key, value, &options, &when, None).await?)?,
     };

@@ -129,3 +129,17 @@ fn lists_are_in_order_and_bounded_by_what_was_asked() {
     assert!(items.to_string().contains("dmFsdWU="), "the value in base64: {items}");
     assert!(local.exits(2, "kv list --values").contains("-o jsonl"));
 }
+
+#[test]
+fn increments_and_puts_can_keep_the_expiry_time() {
+    let local = Local::started();
+    let expiry = || local.json(0, "kv list n")[0]["expires_at"].clone();
+    assert_eq!(local.succeeds("kv increment n --ttl 1h"), "1\n");
+    let first = expiry();
+    assert_eq!(local.json(0, "kv increment n --by -3 --ttl 2h")["value"], -2);
+    local.succeeds("kv put n text --keep-ttl");
+    assert!(first.is_string() && expiry() == first);
+    local.exits(1, "kv increment n");
+    local.exits(13, "kv put n 5 --keep-ttl --create");
+    assert_eq!(local.succeeds("kv get n"), "text");
+}

@@ -61,6 +61,7 @@ async fn updates_locks_and_mirrors_survive_a_killed_node() {
         let client = client.preferring(number);
         for round in 0..5 {
             client.update(b"m/n", |old| Some([old.unwrap_or_default(), b"x"].concat())).await.expect("updated");
+            client.increment(b"count", 2, None, Options::default()).await.expect("incremented");
             let lock = client.campaign(b"leader", &[b'0' + round], TTL).await.expect("elected");
             tokens.borrow_mut().push(lock.fencing_token().to_owned());
             if (number, round) == (0, 1) {
@@ -74,6 +75,7 @@ async fn updates_locks_and_mirrors_survive_a_killed_node() {
     join_all((0..4).map(contend)).await;
     assert!(tokens.borrow().len() == 20 && tokens.borrow().is_sorted_by(|a, b| a < b), "{tokens:?}");
     assert_eq!(client.get(b"m/n", Options::default()).await.expect("read").map(|found| found.value.len()), Some(20));
+    assert_eq!(local.succeeds("kv get count"), "40");
     while mirror.values().get(b"m/n".as_slice()).is_none_or(|value| value.len() < 20) {
         clock::until(clock::monotonic_now() + TTL, mirror.changed()).await.expect("in time").expect("a change");
     }

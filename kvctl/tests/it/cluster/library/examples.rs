@@ -11,6 +11,8 @@ pub(super) async fn all() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(greeting.map(|found| found.value), Some("hello".into()));
 
     client.update(b"tags", |old| Some([old.unwrap_or_default(), b"new,"].concat())).await?;
+    let visits = client.increment(b"visits", 1, None, Options::default()).await?;
+    assert_eq!(visits, 1);
 
     let mut scan = client.scan(b"config/");
     while let Some((key, value)) = scan.next_entry().await? {

@@ -1,0 +1,41 @@
+//! `kvctl kv increment`: adds to a counter atomically and prints the sum.
+//!
+//! The client retries with an idempotency key, so a lost response never counts twice.
+
+use std::time::Duration;
+
+use kvnode::api::key_text;
+
+use super::key::KeyArgument;
+use super::{Carried, condition};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// Add to a counter.
+#[derive(Debug, clap::Args)]
+pub struct Increment {
+    /// The key.
+    #[command(flatten)]
+    pub key: KeyArgument,
+    /// The amount to add; may be negative
+    #[arg(long, value_name = "N", default_value_t = 1, allow_negative_numbers = true)]
+    pub by: i64,
+    /// Expire the counter after this time, if this creates it [default: never]
+    #[arg(long, value_name = "DURATION", value_parser = super::ttl)]
+    pub ttl: Option<Duration>,
+    /// Consistency and timeout.
+    #[command(flatten)]
+    pub carried: Carried,
+}
+
+pub(super) async fn run(session: &Session, asked: &Increment) -> Result<Exit, CommandError> {
+    let (key, client) = (asked.key.bytes()?, asked.carried.client(session)?);
+    let sum = client.increment(&key, asked.by, asked.ttl, asked.carried.options()).await.map_err(condition::failed)?;
+    if session.machine() {
+        session.ui.json(&serde_json::json!({ "key": key_text::encode(&key), "value": sum }))?;
+    } else {
+        session.ui.line(sum.to_string())?;
+    }
+    Ok(Exit::Ok)
+}
