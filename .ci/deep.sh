@@ -20,6 +20,7 @@
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
 #   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers
+#   locks       a lock and an election under kills, pauses and a wrong clock 6 kvnode/client/python, kvnode/src/node/coordinator
 #   health      each health condition on real nodes, ended by its advice (root) 4  kvnode/api/src/health, kvnode/src/node/status
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/src/ui, kvctl/src/cluster/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
@@ -111,6 +112,10 @@ run() {
         listed whole-aws machine cargo test --workspace --locked --test machine -- --show-output --test-threads=6
         ;;
     clients) listed clients it cargo test --workspace --locked --test it -- --test-threads=1 ;;
+    locks)
+        cargo test --workspace --locked --test it --no-run
+        KVSTORE_DEEP=1 sh .ci/python.sh -s -k contention
+        ;;
     health) listed health it cargo test --workspace --locked --test it -- ;;
     page) listed page it cargo test --workspace --locked --test it -- ;;
     fuzz) sh .ci/fuzz.sh ;;
@@ -129,7 +134,7 @@ run() {
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients health page fuzz dist arm
+[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm
 # Said now, and not when the part's turn has come after hours.
 missing=
 for part; do
@@ -139,6 +144,7 @@ for part; do
     fuzz) needed="c++ prlimit basenc" ;;
     health) needed="faketime mount" ;;
     hosts) needed="nft debootstrap" ;;
+    locks) needed=faketime ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
     whole-aws) needed="terraform haproxy nft" ;;

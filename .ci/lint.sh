@@ -32,4 +32,10 @@ if [ "$(cat "$tools/made-from" 2>/dev/null || true)" != "$wanted" ]; then
 fi
 files '*.py' | xargs "$tools/bin/ruff" check --no-cache
 files '*.py' | xargs "$tools/bin/ruff" format --no-cache --check
-files '*.py' | xargs "$tools/bin/mypy" --config-file .ci/mypy.ini --python-executable "$python"
+client=kvnode/client/python
+files '*.py' | grep -v "^$client/" | xargs "$tools/bin/mypy" --config-file .ci/mypy.ini --python-executable "$python"
+# The client has dependencies of its own, and none of the exceptions in mypy.ini.
+python=$(sh .ci/python.sh --interpreter)
+[ -n "$python" ] || exit 0
+"$tools/bin/mypy" --config-file= --strict --cache-dir "$tools/cache-client" --python-executable "$python" \
+    "$client/src" "$client/tests"

@@ -64,6 +64,8 @@ beside checks checks
 step "real processes"
 # Two at a time: each test starts a cluster of its own, and this may be a two-core machine.
 sh .ci/deep.sh --without it cargo test --workspace --locked --test it -- --test-threads=2
+step "the Python client, the tutorial and the recipes"
+sh .ci/python.sh
 step "the largest models, terraform/, and lints without the AWS SDK, which is what \`make up\` builds"
 finish checks
 # Beside the emulated AWS, because they wait more than they work; one after another, because machines have their limits

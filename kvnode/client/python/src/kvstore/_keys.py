@@ -1,0 +1,121 @@
+"""The requests for single keys, and the values that their responses describe."""
+
+import base64
+import math
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+from urllib.parse import quote, unquote
+
+from ._calls import Call, Reply, parsing, raw
+from ._errors import OutcomeUnknown
+
+
+@dataclass(frozen=True)
+class Written:
+    """The result of a write. `etag` is for `if_match`; `version` increases with every write, compared as a string."""
+
+    etag: str
+    version: str
+    expires_at: datetime | None
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key with its value. Bytes of the key that are not UTF-8 are surrogate escapes, as in file names."""
+
+    key: str
+    value: bytes = field(repr=False)
+    etag: str
+    version: str
+    expires_at: datetime | None
+    content_type: str | None
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+
+def on_key(method: str, key: str | bytes, if_match: str | None = None, **query: str | None) -> Call:
+    headers = {} if if_match is None else {"If-Match": if_match}
+    if {b".", b".."} & set(raw(key).split(b"/")):
+        # URL libraries and load balancers would normalise such a path.
+        return Call(method, "/v1/kv/", {"key": key, **query}, headers)
+    return Call(method, "/v1/kv/" + quote(raw(key)), query, headers)
+
+
+def put(
+    key: str | bytes,
+    value: str | bytes,
+    ttl: float | None = None,
+    keep_ttl: bool = False,
+    create: bool = False,
+    if_match: str | None = None,
+    content_type: str | None = None,
+) -> Call:
+    call = on_key("PUT", key, if_match, ttl=_duration(ttl), keep_ttl="true" if keep_ttl else None)
+    call.body = raw(value)
+    if create:
+        call.headers["If-None-Match"] = "*"
+    if content_type:
+        call.headers["Content-Type"] = content_type
+    # Nodes accept no idempotency key on a plain write.
+    return call.idempotent() if create or keep_ttl or if_match is not None else call
+
+
+def delete(key: str | bytes, if_match: str | None) -> Call:
+    call = on_key("DELETE", key, if_match)
+    return call if if_match is None else call.idempotent()
+
+
+def increment(key: str | bytes, by: int, ttl: float | None) -> Call:
+    return on_key("POST", key, op="increment", by=f"{by:d}", ttl=_duration(ttl))
+
+
+def renew(key: str | bytes, ttl: float, if_match: str | None) -> Call:
+    return on_key("POST", key, if_match, op="renew", ttl=_duration(ttl)).idempotent()
+
+
+def written(reply: Reply) -> Written:
+    with parsing(OutcomeUnknown):
+        return Written(*_metadata(reply))
+
+
+def entry_of_reply(key: str | bytes, reply: Reply) -> Entry:
+    with parsing():
+        name = raw(key).decode("utf-8", "surrogateescape")
+        return Entry(name, reply.body, *_metadata(reply), reply.headers.get("Content-Type"))
+
+
+def entry_of_item(item: dict[str, Any]) -> Entry:
+    etag, value = item["etag"], base64.b64decode(item["value"])
+    version, expires_at = item.get("version") or _version(etag), _time(item.get("expires_at"))
+    return Entry(key_of(item["key"]), value, etag, version, expires_at, item.get("content_type"))
+
+
+def key_of(encoded: str) -> str:
+    return unquote(encoded, errors="surrogateescape")
+
+
+def _metadata(reply: Reply) -> tuple[str, str, datetime | None]:
+    etag = reply.headers["ETag"]
+    return etag, reply.headers.get("Kv-Version") or _version(etag), _time(reply.headers.get("Kv-Expires"))
+
+
+def _version(etag: str) -> str:
+    """Nodes of release 0.2.0 send no version. It is the parts of the ETag at fixed widths."""
+    time, writer, ballot, step = [*(int(part, 16) for part in etag.removeprefix("W/").strip('"').split("-")), 0][:4]
+    return f"{time:016x}{writer:016x}{ballot:08x}{step:02x}"
+
+
+def _time(text: str | None) -> datetime | None:
+    return datetime.fromisoformat(text) if text else None
+
+
+def _duration(seconds: float | None) -> str | None:
+    if seconds is None:
+        return None
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"ttl must be a positive number of seconds, not {seconds}")
+    return f"{math.ceil(seconds * 1000)}ms"
