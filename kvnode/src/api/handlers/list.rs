@@ -228,7 +228,7 @@ mod tests {
             let items = vec![(Key::parse(b"\xff".to_vec()).expect("a key"), record)];
             let (items, _) = page(items, reported);
             let start = r#"{"key":"%FF","etag":"\"1-a-0\"""#;
-            let end = r#","expires_at":"2023-11-14T22:13:20.000042Z"}"#;
+            let end = r#","expires_at":"2023-11-14T22:13:20.000042Z","version":"0000000000000001000000000000000a0000000000"}"#;
             let text = serde_json::to_string(&items[0]).expect("JSON");
             assert_eq!(text, format!("{start}{expected}{end}"));
         }

@@ -9,7 +9,7 @@ async fn keys_are_grouped_and_counted() {
         ask(&api, &format!("PUT /v1/kv/{key}"), &[], "v").await;
     }
     let get = async |query: &str| ask(&api, &format!("GET /v1/kv?{query}"), &[], "").await.text();
-    let item = r#"{"key":"a/c","text":"a/c","etag":"\"3-a-0\"","value":"dg=="}"#;
+    let item = r#"{"key":"a/c","text":"a/c","etag":"\"3-a-0\"","value":"dg==","version":"0000000000000003000000000000000a0000000000"}"#;
     let prefixes = r#"[{"prefix":"a/b/","text":"a/b/"},{"prefix":"a/%FF/"}]"#;
     assert_eq!(get("delimiter=/&prefix=a/&values").await, format!(r#"{{"items":[{item}],"prefixes":{prefixes}}}"#));
     assert_eq!(
