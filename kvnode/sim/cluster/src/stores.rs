@@ -4,6 +4,7 @@
 //! client ever reads the key from the wrong replicas. A store that is lost or corrupted keeps its entry unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -117,7 +118,11 @@ impl Stores {
     pub(crate) fn on_durable(&mut self, sim: &Rc<Sim>, at: StoreId, changes: &Changes) {
         let (mut removed, mut has_new_quorums) = (Vec::new(), false);
         for (row, value) in changes {
-            let moment = match rows::decode(row, value.as_ref()) {
+            // This runs inside the daemon's sync, which would take a panic for a failure of its engine.
+            let Ok(decoded) = catch_unwind(AssertUnwindSafe(|| rows::decode(row, value.as_ref(), changes))) else {
+                return sim.fail(Rule::NoCrash, format!("the row {row:?} cannot be decoded"));
+            };
+            let moment = match decoded {
                 Row::Record(key, Some(record)) => Some(self.on_record(sim, at, &key, &record)),
                 Row::Record(key, None) => {
                     self.on_removed(sim, at, &key);

@@ -16,8 +16,6 @@ use crate::run::{Rule, Sim, sleep_millis};
 const COUNTER: &str = "u/counter";
 const LEASE: &str = "u/lease";
 const ATTEMPTS: usize = 4;
-/// Later updates use the session. The checks of the stores cannot decode a history that needs more than one row.
-const LAST_UNIQUE_KEY: u64 = 8;
 
 /// What these clients have seen.
 #[derive(Default)]
@@ -80,9 +78,7 @@ impl Client<'_> {
     async fn update(&mut self, key: &str, request: Request) -> Option<Response> {
         let request = match self.random.random_range(0..4) {
             0 => return self.send(&request, 1).await,
-            1 if self.sequence <= LAST_UNIQUE_KEY => {
-                request.header("kv-operation", &format!("{}-{}", self.name, self.sequence))
-            }
+            1 => request.header("kv-operation", &format!("{}-{}", self.name, self.sequence)),
             _ => request.header("kv-operation", &self.name).header("kv-sequence", &self.sequence.to_string()),
         };
         let response = self.send(&request, ATTEMPTS).await?;

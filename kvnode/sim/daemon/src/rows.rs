@@ -1,7 +1,6 @@
 //! Decodes the rows of a simulated disk with the daemon's own decoders, so that checks can see what is really stored.
 //!
-//! The decoders are private to `storage`, so their files are compiled once more here. Values that are stored in chunks
-//! are not decoded: no run writes a document or a value of that size.
+//! The decoders are private to `storage`, so their files are compiled once more here.
 
 #[path = "../../../src/storage/keyspace.rs"]
 mod keyspace;
@@ -26,13 +25,28 @@ pub enum Row {
     Other,
 }
 
-/// Panics if the row is corrupt, which the daemon never writes.
-pub fn decode(row: &Bytes, stored: Option<&Bytes>) -> Row {
+/// The format, a reserved byte and the checksum.
+const CHUNK_HEADER_BYTES: usize = 6;
+
+/// Joins the chunks of a long value, which are written in the same batch as its head.
+fn chunks(row: &[u8], head: &record::Head, batch: &[(Bytes, Option<Bytes>)]) -> Bytes {
+    let (mut value, mut index) = (Vec::new(), 0);
+    while value.len() < head.chunked_bytes {
+        let wanted = keyspace::chunk_row(row, head.version.stamp, index);
+        let chunk = batch.iter().find_map(|(row, stored)| stored.as_ref().filter(|_| *row == wanted));
+        value.extend_from_slice(&chunk.expect("a chunk beside its head")[CHUNK_HEADER_BYTES..]);
+        index += 1;
+    }
+    value.into()
+}
+
+/// Decodes one row of a batch. Panics if the row is corrupt, which the daemon never writes.
+pub fn decode(row: &Bytes, stored: Option<&Bytes>, batch: &[(Bytes, Option<Bytes>)]) -> Row {
     let record = || {
         let stored = stored?;
         let head = record::decode(row, stored).expect("an intact head");
-        assert_eq!(head.chunked_bytes, 0, "{row:?} is stored in chunks");
-        Some(head.into_record(stored, Bytes::new()).expect("an intact record"))
+        let chunks = chunks(row, &head, batch);
+        Some(head.into_record(stored, chunks).expect("an intact record"))
     };
     let bytes = || match record()?.content {
         Content::Value(value) => Some(value.bytes),
