@@ -120,7 +120,7 @@ resource "aws_lb_listener_rule" "main" {
 
   condition {
     path_pattern {
-      values = ["/v1/batch", "/v1/kv", "/v1/kv/*"]
+      values = ["/v1/batch", "/v1/kv*", "/v1/terraform/*"]
     }
   }
 

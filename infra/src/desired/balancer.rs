@@ -11,8 +11,8 @@ use crate::resource::{
     ALIAS_TAG, Certificate, Key, Kind, Listener, ListenerRule, LoadBalancer, Reference, Spec, TargetGroup,
 };
 
-/// What clients may ask for.
-const PATHS: [&str; 3] = ["/v1/batch", "/v1/kv", "/v1/kv/*"];
+/// What clients may ask for. AWS documents at most three patterns in one condition.
+const PATHS: [&str; 3] = ["/v1/batch", "/v1/kv*", "/v1/terraform/*"];
 /// Seconds after which a silent connection is closed: a request takes 30 s at most.
 const IDLE_TIMEOUT_SECONDS: u32 = 60;
 /// Seconds between health checks. Two in a row decide either way: a node is out within 20 s.

@@ -205,7 +205,7 @@ fn the_reference_network_has_these_services_and_instances() {
     certificate/lb | ~-cert-lb | domain=*.us-east-1.elb.amazonaws.com; ends soon=no
     load-balancer/main | ~-alb | internet facing=yes; subnets=subnet/public-us-east-1a, subnet/public-us-east-1b, subnet/…; groups=security-group/lb; drop invalid headers=yes; idle timeout=60; alias=none
     listener/main/8080 | ~-listener-main-8080 | load balancer=load-balancer/main; port=8080; protocol=HTTPS; tls policy=ELBSecurityPolicy-TLS13-1-2-2021-06; certificate=certificate/lb; default status=404
-    listener-rule/main/8080/1 | ~-rule-main-8080-1 | listener=listener/main/8080; priority=1; paths=/v1/batch, /v1/kv, /v1/kv/*; target group=target-group/nodes
+    listener-rule/main/8080/1 | ~-rule-main-8080-1 | listener=listener/main/8080; priority=1; paths=/v1/batch, /v1/kv*, /v1/terraform/*; target group=target-group/nodes
     ");
     insta::assert_snapshot!(summary(&[Volume, VolumeAttachment, TargetRegistration]), @r"
     volume/a1 | ~-vol-a1 | zone=us-east-1a; size in GiB=100; type=gp3; encrypted=yes; key=unknown

@@ -47,7 +47,7 @@ run "only_the_key_value_paths_are_handed_on" {
   assert {
     condition = alltrue([
       for rule in aws_lb_listener_rule.main :
-      one(rule.condition).path_pattern[0].values == toset(["/v1/batch", "/v1/kv", "/v1/kv/*"]) && rule.priority == 1 && rule.tags["kvstore:role"] == "main/8080/1"
+      one(rule.condition).path_pattern[0].values == toset(["/v1/batch", "/v1/kv*", "/v1/terraform/*"]) && rule.priority == 1 && rule.tags["kvstore:role"] == "main/8080/1"
     ])
     error_message = "the admin paths are not among them"
   }

@@ -168,7 +168,7 @@ pub(super) const LOAD_BALANCER: &[Check] = &[
         rationale: "An extra path exposes the nodes' admin API and metrics to the internet. A missing path or a rule \
             without a target makes client requests fail.",
         fix: "kvctl verify load-balancer --fix rewrites the rule and the target group.",
-        example: "listener rule kvstore-dev-rule-main-8080-1: paths is /*, desired /v1/batch, /v1/kv, /v1/kv/*",
+        example: "listener rule kvstore-dev-rule-main-8080-1: paths is /*, desired /v1/batch, /v1/kv*, /v1/terraform/*",
         kinds: &[Kind::Vpc, Kind::LoadBalancer, Kind::Listener, Kind::TargetGroup, Kind::ListenerRule],
         ..BALANCER
     },
