@@ -48,21 +48,6 @@ enum Reported {
     Lost,
 }
 
-/// Carries a change out. Notes in it if an attempt got no answer.
-pub(super) async fn change(
-    coordinator: &Arc<Coordinator>,
-    key: &Key,
-    change: &mut Change,
-    options: Options,
-) -> Result<Changed, Failed> {
-    let mut work = Work::Change(change.clone());
-    let result = route_to_queue(coordinator, key, &mut work, options).await;
-    if let Work::Change(attempted) = work {
-        *change = attempted;
-    }
-    result.map(changed)
-}
-
 /// The result of a change in the API's terms.
 pub(super) fn changed(Updated { verdict, wrote }: Updated) -> Changed {
     if verdict.ending.is_applied() {

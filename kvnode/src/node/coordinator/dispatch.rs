@@ -16,11 +16,10 @@ use protocol::register::Refusal;
 use super::flight::Target;
 use super::route::Route;
 use super::state::Coordinator;
-use super::{conditional, expired, forward, listing, request, write};
+use super::{conditional, expired, forward, listing, request, updates, write};
 use crate::node::operation::{Changed, ConditionalWrite, Failed, Got, ListQuery, Listed, Options, PutValue, Wrote};
 use crate::peer::{FailureKind, ForwardReply, Operation, OperationFailure, PeerReply, Responder};
 use crate::runtime::clock;
-use crate::runtime::safeguard::Safeguard;
 
 /// How long an operation that found too few replicas is retried: longer than a reconnect after a restart, and short
 /// compared with any deadline.
@@ -91,29 +90,7 @@ pub(in crate::node) async fn write_if(
     write: ConditionalWrite,
     options: Options,
 ) -> Result<Changed, Failed> {
-    let is_named = write.id.is_some() && Safeguard::UnknownRetries.is_on();
-    attempt_write_if(coordinator, key, write, options).await.map_err(|mut failed| {
-        // With a replica of release 0.1.0 no earlier attempt can have started either.
-        failed.failure.may_be_applied |= is_named && failed.failure.kind != FailureKind::OldReplica;
-        failed
-    })
-}
-
-async fn attempt_write_if(
-    coordinator: &Arc<Coordinator>,
-    key: Key,
-    write: ConditionalWrite,
-    options: Options,
-) -> Result<Changed, Failed> {
-    let mut change = conditional::change_of(coordinator, write)?;
-    let began = clock::monotonic_now();
-    loop {
-        let result = conditional::change(coordinator, &key, &mut change, options).await;
-        if !worth_repeating(coordinator, &result, began, options) {
-            return result;
-        }
-        Box::pin(clock::sleep(PAUSE)).await;
-    }
+    Ok(updates::write_if_until(coordinator, key, write, options).await?.0)
 }
 
 /// One attempt to read a key's record, which may be a tombstone or expired.

@@ -8,6 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use protocol::id::NodeId;
 use protocol::key::Key;
+use protocol::record::Content;
 use protocol::register::Refusal;
 use protocol::register::update::Update;
 
@@ -39,9 +40,14 @@ pub(in crate::node) async fn write_if_until(
     options: Options,
 ) -> Result<(Changed, Option<u64>), Failed> {
     let is_named = write.id.is_some();
-    let work = conditional::change_of(coordinator, write).map(Work::Change);
-    let updated = carry_out(coordinator, &key, work, is_named, options).await?;
-    let expires_at = updated.verdict.expires_at;
+    let change = conditional::change_of(coordinator, write);
+    // All attempts of an unnamed write carry this content, whichever replica finishes it.
+    let intended = match change.as_ref().map(|change| &change.content) {
+        Ok(Content::Value(value)) if !is_named => value.expires_at,
+        _ => None,
+    };
+    let updated = carry_out(coordinator, &key, change.map(Work::Change), is_named, options).await?;
+    let expires_at = updated.verdict.expires_at.or(intended);
     Ok((conditional::changed(updated), expires_at))
 }
 
