@@ -348,8 +348,8 @@ mod tests {
                                              text, percent, base64]
               --file <FILE>                  Read the value from this file
               --ttl <DURATION>               Expire the value after this time [default: never]
-              --keep-ttl                     Keep the current expiry time; --ttl then applies only to a
-                                             new key
+              --keep-ttl                     Keep the current expiry time; --ttl then applies only to a new
+                                             key
               --content-type <TYPE>          Content-Type to return when the value is read
               --create                       Write only if the key does not exist
               --if-match <ETAG>              Write only if the current value has this ETag; `*` matches any
