@@ -107,7 +107,7 @@ impl NodeService for Node {
     }
 
     async fn write_if(&self, key: Key, write: ConditionalWrite, options: Options) -> Result<Changed, Failed> {
-        dispatch::write_if(&self.groups.coordinator, key, write, options).await
+        Ok(self.write_if_until(key, write, options).await?.0)
     }
 
     async fn put_until(&self, key: Key, value: PutValue, options: Options) -> Result<(Wrote, Option<u64>), Failed> {

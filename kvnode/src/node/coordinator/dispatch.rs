@@ -16,8 +16,8 @@ use protocol::register::Refusal;
 use super::flight::Target;
 use super::route::Route;
 use super::state::Coordinator;
-use super::{conditional, expired, forward, listing, request, updates, write};
-use crate::node::operation::{Changed, ConditionalWrite, Failed, Got, ListQuery, Listed, Options, PutValue, Wrote};
+use super::{conditional, expired, forward, listing, request, write};
+use crate::node::operation::{Failed, Got, ListQuery, Listed, Options, PutValue, Wrote};
 use crate::peer::{FailureKind, ForwardReply, Operation, OperationFailure, PeerReply, Responder};
 use crate::runtime::clock;
 
@@ -78,19 +78,6 @@ pub(super) async fn put_intent(
         }
         Box::pin(clock::sleep(PAUSE)).await;
     }
-}
-
-/// Writes or deletes a key if a condition holds.
-///
-/// A named write may be a retry, and its first attempt may still take effect. Only a vote can rule that out, and its
-/// result is `NotMet`. So every failure of a named write has an unknown outcome.
-pub(in crate::node) async fn write_if(
-    coordinator: &Arc<Coordinator>,
-    key: Key,
-    write: ConditionalWrite,
-    options: Options,
-) -> Result<Changed, Failed> {
-    Ok(updates::write_if_until(coordinator, key, write, options).await?.0)
 }
 
 /// One attempt to read a key's record, which may be a tombstone or expired.
@@ -225,20 +212,6 @@ mod tests {
             let options = Options { consistency: Consistency::Quorum, deadline: now + left };
             coordinator.was_refused(refusal);
             assert_eq!(worth_repeating::<()>(&coordinator, &Err(failed), now - PATIENCE, options), is_repeated);
-        }
-    }
-
-    #[tokio::test]
-    async fn named_write_is_never_reported_as_not_applied() {
-        use crate::node::operation::{Condition, OperationId};
-        let (node, [first, _]) = (start_alone().await, rings());
-        adoption::adopt(&node.ring, first).await.expect("adopted");
-        for id in [None, Some(OperationId(1))] {
-            let deadline = clock::monotonic_now() + Duration::from_secs(60);
-            let write = ConditionalWrite { condition: Condition::Absent, id, value: None };
-            let options = Options { consistency: Consistency::Quorum, deadline };
-            let result = write_if(&node.coordinator, Key::parse("k").expect("a key"), write, options).await;
-            assert_eq!(result.err().map(|failed| failed.failure.may_be_applied), Some(id.is_some()));
         }
     }
 

@@ -63,7 +63,10 @@ pub(in crate::node) async fn update(
     carry_out(coordinator, &key, work, name.is_some(), options).await
 }
 
-/// Retries briefly if nothing was done. Named work may itself be a retry, so none of its failures is "not applied".
+/// Retries briefly if nothing was done.
+///
+/// Named work may itself be a retry whose first attempt can still take effect. Only a vote can rule that out, so every
+/// failure of named work has an unknown outcome.
 async fn carry_out(
     coordinator: &Arc<Coordinator>,
     key: &Key,
@@ -134,4 +137,29 @@ async fn accept(coordinator: &Arc<Coordinator>, run: Run, deadline: Instant) -> 
 /// An empty reply leaves the outcome open, whereas a refusal would mean that nothing was done.
 fn reply(message: &Message) -> PeerReply {
     PeerReply::Update(message.encode().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use protocol::quorum::Consistency;
+
+    use super::*;
+    use crate::node::operation::{Condition, OperationId};
+    use crate::node::ring::adoption;
+    use crate::node::tests::{rings, start_alone};
+
+    #[tokio::test]
+    async fn named_write_is_never_reported_as_not_applied() {
+        let (node, [first, _]) = (start_alone().await, rings());
+        adoption::adopt(&node.ring, first).await.expect("adopted");
+        for id in [None, Some(OperationId(1))] {
+            let deadline = clock::monotonic_now() + Duration::from_secs(60);
+            let write = ConditionalWrite { condition: Condition::Absent, id, value: None };
+            let options = Options { consistency: Consistency::Quorum, deadline };
+            let result = write_if_until(&node.coordinator, Key::parse("k").expect("a key"), write, options).await;
+            assert_eq!(result.err().map(|failed| failed.failure.may_be_applied), Some(id.is_some()));
+        }
+    }
 }
