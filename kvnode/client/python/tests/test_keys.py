@@ -139,10 +139,11 @@ def test_a_later_refusal_does_not_hide_an_unknown_outcome(connect: Connect, prox
 
 def test_calls_fail_over(connect: Connect, cluster: Cluster, key: str) -> None:
     endpoints = cluster.endpoints[::-1]
-    kv = connect(endpoints, timeout=3)
-    assert kv.increment(key) == 1
+    # If the paused node queues a key's updates, the other nodes wait until they suspect it. Some of these keys are so.
+    kv, keys = connect(endpoints, timeout=15), [f"{key}/{number}" for number in range(12)]
+    assert [kv.increment(each) for each in keys] == [1] * 12
     cluster.pause(2)
-    assert kv.increment(key) == 2
+    assert [kv.increment(each) for each in keys] == [2] * 12
     cluster.kill(2)
     connect(endpoints).put(key, "3")
     with pytest.raises(kvstore.Unavailable, match=endpoints[0]):
