@@ -198,6 +198,7 @@ pub(crate) fn fast() -> Value {
         "instance_pending": 0.05,
         "instance_shutting_down": 0.05,
         "volume_moving": 0.01,
+        "endpoint_moving": 0.05,
         "target_initial": 0.05,
         "target_draining": 0.05,
         "address_held": 0.05,

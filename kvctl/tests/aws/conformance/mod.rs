@@ -2,14 +2,17 @@
 //!
 //! The tests speak to the emulator directly; kvctl has no part in them.
 
+mod addresses;
 mod authorization;
 mod balancers;
+mod endpoints;
 mod groups;
 mod instances;
 mod models;
 mod network;
 mod parameters;
 mod requests;
+mod sharing;
 
 use std::time::Duration;
 

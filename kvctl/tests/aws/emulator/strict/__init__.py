@@ -3,7 +3,7 @@
 import json
 
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
-from . import launches
+from . import addresses, endpoints, launches, sharing
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -19,7 +19,7 @@ def install() -> None:
     from moto.ssm.responses import SimpleSystemManagerResponse
     from moto.sts.responses import TokenResponse
 
-    for module in (answers, lean, network, groups, machines, balancers, identities, requests, sessions, launches):
+    for module in (answers, lean, network, groups, machines, balancers, identities, requests, sessions, launches, sharing, addresses, endpoints):
         module.install()
     for service, response in (
         ("acm", AWSCertificateManagerResponse),

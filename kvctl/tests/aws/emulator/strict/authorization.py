@@ -20,6 +20,7 @@ from werkzeug.datastructures import EnvironHeaders
 from werkzeug.wsgi import get_input_stream
 
 from .core import JSON_SERVICES, STATE, Refusal
+from .endpoints import reaches
 from .permissions import Request, needed
 from .policies import Context, Statement, allows, listed
 
@@ -38,6 +39,7 @@ def enforce(application: WSGIApplication) -> WSGIApplication:
             return application(environ, start_response)
         request = _read(environ, *scope.groups())
         with STATE.lock:
+            STATE.run_due()
             denied = _denied(request)
             STATE.denied.extend(denied)
         if not denied:
@@ -60,6 +62,9 @@ def _read(environ: WSGIEnvironment, access_key: str, region: str, service: str) 
 
 
 def _denied(request: Request) -> list[str]:
+    instances = ec2_backends[ACCOUNT][request.region].all_instances()
+    if any(one.id == request.access_key and not reaches(one, request.service) for one in instances):
+        return [f"{request.service}, to which the instance has no route"]
     statements, caller = _instance(request) if INSTANCE.fullmatch(request.access_key) else _user(request)
     caller = {"aws:RequestedRegion": [request.region], **caller}
     try:

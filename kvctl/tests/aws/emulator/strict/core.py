@@ -30,6 +30,7 @@ DEFAULTS = {
     "instance_pending": 0.2,
     "instance_shutting_down": 0.2,
     "volume_moving": 0.05,
+    "endpoint_moving": 0.3,
     "target_initial": 0.2,
     "target_draining": 0.2,
     # Times that things go on after they should have ended.
@@ -56,6 +57,8 @@ DEFAULTS = {
     # The account's default EBS key, and the reason for which EC2 terminates every new instance (none if empty).
     "default_ebs_key": "alias/aws/ebs",
     "launch_failure": "",
+    # Whether all images are past their deprecation date; see `launches`.
+    "images_deprecated": True,
     # IAM policy documents by access key; see `authorization`.
     "policies": {},
     # What the targets' health is after `target_initial`.
@@ -64,6 +67,10 @@ DEFAULTS = {
     "instances_boot": True,
     # The console output of instances that do not count as booted.
     "console": "",
+    # The id of a VPC that another account owns; see `sharing`.
+    "shared_vpc": "",
+    # Whether an instance reaches only the services that a NAT gateway or an endpoint leads to; see `endpoints`.
+    "routes_apply": False,
 }
 
 

@@ -1,12 +1,13 @@
-"""What can go wrong around a launch: a deprecated image, the account's default EBS key, a termination by EC2."""
+"""What can go wrong around a launch: an old or unfit image, the account's default EBS key, a termination by EC2."""
 
 from typing import Any
 
 from moto.core.responses import ActionResult
+from moto.ec2.models.instance_types import INSTANCE_TYPES
 from moto.ec2.models.instances import StateReason
 from moto.ec2.responses import EC2Response
 
-from .core import STATE, Call, after, result_of
+from .core import STATE, Call, after, guard, result_of
 
 
 def install() -> None:
@@ -21,9 +22,18 @@ def install() -> None:
 @after("ec2", "DescribeImages")
 def every_image_is_deprecated(call: Call, _result: ActionResult) -> ActionResult | None:
     """Amazon Linux images are deprecated after 90 days. A filter then misses them, even a filter on the id."""
+    if not STATE.settings.images_deprecated:
+        return None
     if call.get("ImageIds") or str(call.get("IncludeDeprecated")).lower() == "true":
         return None
     return ActionResult({"Images": []})
+
+
+@guard("ec2", "RunInstances")
+def same_architecture(call: Call) -> None:
+    image, kind = call.ec2.amis.get(call.get("ImageId")), INSTANCE_TYPES.get(call.get("InstanceType"))
+    if image and kind and image.architecture not in kind["ProcessorInfo"]["SupportedArchitectures"]:
+        call.refuse("InvalidParameterValue", f"The instance type does not match the architecture {image.architecture}.")
 
 
 @after("ec2", "RunInstances")
