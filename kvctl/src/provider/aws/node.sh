@@ -231,6 +231,12 @@ take_up() {
     fi
     find_api
     : >"$RUN/curl"
+    if [ -n "$CERTIFICATE" ]; then
+        # curl refuses the old certificate if it has expired or names another address.
+        local deadline=$((SECONDS + 5))
+        systemctl reload kvnode.service
+        while request GET /readyz '' && [ "$STATUS" = 000 ] && ((SECONDS < deadline)); do sleep 0.2; done
+    fi
     request_as_root GET /v1/cluster ''
     retire
     [ "$STATUS" = 200 ] || die "kvnode does not take up what was changed ($STATUS); it goes on with what it had"
