@@ -1,7 +1,7 @@
 #!/bin/sh
 # `make dist`: both programs for machines that have no compiler, in target/dist. For x86-64 and arm64 it makes an archive
 # and a Debian package, and for this machine's architecture a container image. They run wherever glibc is 2.34 or newer:
-# Amazon Linux 2023, Debian 12, Ubuntu 22.04, and later systems. ARCHITECTURES=x86_64 leaves the other architecture out.
+# Amazon Linux 2023, Debian 12, Ubuntu 22.04, and later systems. ARCHITECTURES=$(uname -m) leaves the other one out.
 #
 # `dist.sh PROGRAMS OUT [OTHER_PROGRAMS]` packs the programs of a directory, and optionally those for the other
 # architecture, and compiles nothing. The same programs become the same bytes: times are those of the last commit

@@ -26,6 +26,11 @@ locals {
     ]
   ])
 
+  # The default image follows the instance type: a g after the generation means Graviton.
+  al2023 = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default"
+  arch   = can(regex("^(a1\\.|[a-z]+[0-9]+g)", var.instance_type)) ? "arm64" : "x86_64"
+  image  = contains(["${local.al2023}-x86_64", "${local.al2023}-arm64"], var.image) ? "${local.al2023}-${local.arch}" : var.image
+
   # The cloud makes no load balancer in a single zone.
   load_balancers = toset(length(var.zones) > 1 ? ["main"] : [])
 }
@@ -39,6 +44,11 @@ module "vpc" {
   vpc_cidr = var.vpc_cidr
   zones    = { for name, zone in var.zones : name => { private_cidr = zone.private_cidr, public_cidr = zone.public_cidr } }
   routes   = var.routes
+
+  vpc_id             = var.vpc_id
+  private_subnet_ids = { for name, zone in var.zones : name => zone.private_subnet }
+  public_subnet_ids  = { for name, zone in var.zones : name => zone.public_subnet != null ? zone.public_subnet : zone.private_subnet }
+  internet_gateway   = var.nat != "none" || (var.load_balancer == "public" && length(var.zones) > 1)
 }
 
 module "nat" {
@@ -49,7 +59,8 @@ module "nat" {
   internet_gateway_id = module.vpc.internet_gateway_id
   single_zone         = var.nat == "single" ? local.ordered_zones[0] : null
   zones = {
-    for name in keys(var.zones) : name => {
+    # Not an `if` at the end: `kvctl compare engines` would take its variable for an index of the output before it.
+    for name in(var.vpc_id == null && var.nat != "none" ? keys(var.zones) : []) : name => {
       public_subnet_id       = module.vpc.public_subnet_ids[name]
       private_route_table_id = module.vpc.private_route_table_ids[name]
     }
@@ -67,6 +78,10 @@ module "security_groups" {
   client_port  = var.client_port
   client_cidrs = var.client_cidrs
   rules        = var.rules
+
+  existing_vpc = var.vpc_id != null
+  # "Everybody" would be the whole VPC again, so those clients must use the load balancer.
+  direct_client_cidrs = [for cidr in var.client_cidrs : cidr if var.vpc_id != null && (cidr != "0.0.0.0/0" || length(var.zones) == 1)]
 }
 
 module "nacls" {
@@ -76,12 +91,25 @@ module "nacls" {
   tags               = local.tags
   vpc_id             = module.vpc.vpc_id
   vpc_cidr           = var.vpc_cidr
-  private_subnet_ids = module.vpc.private_subnet_ids
-  public_subnet_ids  = module.vpc.public_subnet_ids
+  enabled            = var.vpc_id == null
+  private_subnet_ids = module.vpc.own_private_subnet_ids
+  public_subnet_ids  = module.vpc.own_public_subnet_ids
   ports              = var.ports
   client_port        = var.client_port
   client_cidrs       = var.client_cidrs
   rules              = var.rules
+}
+
+module "endpoints" {
+  source = "./endpoints"
+
+  name           = local.name
+  tags           = local.tags
+  region         = var.region
+  enabled        = var.nat == "none" && var.vpc_id == null
+  vpc_id         = module.vpc.vpc_id
+  subnet_ids     = module.vpc.own_public_subnet_ids
+  nodes_group_id = module.security_groups.security_group_ids["nodes"]
 }
 
 module "vpc_flow" {
@@ -94,6 +122,8 @@ module "vpc_flow" {
   partition     = local.partition
   vpc_id        = module.vpc.vpc_id
   flow_log_days = var.flow_log_days
+  flow_log_role = var.flow_log_role
+  enabled       = var.vpc_id == null || var.flow_log_role != null
 
   permissions_boundary = var.permissions_boundary
 }
@@ -114,7 +144,8 @@ module "alb" {
   tls_policy        = var.tls_policy
   certificate_arn   = var.certificate_arn
   certificate_files = var.certificate_files
-  ready             = concat(module.vpc.ready, module.security_groups.ready, module.nacls.ready)
+  # After the instances: in an existing VPC it may share their subnets, and could take one of their addresses.
+  ready = concat(module.vpc.ready, module.security_groups.ready, module.nacls.ready, values(module.nodes.instance_ids))
 }
 
 # What it takes of other modules is named outright, without loops and locals: a plan tells nothing of those, and `kvctl
@@ -137,15 +168,17 @@ module "nodes" {
   partitions           = var.partitions
   engine               = var.engine
   instance_type        = var.instance_type
-  image                = var.image
+  image                = local.image
   volume_gib           = var.volume_gib
   kms_key              = var.kms_key
+  instance_profile     = var.instance_profile
+  offline              = var.nat == "none"
   permissions_boundary = var.permissions_boundary
   snapshot_on_destroy  = var.snapshot_on_destroy
   artifact             = var.artifact
   secrets              = var.secrets
   secrets_version      = var.secrets_version
-  ready                = concat(module.vpc.ready, module.nat.ready, module.security_groups.ready, module.nacls.ready)
+  ready                = concat(module.vpc.ready, module.nat.ready, module.endpoints.ready, module.security_groups.ready, module.nacls.ready)
 }
 
 check "listener" {

@@ -112,13 +112,16 @@ variable "zones" {
     Availability zones by name. private_cidr: addresses of the nodes' subnet (a /28 at least); public_cidr: addresses
     of the subnet for the NAT gateway and the load balancer (a /27 at least); nodes: private address by name, the zone's
     letter and a number; position: where the zone stands in the nodes' configuration, equal ones go by name.
-    Without any node in any zone only the network is made.
+    Without any node in any zone only the network is made. With vpc_id, private_subnet and public_subnet (ids) replace the
+    two blocks.
   TEXT
   type = map(object({
-    private_cidr = string
-    public_cidr  = string
-    nodes        = optional(map(string), {})
-    position     = optional(number, 0)
+    private_cidr   = optional(string)
+    public_cidr    = optional(string)
+    private_subnet = optional(string)
+    public_subnet  = optional(string)
+    nodes          = optional(map(string), {})
+    position       = optional(number, 0)
   }))
   default = {
     us-east-1a = { private_cidr = "10.0.0.0/19", public_cidr = "10.0.96.0/19" }
@@ -126,6 +129,18 @@ variable "zones" {
     us-east-1c = { private_cidr = "10.0.64.0/19", public_cidr = "10.0.160.0/19" }
   }
   nullable = false
+
+  validation {
+    condition = var.vpc_id == null || alltrue([
+      for zone in var.zones : zone.private_subnet != null && (zone.public_subnet != null || var.load_balancer == "internal" || length(var.zones) == 1)
+    ])
+    error_message = "With vpc_id each zone needs private_subnet, and public_subnet unless the load balancer is internal."
+  }
+
+  validation {
+    condition     = var.vpc_id != null || alltrue([for zone in var.zones : zone.private_subnet == null && zone.public_subnet == null])
+    error_message = "private_subnet and public_subnet need vpc_id."
+  }
 
   validation {
     condition     = length(var.zones) >= 1 && length(var.zones) <= 6
@@ -143,12 +158,12 @@ variable "zones" {
   }
 
   validation {
-    condition     = alltrue(flatten([for zone in var.zones : [for cidr in [zone.private_cidr, zone.public_cidr] : try(cidrsubnet(cidr, 0, 0) == cidr, false)]]))
+    condition     = var.vpc_id != null || alltrue(flatten([for zone in var.zones : [for cidr in [zone.private_cidr, zone.public_cidr] : try(cidrsubnet(cidr, 0, 0) == cidr, false)]]))
     error_message = "Each zone has a private_cidr and a public_cidr: blocks of IPv4 addresses without host bits."
   }
 
   validation {
-    condition = alltrue([
+    condition = var.vpc_id != null || alltrue([
       for cidr in flatten([for zone in var.zones : [zone.private_cidr, zone.public_cidr]]) : try(
         tonumber(split("/", cidr)[1]) >= tonumber(split("/", var.vpc_cidr)[1]) &&
         cidrhost("${split("/", cidr)[0]}/${split("/", var.vpc_cidr)[1]}", 0) == cidrhost(var.vpc_cidr, 0),
@@ -159,7 +174,7 @@ variable "zones" {
   }
 
   validation {
-    condition = alltrue([
+    condition = var.vpc_id != null || alltrue([
       for zone in var.zones : try(tonumber(split("/", zone.private_cidr)[1]) <= 28 && tonumber(split("/", zone.public_cidr)[1]) <= 27, true)
     ])
     error_message = "A subnet is too small: a private one is a /28 at least, a public one a /27."
@@ -167,7 +182,7 @@ variable "zones" {
 
   validation {
     # Cut to the shorter of their prefixes, two blocks that overlap are the same.
-    condition = alltrue(flatten([
+    condition = var.vpc_id != null || alltrue(flatten([
       for index, one in flatten([for zone in var.zones : [zone.private_cidr, zone.public_cidr]]) : [
         for other in slice(flatten([for zone in var.zones : [zone.private_cidr, zone.public_cidr]]), index + 1, 2 * length(var.zones)) : try(
           cidrhost("${split("/", one)[0]}/${min(split("/", one)[1], split("/", other)[1])}", 0) !=
@@ -193,7 +208,7 @@ variable "zones" {
 
   validation {
     # The cloud keeps the first four addresses and the last; we keep ten.
-    condition = alltrue(flatten([
+    condition = var.vpc_id != null || alltrue(flatten([
       for zone in var.zones : [
         for address in values(zone.nodes) : try(
           cidrhost("${address}/${split("/", zone.private_cidr)[1]}", 0) == cidrhost(zone.private_cidr, 0) &&
@@ -530,14 +545,14 @@ variable "s3_path_style" {
 }
 
 variable "nat" {
-  description = "per-zone, or single: one NAT gateway in the first zone. While that zone is lost, no instance reaches the services of AWS but S3."
+  description = "per-zone; none: VPC endpoints instead of NAT gateways; or single: one NAT gateway in the first zone. While that zone is lost, no instance reaches the services of AWS but S3."
   type        = string
   default     = "per-zone"
   nullable    = false
 
   validation {
-    condition     = contains(["per-zone", "single"], var.nat)
-    error_message = "nat is per-zone or single."
+    condition     = contains(["per-zone", "single", "none"], var.nat)
+    error_message = "nat is per-zone, single or none."
   }
 }
 
@@ -599,5 +614,43 @@ variable "permissions_boundary" {
   validation {
     condition     = var.permissions_boundary == null || can(regex("^arn:[a-z-]+:iam::[^:]+:policy/.", var.permissions_boundary))
     error_message = "permissions_boundary is the ARN of a policy."
+  }
+}
+
+variable "instance_profile" {
+  description = "Name of an existing instance profile for the nodes; null: a profile and a role are created."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.instance_profile == null || can(regex("^[A-Za-z0-9+=,.@_-]{1,128}$", var.instance_profile))
+    error_message = "instance_profile is a name, not an ARN."
+  }
+}
+
+variable "flow_log_role" {
+  description = "Name of an existing role that writes flow logs; null: one is created."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.flow_log_role == null || can(regex("^[A-Za-z0-9+=,.@_-]{1,64}$", var.flow_log_role))
+    error_message = "flow_log_role is a name, not an ARN."
+  }
+}
+
+variable "vpc_id" {
+  description = "Id of an existing VPC, which is not changed; null: one is created."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.vpc_id == null || can(regex("^vpc-([0-9a-f]{8}|[0-9a-f]{17})$", var.vpc_id))
+    error_message = "vpc_id is an ID such as vpc-0123456789abcdef0."
+  }
+
+  validation {
+    condition     = var.vpc_id == null || (var.nat != "single" && length(var.routes) == 0)
+    error_message = "The routes of an existing VPC are not changed: remove nat and routes."
   }
 }

@@ -19,6 +19,8 @@ const HOURS_A_MONTH: f64 = 730.0;
 
 /// USD an hour.
 const NAT_GATEWAY: f64 = 0.045;
+/// USD an hour for an interface endpoint in one zone.
+const ENDPOINT: f64 = 0.01;
 /// USD an hour, without capacity units.
 const LOAD_BALANCER: f64 = 0.0225;
 /// USD an hour for each public IPv4 address, in use or not.
@@ -87,6 +89,21 @@ pub fn estimate<'a>(region: &str, resources: impl Iterator<Item = &'a Resource>)
     Estimate { hourly, monthly: hourly * HOURS_A_MONTH, date: DATE, unknown }
 }
 
+/// What `nat: none` changes in the cost; none unless the resources include interface endpoints.
+#[must_use]
+pub fn without_nat(resources: &[Resource]) -> Option<String> {
+    let zones = resources.iter().find_map(|one| match &one.spec {
+        Spec::InterfaceEndpoint(endpoint) => u32::try_from(endpoint.subnets.len()).ok(),
+        _ => None,
+    })?;
+    let endpoints = estimate(REGION, resources.iter().filter(|one| one.key.kind == Kind::InterfaceEndpoint)).monthly;
+    let gateways = f64::from(zones) * (NAT_GATEWAY + PUBLIC_ADDRESS) * HOURS_A_MONTH;
+    Some(format!(
+        "nat: none: VPC endpoints cost {endpoints:.0} USD a month, {:.0} less than a NAT gateway in each zone (prices of {REGION})",
+        gateways - endpoints
+    ))
+}
+
 enum Price {
     Free,
     Hourly(f64),
@@ -96,6 +113,7 @@ enum Price {
 fn price(resource: &Resource) -> Price {
     match &resource.spec {
         Spec::NatGateway(_) => Price::Hourly(NAT_GATEWAY),
+        Spec::InterfaceEndpoint(endpoint) => Price::Hourly(endpoint.subnets.iter().map(|_| ENDPOINT).sum()),
         Spec::ElasticIp(_) => Price::Hourly(PUBLIC_ADDRESS),
         // An internet-facing one has one public address in each subnet.
         Spec::LoadBalancer(balancer) => {

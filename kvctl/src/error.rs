@@ -258,7 +258,7 @@ impl From<fit::Error> for CommandError {
         let remedy = match &error {
             fit::Error::Unreadable { .. } => "check that the file exists and is readable",
             fit::Error::Misfit { processor: Some(Processor::Aarch64 | Processor::Other), .. } => {
-                "build kvnode on a machine of that architecture (make build), and pass it with --kvnode PATH"
+                "use kvnode-aarch64 from a release archive, or build kvnode for that architecture; pass it with --kvnode PATH"
             }
             fit::Error::Strange { .. } | fit::Error::Misfit { .. } => {
                 "use kvnode from a release archive, or build one (make dist), and pass it with --kvnode PATH"

@@ -173,7 +173,7 @@ locals {
 }
 
 resource "aws_network_acl" "main" {
-  for_each = toset(["private", "public"])
+  for_each = toset(var.enabled ? ["private", "public"] : [])
 
   vpc_id = var.vpc_id
 
@@ -191,7 +191,7 @@ resource "aws_network_acl" "main" {
 }
 
 resource "aws_network_acl_rule" "main" {
-  for_each = local.entries
+  for_each = { for key, entry in local.entries : key => entry if var.enabled }
 
   network_acl_id = aws_network_acl.main[each.value.list].id
   egress         = each.value.direction == "out"

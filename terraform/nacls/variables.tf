@@ -81,3 +81,10 @@ variable "client_port" {
   type        = number
   default     = null
 }
+
+variable "enabled" {
+  description = "Whether network ACLs are created. Without them, pass no subnets."
+  type        = bool
+  default     = true
+  nullable    = false
+}

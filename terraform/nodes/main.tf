@@ -73,7 +73,7 @@ resource "aws_instance" "node" {
   subnet_id                   = var.subnet_ids[each.value.zone]
   private_ip                  = each.value.address
   vpc_security_group_ids      = var.security_group_ids
-  iam_instance_profile        = aws_iam_instance_profile.nodes.name
+  iam_instance_profile        = var.instance_profile != null ? var.instance_profile : aws_iam_instance_profile.nodes[0].name
   user_data                   = local.scripts[each.key]
   user_data_replace_on_change = false
 

@@ -7,6 +7,10 @@ locals {
   # Nodes of each zone that others meet the cluster at: enough that one is always up. Gossip tells of the rest.
   met_in_zone = 4
 
+  # Functions that replace those of machine.sh go before its last line, which starts the boot.
+  start = "main \"$@\""
+  body  = replace(file("${path.module}/machine.sh"), local.start, "${var.offline ? file("${path.module}/offline.sh") : ""}${local.start}")
+
   zones  = distinct([for node in var.nodes : node.zone])
   inside = { for zone in local.zones : zone => [for node in var.nodes : node if node.zone == zone] }
   met    = flatten([for zone in local.zones : slice(local.inside[zone], 0, min(local.met_in_zone, length(local.inside[zone])))])
@@ -63,7 +67,7 @@ locals {
       ["#!/bin/bash\n# Makes this machine node ${node.name} of ${var.name}; written by kvctl.\n"],
       [for setting in local.settings[node.name] : "${setting[0]}='${replace(setting[1], "'", "'\\''")}'\n"],
       # Without its comment lines, because EC2 limits user data to 16 KiB.
-      ["\n", replace(file("${path.module}/machine.sh"), "/(?m)^ *#.*\n/", "")],
+      ["\n", replace(local.body, "/(?m)^ *#.*\n/", "")],
     ))
   }
 }

@@ -80,6 +80,8 @@ locals {
 }
 
 resource "aws_iam_role" "nodes" {
+  count = var.instance_profile == null ? 1 : 0
+
   name                 = "${var.name}-role-nodes-${var.region}"
   permissions_boundary = var.permissions_boundary
   assume_role_policy = jsonencode({
@@ -100,16 +102,18 @@ resource "aws_iam_role" "nodes" {
 }
 
 resource "aws_iam_role_policy" "nodes" {
-  for_each = local.policies
+  for_each = { for name, statements in local.policies : name => statements if var.instance_profile == null }
 
   name   = each.key
-  role   = aws_iam_role.nodes.name
+  role   = aws_iam_role.nodes[0].name
   policy = jsonencode({ Version = "2012-10-17", Statement = each.value })
 }
 
 resource "aws_iam_instance_profile" "nodes" {
+  count = var.instance_profile == null ? 1 : 0
+
   name = "${var.name}-profile-nodes-${var.region}"
-  role = aws_iam_role.nodes.name
+  role = aws_iam_role.nodes[0].name
 
   tags = merge(var.tags, { Name = "${var.name}-profile-nodes-${var.region}", "kvstore:role" = "nodes" })
 

@@ -183,3 +183,16 @@ variable "kms_key" {
   type        = string
   default     = null
 }
+
+variable "instance_profile" {
+  description = "Name of an existing instance profile for the nodes; null: a profile and a role are created."
+  type        = string
+  default     = null
+}
+
+variable "offline" {
+  description = "Whether package mirrors are out of reach."
+  type        = bool
+  default     = false
+  nullable    = false
+}

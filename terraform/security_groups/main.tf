@@ -11,15 +11,19 @@ locals {
 
   reference = concat(
     [
-      { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = var.vpc_cidr, description = "REST from the network" },
+      { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = var.existing_vpc ? "lb" : var.vpc_cidr, description = var.existing_vpc ? "REST from the load balancer" : "REST from the network" },
       { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.peer), peer = "nodes", description = "replication between nodes" },
       { group = "nodes", direction = "in", protocol = "udp", ports = tostring(var.ports.gossip), peer = "nodes", description = "membership between nodes" },
-      { group = "monitoring", direction = "in", protocol = "tcp", ports = "9090", peer = var.vpc_cidr, description = "Prometheus from the network" },
-      { group = "monitoring", direction = "in", protocol = "tcp", ports = "9100", peer = var.vpc_cidr, description = "node exporter from the network" },
+      { group = "monitoring", direction = "in", protocol = "tcp", ports = "9090", peer = var.existing_vpc ? "monitoring" : var.vpc_cidr, description = "Prometheus from the network" },
+      { group = "monitoring", direction = "in", protocol = "tcp", ports = "9100", peer = var.existing_vpc ? "monitoring" : var.vpc_cidr, description = "node exporter from the network" },
     ],
     [
       for client in var.client_cidrs :
       { group = "lb", direction = "in", protocol = "tcp", ports = tostring(coalesce(var.client_port, var.ports.api)), peer = client, description = "REST from clients" }
+    ],
+    [
+      for client in var.direct_client_cidrs :
+      { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = client, description = "REST from clients" }
     ],
     # Any router on the way to a client may say it, whoever the clients are.
     [{ group = "lb", direction = "in", protocol = "icmp", ports = "3/4", peer = "0.0.0.0/0", description = "packets too large for their way" }],
@@ -67,6 +71,8 @@ resource "aws_security_group" "main" {
 
 # The group that the network came with, without any rule: nothing that forgets its group may talk.
 resource "aws_default_security_group" "main" {
+  count = !var.existing_vpc ? 1 : 0
+
   vpc_id = var.vpc_id
 
   tags = merge(var.tags, { Name = "${var.name}-sg-default", "kvstore:role" = "default" })

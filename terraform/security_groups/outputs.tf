@@ -7,7 +7,7 @@ output "security_group_ids" {
 
 output "default_security_group_id" {
   description = "Id of the network's own group, which holds no rule."
-  value       = aws_default_security_group.main.id
+  value       = one(aws_default_security_group.main[*].id)
 }
 
 output "ready" {

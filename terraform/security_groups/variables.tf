@@ -69,3 +69,17 @@ variable "client_port" {
   type        = number
   default     = null
 }
+
+variable "existing_vpc" {
+  description = "Whether the VPC is somebody else's: it is not trusted as a whole, and its default group is left alone."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "direct_client_cidrs" {
+  description = "Who may reach the nodes without the load balancer."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}

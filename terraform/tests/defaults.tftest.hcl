@@ -114,3 +114,46 @@ run "another_part_of_the_world" {
     error_message = "ARNs, account and tags follow the region"
   }
 }
+
+run "an_existing_vpc_and_profile_are_used_as_they_are" {
+  command = plan
+
+  expect_failures = [check.listener]
+
+  variables {
+    vpc_id           = "vpc-0123456789abcdef0"
+    instance_profile = "team-nodes"
+    load_balancer    = "internal"
+    zones = {
+      us-east-1a = { private_subnet = "subnet-0000000a" }
+      us-east-1b = { private_subnet = "subnet-0000000b" }
+      us-east-1c = { private_subnet = "subnet-0000000c" }
+    }
+  }
+
+  assert {
+    condition     = output.vpc_id == "vpc-0123456789abcdef0" && output.public_subnet_ids["us-east-1b"] == "subnet-0000000b"
+    error_message = "The existing VPC and subnets are not passed on."
+  }
+
+  assert {
+    condition     = length(output.network_acl_ids) + length(output.nat_gateway_ids) == 0 && output.log_group_name == null
+    error_message = "Something is created in the owner's network."
+  }
+}
+
+run "without_nat_there_are_endpoints" {
+  command = plan
+
+  expect_failures = [check.listener]
+
+  variables {
+    nat           = "none"
+    load_balancer = "internal"
+  }
+
+  assert {
+    condition     = length(output.nat_gateway_ids) == 0 && length(module.endpoints.ready) == 3 && module.vpc.internet_gateway_id == "none"
+    error_message = "nat = none must replace all gateways with three endpoints."
+  }
+}

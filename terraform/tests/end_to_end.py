@@ -20,7 +20,7 @@ import boto3
 CLUSTER = "kvstore-dev"
 TAGS = {"Environment": "dev", "Project": "kvstore", "ManagedBy": "terraform", "Region": "us-east-1", "kvstore:cluster": CLUSTER}
 # What a zone that comes or goes changes beside its own resources: the lists that name every zone.
-SHARED = {"module.alb[\"main\"].aws_lb.main", "module.vpc.aws_vpc_endpoint.s3"}
+SHARED = {"module.alb[\"main\"].aws_lb.main", "module.vpc.aws_vpc_endpoint.s3[0]"}
 # What belongs to the network and must outlive a new name.
 LASTING = ("aws_vpc.", "aws_subnet.", "aws_nat_gateway.", "aws_eip.", "aws_route_table.", "aws_internet_gateway.",
            "aws_network_acl.", "aws_ebs_volume.", "aws_instance.", "aws_volume_attachment.", "aws_vpc_endpoint.")

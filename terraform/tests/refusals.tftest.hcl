@@ -539,3 +539,35 @@ run "a_tag_of_the_cluster" {
 
   expect_failures = [var.tags]
 }
+
+run "an_existing_vpc_without_subnets" {
+  command = plan
+
+  variables {
+    vpc_id = "vpc-0123456789abcdef0"
+  }
+
+  expect_failures = [var.zones]
+}
+
+run "a_nat_gateway_in_an_existing_vpc" {
+  command = plan
+
+  variables {
+    vpc_id = "vpc-0123456789abcdef0"
+    nat    = "single"
+    zones  = { us-east-1a = { private_subnet = "subnet-0000000a" } }
+  }
+
+  expect_failures = [var.vpc_id]
+}
+
+run "a_profile_by_its_arn" {
+  command = plan
+
+  variables {
+    instance_profile = "arn:aws:iam::123456789012:instance-profile/nodes"
+  }
+
+  expect_failures = [var.instance_profile]
+}

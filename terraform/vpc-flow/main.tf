@@ -9,6 +9,8 @@ locals {
 }
 
 resource "aws_cloudwatch_log_group" "flow_logs" {
+  count = var.enabled ? 1 : 0
+
   name              = local.log_group
   retention_in_days = var.flow_log_days
 
@@ -16,6 +18,8 @@ resource "aws_cloudwatch_log_group" "flow_logs" {
 }
 
 resource "aws_iam_role" "flow_logs" {
+  count = var.enabled && var.flow_log_role == null ? 1 : 0
+
   # Roles are named in all regions at once: clusters of one name in two regions would otherwise share it.
   name                 = "${var.name}-role-flow-logs-${var.region}"
   permissions_boundary = var.permissions_boundary
@@ -36,8 +40,10 @@ resource "aws_iam_role" "flow_logs" {
 }
 
 resource "aws_iam_role_policy" "flow_logs" {
+  count = var.enabled && var.flow_log_role == null ? 1 : 0
+
   name = "write-flow-logs"
-  role = aws_iam_role.flow_logs.name
+  role = aws_iam_role.flow_logs[0].name
   policy = jsonencode({
     Version = "2012-10-17"
     Statement = [
@@ -52,12 +58,20 @@ resource "aws_iam_role_policy" "flow_logs" {
   })
 }
 
+data "aws_iam_role" "existing" {
+  count = var.flow_log_role == null ? 0 : 1
+
+  name = var.flow_log_role
+}
+
 resource "aws_flow_log" "main" {
+  count = var.enabled ? 1 : 0
+
   vpc_id                   = var.vpc_id
   traffic_type             = "ALL"
   log_destination_type     = "cloud-watch-logs"
-  log_destination          = aws_cloudwatch_log_group.flow_logs.arn
-  iam_role_arn             = aws_iam_role.flow_logs.arn
+  log_destination          = aws_cloudwatch_log_group.flow_logs[0].arn
+  iam_role_arn             = var.flow_log_role != null ? data.aws_iam_role.existing[0].arn : aws_iam_role.flow_logs[0].arn
   max_aggregation_interval = 60
 
   tags = merge(var.tags, { Name = "${var.name}-fl-vpc", "kvstore:role" = "flow-logs" })

@@ -2,10 +2,10 @@
 
 output "flow_log_id" {
   description = "Id of the flow log."
-  value       = aws_flow_log.main.id
+  value       = one(aws_flow_log.main[*].id)
 }
 
 output "log_group_name" {
   description = "Name of the log group."
-  value       = aws_cloudwatch_log_group.flow_logs.name
+  value       = one(aws_cloudwatch_log_group.flow_logs[*].name)
 }

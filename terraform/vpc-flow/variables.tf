@@ -56,3 +56,16 @@ variable "permissions_boundary" {
   type        = string
   default     = null
 }
+
+variable "flow_log_role" {
+  description = "Name of an existing role that writes flow logs; null: one is created."
+  type        = string
+  default     = null
+}
+
+variable "enabled" {
+  description = "Whether there is a flow log."
+  type        = bool
+  default     = true
+  nullable    = false
+}

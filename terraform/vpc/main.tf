@@ -2,7 +2,14 @@
 #
 # Private subnets get a table of their own here and nothing to send by: the NAT gateway's route is the module nat's.
 
+# In an existing VPC nothing is created, and the outputs pass its ids on.
+locals {
+  zones = { for name, zone in var.zones : name => zone if var.vpc_id == null }
+}
+
 resource "aws_vpc" "main" {
+  count = var.vpc_id == null ? 1 : 0
+
   cidr_block           = var.vpc_cidr
   enable_dns_support   = true
   enable_dns_hostnames = true
@@ -11,15 +18,17 @@ resource "aws_vpc" "main" {
 }
 
 resource "aws_internet_gateway" "main" {
-  vpc_id = aws_vpc.main.id
+  count = var.vpc_id == null && var.internet_gateway ? 1 : 0
+
+  vpc_id = aws_vpc.main[0].id
 
   tags = merge(var.tags, { Name = "${var.name}-igw", "kvstore:role" = "main" })
 }
 
 resource "aws_subnet" "private" {
-  for_each = var.zones
+  for_each = local.zones
 
-  vpc_id                  = aws_vpc.main.id
+  vpc_id                  = aws_vpc.main[0].id
   availability_zone       = each.key
   cidr_block              = each.value.private_cidr
   map_public_ip_on_launch = false
@@ -31,12 +40,12 @@ resource "aws_subnet" "private" {
 }
 
 resource "aws_subnet" "public" {
-  for_each = var.zones
+  for_each = local.zones
 
-  vpc_id            = aws_vpc.main.id
+  vpc_id            = aws_vpc.main[0].id
   availability_zone = each.key
   cidr_block        = each.value.public_cidr
-  # Only NAT gateways and the load balancer live here; both bring their own addresses.
+  # Only NAT gateways, endpoints and the load balancer live here; they bring their own public addresses.
   map_public_ip_on_launch = false
 
   tags = merge(var.tags, {
@@ -51,28 +60,32 @@ resource "aws_subnet" "public" {
 }
 
 resource "aws_route_table" "public" {
-  vpc_id = aws_vpc.main.id
+  count = var.vpc_id == null ? 1 : 0
+
+  vpc_id = aws_vpc.main[0].id
 
   tags = merge(var.tags, { Name = "${var.name}-rtb-public", "kvstore:role" = "public" })
 }
 
 resource "aws_route" "public" {
-  route_table_id         = aws_route_table.public.id
+  count = var.vpc_id == null && var.internet_gateway ? 1 : 0
+
+  route_table_id         = aws_route_table.public[0].id
   destination_cidr_block = "0.0.0.0/0"
-  gateway_id             = aws_internet_gateway.main.id
+  gateway_id             = aws_internet_gateway.main[0].id
 }
 
 resource "aws_route_table_association" "public" {
-  for_each = var.zones
+  for_each = local.zones
 
   subnet_id      = aws_subnet.public[each.key].id
-  route_table_id = aws_route_table.public.id
+  route_table_id = aws_route_table.public[0].id
 }
 
 resource "aws_route_table" "private" {
-  for_each = var.zones
+  for_each = local.zones
 
-  vpc_id = aws_vpc.main.id
+  vpc_id = aws_vpc.main[0].id
 
   tags = merge(var.tags, {
     Name           = "${var.name}-rtb-private-${each.key}"
@@ -81,7 +94,7 @@ resource "aws_route_table" "private" {
 }
 
 resource "aws_route_table_association" "private" {
-  for_each = var.zones
+  for_each = local.zones
 
   subnet_id      = aws_subnet.private[each.key].id
   route_table_id = aws_route_table.private[each.key].id
@@ -91,7 +104,7 @@ resource "aws_route_table_association" "private" {
 resource "aws_route" "joined_public" {
   for_each = { for route in var.routes : route.destination => route.target }
 
-  route_table_id            = aws_route_table.public.id
+  route_table_id            = aws_route_table.public[0].id
   destination_cidr_block    = each.key
   vpc_peering_connection_id = startswith(each.value, "pcx-") ? each.value : null
   transit_gateway_id        = startswith(each.value, "tgw-") ? each.value : null
@@ -115,7 +128,9 @@ resource "aws_route" "joined_private" {
 
 # Artifacts come through it and not through the NAT gateways, which cost by the byte.
 resource "aws_vpc_endpoint" "s3" {
-  vpc_id            = aws_vpc.main.id
+  count = var.vpc_id == null ? 1 : 0
+
+  vpc_id            = aws_vpc.main[0].id
   vpc_endpoint_type = "Gateway"
   # In China, too: only the endpoints that are network interfaces have other names there.
   service_name = "com.amazonaws.${var.region}.s3"

@@ -2,22 +2,22 @@
 
 output "vpc_id" {
   description = "Id of the network."
-  value       = aws_vpc.main.id
+  value       = var.vpc_id != null ? var.vpc_id : aws_vpc.main[0].id
 }
 
 output "internet_gateway_id" {
-  description = "Id of the internet gateway."
-  value       = aws_internet_gateway.main.id
+  description = "Id of the internet gateway, or none."
+  value       = var.vpc_id != null || !var.internet_gateway ? "none" : aws_internet_gateway.main[0].id
 }
 
 output "private_subnet_ids" {
   description = "Ids of the private subnets by zone."
-  value       = { for zone, subnet in aws_subnet.private : zone => subnet.id }
+  value       = var.vpc_id != null ? var.private_subnet_ids : { for zone, subnet in aws_subnet.private : zone => subnet.id }
 }
 
 output "public_subnet_ids" {
   description = "Ids of the public subnets by zone."
-  value       = { for zone, subnet in aws_subnet.public : zone => subnet.id }
+  value       = var.vpc_id != null ? var.public_subnet_ids : { for zone, subnet in aws_subnet.public : zone => subnet.id }
 }
 
 output "private_route_table_ids" {
@@ -28,8 +28,19 @@ output "private_route_table_ids" {
 output "ready" {
   description = "Ids that exist once public subnets reach the internet and private ones have their tables and S3."
   value = concat(
-    [aws_route.public.id, aws_vpc_endpoint.s3.id],
+    aws_route.public[*].id,
+    aws_vpc_endpoint.s3[*].id,
     [for association in aws_route_table_association.public : association.id],
     [for association in aws_route_table_association.private : association.id],
   )
+}
+
+output "own_private_subnet_ids" {
+  description = "Ids of the private subnets that were created here, by zone."
+  value       = { for zone, subnet in aws_subnet.private : zone => subnet.id }
+}
+
+output "own_public_subnet_ids" {
+  description = "Ids of the public subnets that were created here, by zone."
+  value       = { for zone, subnet in aws_subnet.public : zone => subnet.id }
 }

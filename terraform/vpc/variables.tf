@@ -52,3 +52,30 @@ variable "routes" {
   default  = []
   nullable = false
 }
+
+variable "vpc_id" {
+  description = "Id of an existing VPC; null: one is created."
+  type        = string
+  default     = null
+}
+
+variable "private_subnet_ids" {
+  description = "Ids of the existing subnets for nodes, by zone."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "public_subnet_ids" {
+  description = "Ids of the existing subnets for the load balancer, by zone."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}
+
+variable "internet_gateway" {
+  description = "Whether the public subnets reach the internet."
+  type        = bool
+  default     = true
+  nullable    = false
+}

@@ -88,7 +88,7 @@ impl Limits {
         match kind {
             // A registration is ready when its machine has started, joined the others and passed its checks.
             Kind::LoadBalancer | Kind::TargetRegistration => minutes(15),
-            Kind::NatGateway | Kind::Instance => minutes(10),
+            Kind::NatGateway | Kind::Instance | Kind::InterfaceEndpoint => minutes(10),
             _ => minutes(5),
         }
     }
@@ -97,7 +97,7 @@ impl Limits {
     #[must_use]
     pub const fn gone(&self, kind: Kind) -> Duration {
         match kind {
-            Kind::NatGateway | Kind::Instance | Kind::LoadBalancer => minutes(15),
+            Kind::NatGateway | Kind::Instance | Kind::LoadBalancer | Kind::InterfaceEndpoint => minutes(15),
             _ => minutes(10),
         }
     }

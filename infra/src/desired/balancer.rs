@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::list::{List, internet_gateway, public_subnet, target_group, vpc};
+use super::list::{List, internet_gateway, target_group};
 use super::routing;
 use crate::resource::{
     ALIAS_TAG, Certificate, Key, Kind, Listener, ListenerRule, LoadBalancer, Reference, Spec, TargetGroup,
@@ -30,7 +30,7 @@ pub(super) fn add(list: &mut List<'_>) {
         return;
     }
     let group = TargetGroup {
-        vpc: vpc().into(),
+        vpc: list.vpc(),
         protocol: "HTTPS".to_owned(),
         port: network.ports().api,
         health_probe: Some("HTTPS traffic-port 200".to_owned()),
@@ -82,9 +82,13 @@ fn load_balancer(list: &mut List<'_>) {
     needs.extend(routing::public_routing(network.zones()));
     needs.extend(list.inside(Kind::SecurityGroupRule, &group));
     needs.extend(network.zones().iter().map(|zone| Key::new(Kind::NetworkAclAssociation, zone.public_role())));
+    // In the nodes' subnets it could take the address of a node that does not exist yet.
+    if network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(nodes, own)| nodes == own) {
+        needs.extend(network.nodes().iter().map(|node| Key::new(Kind::Instance, node.name.as_str())));
+    }
     let balancer = LoadBalancer {
         internet_facing: !network.is_internal(),
-        subnets: network.zones().iter().map(|zone| public_subnet(zone).into()).collect(),
+        subnets: network.zones().iter().map(|zone| list.subnets(zone).1).collect(),
         groups: BTreeSet::from([group.into()]),
         drop_invalid_headers: true,
         idle_timeout_seconds: IDLE_TIMEOUT_SECONDS,

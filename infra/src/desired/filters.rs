@@ -24,6 +24,9 @@ const CHOSEN: PortRange = PortRange { from: *EPHEMERAL.start() as i32, to: *EPHE
 
 pub(super) fn add(list: &mut List<'_>) {
     groups(list);
+    if list.network.vpc_id().is_some() {
+        return;
+    }
     for (role, entries) in [("private", private(list)), ("public", public(list))] {
         acl(list, role, entries);
     }
@@ -38,13 +41,15 @@ fn groups(list: &mut List<'_>) {
     };
     for group in Group::ALL {
         let description = format!("{}: {}", network.cluster(), about(group));
-        let spec = SecurityGroup { vpc: vpc().into(), description, default: false };
+        let spec = SecurityGroup { vpc: list.vpc(), description, default: false };
         let name = network.name(&format!("sg-{}", group.role()));
         list.add(group.role(), name, Spec::SecurityGroup(spec), Vec::new());
     }
     // The one the network came with is desired without any rule: nothing that forgets its group may talk.
     let spec = SecurityGroup { vpc: vpc().into(), description: DEFAULT_GROUP_DESCRIPTION.to_owned(), default: true };
-    list.add("default", network.name("sg-default"), Spec::SecurityGroup(spec), Vec::new());
+    if network.vpc_id().is_none() {
+        list.add("default", network.name("sg-default"), Spec::SecurityGroup(spec), Vec::new());
+    }
     for rule in network.rules() {
         list.add_content(group_rule(rule), Vec::new());
     }

@@ -7,7 +7,9 @@ use sha2::{Digest, Sha256};
 use super::list::{List, target_group};
 use super::{routing, services};
 use crate::network::{Group, Node, Zone};
-use crate::resource::{Instance, Key, Kind, Spec, StartedWith, TargetRegistration, Volume, VolumeAttachment};
+use crate::resource::{
+    Instance, Key, Kind, Reference, Spec, StartedWith, TargetRegistration, Volume, VolumeAttachment,
+};
 use crate::user_data;
 
 /// The device name that a data volume is attached as; the instance may call it otherwise.
@@ -27,6 +29,7 @@ pub(super) fn add(list: &mut List<'_>) {
 fn shared_needs(list: &List<'_>) -> Vec<Key> {
     let mut needs = list.keys(Kind::Object);
     needs.extend(list.keys(Kind::GatewayEndpoint));
+    needs.extend(list.keys(Kind::InterfaceEndpoint));
     for group in groups() {
         needs.extend(list.inside(Kind::SecurityGroupRule, &group));
     }
@@ -54,7 +57,7 @@ fn add_node(list: &mut List<'_>, zone: &Zone, node: &Node, shared: &[Key]) {
     let lists = [zone.private_role(), network.gateway_zone(zone).public_role()];
     needs.extend(lists.map(|subnet| Key::new(Kind::NetworkAclAssociation, subnet)));
     needs.extend(services::read_by(name));
-    let spec = instance(list, node);
+    let spec = instance(list, zone, node);
     let instance = list.add(name, network.name(&format!("node-{name}")), spec, needs);
     let device = DATA_DEVICE.to_owned();
     let attachment = VolumeAttachment { volume: volume.into(), instance: instance.clone().into(), device };
@@ -70,16 +73,17 @@ fn add_node(list: &mut List<'_>, zone: &Zone, node: &Node, shared: &[Key]) {
     list.add_content(Spec::TargetRegistration(target), needs);
 }
 
-fn instance(list: &List<'_>, node: &Node) -> Spec {
+fn instance(list: &List<'_>, zone: &Zone, node: &Node) -> Spec {
     let draft = list.network.draft();
+    let profile = list.network.existing().instance_profile.clone();
     let user_data = user_data::render(list.network, node, list.inputs);
     Spec::Instance(Instance {
-        subnet: Key::new(Kind::Subnet, node.subnet_role()).into(),
+        subnet: list.subnets(zone).0,
         address: node.address,
         instance_type: draft.instance_type.clone(),
         image: draft.image.clone(),
         groups: groups().map(Into::into).into(),
-        profile: Some(Key::new(Kind::InstanceProfile, "nodes").into()),
+        profile: Some(profile.map_or_else(|| Key::new(Kind::InstanceProfile, "nodes").into(), Reference::Id)),
         user_data_digest: digest(&user_data),
         started_with: StartedWith::of_script(&user_data),
         user_data,

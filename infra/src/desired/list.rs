@@ -2,8 +2,10 @@
 //!
 //! What is on it is said by the files beside this one; in which order it is carried out, by the plan.
 
+use std::collections::BTreeSet;
+
 use crate::network::{Network, Zone};
-use crate::resource::{CLUSTER_TAG, Key, Kind, MANAGED_BY, ROLE_TAG, Resource, Spec, Tags};
+use crate::resource::{CLUSTER_TAG, Key, Kind, MANAGED_BY, ROLE_TAG, Reference, Resource, Spec, Tags};
 
 use super::Inputs;
 
@@ -18,8 +20,28 @@ impl<'a> List<'a> {
         Self { network, inputs, found: Vec::new() }
     }
 
-    pub(super) fn resources(self) -> Vec<Resource> {
+    /// The finished list. Nothing waits for the gateways, routes and ACLs that this network does without.
+    pub(super) fn resources(mut self) -> Vec<Resource> {
+        if self.network.vpc_id().is_some() || self.network.is_offline() {
+            let keys: BTreeSet<Key> = self.found.iter().map(|resource| resource.key.clone()).collect();
+            for resource in &mut self.found {
+                resource.needs.retain(|need| keys.contains(need));
+            }
+        }
         self.found
+    }
+
+    /// The cluster's own VPC, or the existing one.
+    pub(super) fn vpc(&self) -> Reference {
+        self.network.vpc_id().map_or_else(|| vpc().into(), |id| Reference::Id(id.to_owned()))
+    }
+
+    /// The subnets of a zone's nodes and of its load balancer.
+    pub(super) fn subnets(&self, zone: &Zone) -> (Reference, Reference) {
+        match self.network.subnet_ids(zone) {
+            Some((private, public)) => (Reference::Id(private.to_owned()), Reference::Id(public.to_owned())),
+            None => (private_subnet(zone).into(), public_subnet(zone).into()),
+        }
     }
 
     /// One that is recognised by tag or name; `name` is whole.

@@ -4,6 +4,7 @@
 //! resources has its own file. Comparing and ordering are left to the planner.
 
 mod balancer;
+pub(crate) mod endpoints;
 mod filters;
 mod instances;
 mod list;
@@ -20,6 +21,8 @@ use list::List;
 
 pub use instances::DATA_DEVICE;
 pub use operator::operator_policy;
+pub use policies::merged_policy;
+pub use services::{flow_logs_role, nodes_role};
 
 /// What a network's resources depend on beside the network itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,8 +43,11 @@ pub fn artifact_path(sha256: &str) -> String {
 #[must_use]
 pub fn resources(network: &Network, inputs: &Inputs) -> Vec<Resource> {
     let mut list = List::new(network, inputs);
-    routing::add(&mut list);
+    if network.vpc_id().is_none() {
+        routing::add(&mut list);
+    }
     filters::add(&mut list);
+    endpoints::add(&mut list);
     services::add(&mut list);
     balancer::add(&mut list);
     instances::add(&mut list);

@@ -153,19 +153,36 @@ impl Scope<'_> {
         self.arn(service, self.network.region(), self.account, resource)
     }
 
+    /// In an existing VPC the operator gets no action that changes the network.
+    fn ec2_actions(&self) -> Vec<&'static str> {
+        if self.network.vpc_id().is_none() {
+            return EC2.to_vec();
+        }
+        let of_network = |action: &str| {
+            ["Address", "Attach*", "Gateway", "NetworkAcl", "Replace*", "Route", "Subnet", "eVpc", "yVpc"]
+                .iter()
+                .any(|part| action.contains(part))
+        };
+        let own = [
+            "AttachVolume",
+            "CreateNetworkInterface",
+            "DeleteNetworkInterface",
+            "ReplaceIamInstanceProfileAssociation",
+        ];
+        EC2.iter().copied().filter(|action| !of_network(action)).chain(own).collect()
+    }
+
     fn infrastructure(&self) -> Vec<Value> {
         let cluster = self.network.cluster();
         let certificates =
             ["AddTagsToCertificate", "DeleteCertificate", "ImportCertificate", "RemoveTagsFromCertificate"];
         let changes = [
-            of("ec2", EC2),
+            of("ec2", &self.ec2_actions()),
             of("elasticloadbalancing", BALANCERS),
             of("acm", &certificates),
             // It cannot be limited to a resource; the token from `StartSession` decides which channel opens.
             of("ssmmessages", &["OpenDataChannel"]),
         ];
-        let role = self.arn("iam", "", self.account, &format!("role/{cluster}-*"));
-        let profile = self.arn("iam", "", self.account, &format!("instance-profile/{cluster}-*"));
         let for_balancers = json!({ "StringEquals": { "iam:AWSServiceName": "elasticloadbalancing.amazonaws.com" } });
         vec![
             allow(READS, "*"),
@@ -174,11 +191,25 @@ impl Scope<'_> {
                 "*",
                 json!({ "StringEquals": { "aws:RequestedRegion": self.network.region() } }),
             ),
-            allow(of("iam", IDENTITIES), [&role, &profile]),
-            allow("iam:PassRole", role),
             allow_if("iam:CreateServiceLinkedRole", "*", for_balancers),
             allow(of("logs", LOG_GROUPS), self.regional("logs", &format!("log-group:{cluster}-*"))),
         ]
+    }
+
+    fn identities(&self) -> Vec<Value> {
+        let arn = |resource: String| self.arn("iam", "", self.account, &resource);
+        let (cluster, existing) = (self.network.cluster(), self.network.existing());
+        // An instance profile's role is taken to have the profile's name, as the console makes it.
+        let named = [&existing.instance_profile, &existing.flow_log_role].into_iter().flatten();
+        let passed: Vec<String> =
+            named.flat_map(|name| [format!("role/{name}"), format!("role/*/{name}")]).map(arn).collect();
+        let mut statements = Vec::new();
+        if existing.instance_profile.is_none() || (existing.flow_log_role.is_none() && self.network.has_flow_log()) {
+            let (role, profile) = (arn(format!("role/{cluster}-*")), arn(format!("instance-profile/{cluster}-*")));
+            statements.extend([allow(of("iam", IDENTITIES), [&role, &profile]), allow("iam:PassRole", &role)]);
+        }
+        statements.extend((!passed.is_empty()).then(|| allow("iam:PassRole", passed)));
+        statements
     }
 
     fn buckets(&self) -> Vec<Value> {
@@ -235,8 +266,13 @@ impl Scope<'_> {
 #[must_use]
 pub fn operator_policy(network: &Network, account: &str, shared: bool) -> Value {
     let scope = Scope { network, account };
-    let mut statements = [scope.infrastructure(), scope.buckets(), scope.systems_manager(), scope.dns()].concat();
+    let mut statements =
+        [scope.infrastructure(), scope.identities(), scope.buckets(), scope.systems_manager(), scope.dns()].concat();
     statements.extend(network.draft().kms_key.iter().map(|key| allow(of("kms", KEYS), key)));
+    // EC2 associates the private zone of an endpoint in the name of the caller.
+    if network.is_offline() && network.vpc_id().is_none() {
+        statements.push(allow("route53:AssociateVPCWithHostedZone", "*"));
+    }
     if shared {
         statements.extend(scope.shared_state());
     }
@@ -310,7 +346,14 @@ mod tests {
         let mut named = BTreeSet::new();
         actions_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/provider/aws"), &mut named);
         assert!(named.len() > 100, "{named:?}");
-        let patterns = patterns(&policy());
+        let mut patterns = patterns(&policy());
+        let in_existing_vpc = operator_policy(&crate::network::placement::tests::placed(), "123456789012", false);
+        let text = in_existing_vpc.to_string();
+        assert!(
+            ["Route", "Subnet", "NetworkAcl", "ModifyVpc", "DeleteVpc"].iter().all(|part| !text.contains(part)),
+            "{text}"
+        );
+        patterns.extend(self::patterns(&in_existing_vpc));
         let allowed = |action: &str| {
             let action = OTHER_NAMES.iter().find(|(call, _)| *call == action).map_or(action, |(_, name)| *name);
             patterns.iter().any(|pattern| match pattern.split_once('*') {

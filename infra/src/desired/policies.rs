@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Inputs;
 use crate::network::Network;
-use crate::resource::{ADDRESS_TAG, CLUSTER_TAG, FORMAT_TAG};
+use crate::resource::{ADDRESS_TAG, CLUSTER_TAG, FORMAT_TAG, Role};
 
 /// The language version that every policy names.
 const VERSION: &str = "2012-10-17";
@@ -15,6 +15,14 @@ const VERSION: &str = "2012-10-17";
 fn document(statements: &[Value]) -> String {
     // serde_json keeps the keys of an object sorted.
     json!({ "Version": VERSION, "Statement": statements }).to_string()
+}
+
+/// All inline policies of a role as one document.
+#[must_use]
+pub fn merged_policy(role: &Role) -> String {
+    let documents = role.policies.values().filter_map(|text| serde_json::from_str::<Value>(text).ok());
+    let statements = documents.flat_map(|one| one["Statement"].as_array().cloned().unwrap_or_default());
+    document(&statements.collect::<Vec<_>>())
 }
 
 /// Instances may take the role on.

@@ -19,7 +19,9 @@ pub(super) fn add(list: &mut List<'_>) {
     let spec = Spec::Vpc(Vpc { cidr: network.vpc(), dns_support: true, dns_hostnames: true, other_blocks: [].into() });
     list.add("main", network.name("vpc"), spec, Vec::new());
     let spec = Spec::InternetGateway(InternetGateway { vpc: Some(vpc().into()) });
-    list.add("main", network.name("igw"), spec, Vec::new());
+    if network.needs_internet_gateway() {
+        list.add("main", network.name("igw"), spec, Vec::new());
+    }
     subnets(list);
     public_routes(list);
     for zone in network.zones() {
@@ -60,7 +62,9 @@ fn associate(list: &mut List<'_>, table: &Key, subnet: Key) {
 
 fn public_routes(list: &mut List<'_>) {
     let table = table(list, "public");
-    route(list, &table, DEFAULT_ROUTE, RouteTarget::InternetGateway(internet_gateway().into()));
+    if list.network.needs_internet_gateway() {
+        route(list, &table, DEFAULT_ROUTE, RouteTarget::InternetGateway(internet_gateway().into()));
+    }
     for zone in list.network.zones() {
         associate(list, &table, public_subnet(zone));
     }
@@ -79,12 +83,14 @@ fn nat_gateway(list: &mut List<'_>, zone: &Zone) {
 
 fn way_out(list: &mut List<'_>, zone: &Zone) {
     let through = list.network.gateway_zone(zone);
-    if through == zone {
+    if through == zone && !list.network.is_offline() {
         nat_gateway(list, zone);
     }
     let gateway = Key::new(Kind::NatGateway, through.name.as_str());
     let table = table(list, &zone.private_role());
-    route(list, &table, DEFAULT_ROUTE, RouteTarget::NatGateway(gateway.into()));
+    if !list.network.is_offline() {
+        route(list, &table, DEFAULT_ROUTE, RouteTarget::NatGateway(gateway.into()));
+    }
     associate(list, &table, private_subnet(zone));
 }
 

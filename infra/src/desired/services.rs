@@ -4,10 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::list::{List, bucket, role, vpc};
-use super::{artifact_path, policies};
+use super::list::{List, bucket, role};
+use super::{Inputs, artifact_path, policies};
+use crate::network::Network;
 use crate::resource::{
-    ADDRESS_TAG, Bucket, FlowLog, InstanceProfile, Key, Kind, LogGroup, Object, Parameter, Role, Spec,
+    ADDRESS_TAG, Bucket, FlowLog, InstanceProfile, Key, Kind, LogGroup, Object, Parameter, Reference, Role, Spec,
 };
 
 /// Longest time that a flow log sums up: a minute shows what happened, ten hide it.
@@ -16,7 +17,9 @@ const AGGREGATION_SECONDS: u32 = 60;
 const SHARED: [(&str, bool); 3] = [("ca.pem", false), ("gossip-keyring", true), ("tokens", true)];
 
 pub(super) fn add(list: &mut List<'_>) {
-    flow_logs(list);
+    if list.network.has_flow_log() {
+        flow_logs(list);
+    }
     nodes_identity(list);
     artifacts(list);
     parameters(list);
@@ -26,18 +29,18 @@ fn flow_logs(list: &mut List<'_>) {
     let (network, inputs) = (list.network, list.inputs);
     let group = network.name("lg-flow-logs");
     let spec = Spec::LogGroup(LogGroup { retention_days: Some(network.draft().flow_log_days) });
-    let log_group = list.add("flow-logs", group.clone(), spec, Vec::new());
-    let manager = Spec::Role(Role {
-        trust: policies::flow_logs_trust(network, inputs),
-        policies: BTreeMap::from([("write-flow-logs".to_owned(), policies::flow_logs(network, inputs, &group))]),
-        managed_policies: BTreeSet::new(),
-        boundary: network.draft().permissions_boundary.clone(),
-    });
-    let manager = list.add("flow-logs", network.name_in_region("role-flow-logs"), manager, Vec::new());
+    let log_group = list.add("flow-logs", group, spec, Vec::new());
+    let writer = match &network.existing().flow_log_role {
+        Some(name) => Reference::Id(name.clone()),
+        None => {
+            let spec = Spec::Role(flow_logs_role(network, inputs));
+            list.add("flow-logs", network.name_in_region("role-flow-logs"), spec, Vec::new()).into()
+        }
+    };
     let spec = Spec::FlowLog(FlowLog {
-        vpc: vpc().into(),
+        vpc: list.vpc(),
         log_group: log_group.into(),
-        role: manager.into(),
+        role: writer,
         traffic: "ALL".to_owned(),
         aggregation_seconds: AGGREGATION_SECONDS,
     });
@@ -45,22 +48,42 @@ fn flow_logs(list: &mut List<'_>) {
 }
 
 fn nodes_identity(list: &mut List<'_>) {
-    let (network, inputs) = (list.network, list.inputs);
+    let network = list.network;
+    if network.existing().instance_profile.is_some() {
+        return;
+    }
+    list.add("nodes", network.name_in_region("role-nodes"), Spec::Role(nodes_role(network, list.inputs)), Vec::new());
+    let spec = Spec::InstanceProfile(InstanceProfile { role: Some(role("nodes").into()) });
+    list.add("nodes", network.name_in_region("profile-nodes"), spec, Vec::new());
+}
+
+/// The role that writes the cluster's flow logs.
+#[must_use]
+pub fn flow_logs_role(network: &Network, inputs: &Inputs) -> Role {
+    let policy = policies::flow_logs(network, inputs, &network.name("lg-flow-logs"));
+    Role {
+        trust: policies::flow_logs_trust(network, inputs),
+        policies: BTreeMap::from([("write-flow-logs".to_owned(), policy)]),
+        managed_policies: BTreeSet::new(),
+        boundary: network.draft().permissions_boundary.clone(),
+    }
+}
+
+/// The role of the cluster's instances.
+#[must_use]
+pub fn nodes_role(network: &Network, inputs: &Inputs) -> Role {
     let policies = [
         ("format-volume", policies::format_volume(network, inputs)),
         ("read-artifacts", policies::artifacts(network, inputs)),
         ("read-secrets", policies::secrets(network, inputs)),
         ("take-commands", policies::agent()),
     ];
-    let spec = Spec::Role(Role {
+    Role {
         trust: policies::instances_trust(network),
         policies: policies.into_iter().map(|(name, policy)| (name.to_owned(), policy)).collect(),
         managed_policies: BTreeSet::new(),
         boundary: network.draft().permissions_boundary.clone(),
-    });
-    list.add("nodes", network.name_in_region("role-nodes"), spec, Vec::new());
-    let spec = Spec::InstanceProfile(InstanceProfile { role: Some(role("nodes").into()) });
-    list.add("nodes", network.name_in_region("profile-nodes"), spec, Vec::new());
+    }
 }
 
 fn artifacts(list: &mut List<'_>) {

@@ -302,8 +302,11 @@ fn a_cluster_of_one_zone_has_no_load_balancer() {
         draft.accept_zone_outage = true;
     });
     let kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
-    let missing: Vec<String> =
-        Kind::ALL.into_iter().filter(|kind| !kinds.contains(kind)).map(|kind| kind.to_string()).collect();
+    let missing: Vec<String> = Kind::ALL
+        .into_iter()
+        .filter(|kind| !kinds.contains(kind) && *kind != Kind::InterfaceEndpoint)
+        .map(|kind| kind.to_string())
+        .collect();
     let balancer = ["certificate", "target-group", "load-balancer", "listener", "listener-rule", "target-registration"];
     assert_eq!(missing, balancer);
 }

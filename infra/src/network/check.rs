@@ -9,10 +9,11 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 use super::draft::{Draft, ZoneDraft};
-use super::machines::is_arm;
+use super::existing::{self, Existing};
+use super::machines::{choose_image, is_arm};
 use super::{
     FIRST_NODE_ADDRESS, MAX_CLIENT_CIDRS, MAX_NODES_PER_ZONE, MAX_ZONES, NODE_EXPORTER_PORT, Network, Node,
-    PROMETHEUS_PORT, Zone, addresses, denied, lists, options, routes, rules, tags, waivers,
+    PROMETHEUS_PORT, Zone, addresses, denied, existing_vpc, lists, options, routes, rules, tags, waivers,
 };
 use crate::topology::layout::{self, impossible};
 use crate::topology::{self, ClusterName, Impossible};
@@ -31,24 +32,30 @@ const RETENTION_DAYS: [u32; 22] =
 /// Largest volume of type gp3 in GiB.
 const MAX_VOLUME_GIB: u32 = 65536;
 
-pub(super) fn parse(draft: Draft) -> Result<Network, Vec<Impossible>> {
+pub(super) fn parse(mut draft: Draft, existing: Existing) -> Result<Network, Vec<Impossible>> {
     let mut found = Vec::new();
+    choose_image(&mut draft);
     names(&draft, &mut found);
     region(&draft, &mut found);
     let vpc = addresses::vpc(&draft, &mut found);
     zones(&draft, &mut found);
     // How many subnets there are is known only of a possible number of zones.
     let possible = vpc.filter(|_| (1..=MAX_ZONES).contains(&draft.zones.len()));
-    let pairs = possible.and_then(|vpc| addresses::subnets(&draft, vpc, &mut found));
-    if let Some(pairs) = &pairs {
+    let is_own = existing.vpc_id.is_none();
+    let pairs = possible.and_then(|vpc| match is_own {
+        true => addresses::subnets(&draft, vpc, &mut found),
+        false => existing_vpc::subnets(&draft, &existing, &mut found),
+    });
+    existing_vpc::check(&draft, &existing, &mut found);
+    if let Some(pairs) = pairs.as_ref().filter(|_| is_own) {
         room(&draft, pairs, &mut found);
     }
     copies(&draft, &mut found);
     machines(&draft, &mut found);
     let clients = clients(&draft, &mut found);
-    let reference = vpc.map_or_else(Vec::new, |vpc| rules::reference(&draft, vpc, &clients));
+    let reference = vpc.map_or_else(Vec::new, |vpc| rules::reference(&draft, is_own.then_some(vpc), &clients));
     let extra = rules::extra(&draft, &reference, &mut found);
-    if let Some(vpc) = vpc.filter(|_| extra.len() <= rules::MAX_EXTRA_RULES) {
+    if let Some(vpc) = vpc.filter(|_| is_own && extra.len() <= rules::MAX_EXTRA_RULES) {
         lists::refuse_crowded(vpc, &extra, clients.len(), &mut found);
     }
     tags::check(&draft, &mut found);
@@ -57,9 +64,10 @@ pub(super) fn parse(draft: Draft) -> Result<Network, Vec<Impossible>> {
     let waivers = waivers::parse(&draft, &mut found);
     services(&draft, &mut found);
     options::check(&draft, &mut found);
+    existing::check(&draft, &existing, &mut found);
     let (Some(vpc), Some(pairs), true) = (vpc, pairs, found.is_empty()) else { return Err(found) };
     let rules = [reference, extra].concat();
-    let network = build(draft, vpc, &pairs, Filters { rules, joined_routes, denied, waivers, clients })?;
+    let network = build(draft, existing, vpc, &pairs, Filters { rules, joined_routes, denied, waivers, clients })?;
     // Whom a group's name means is known only of a network.
     let contradictions = denied::contradictions(&network);
     if contradictions.is_empty() { Ok(network) } else { Err(contradictions) }
@@ -76,6 +84,7 @@ struct Filters {
 
 fn build(
     draft: Draft,
+    existing: Existing,
     vpc: Ipv4Net,
     pairs: &[(Ipv4Net, Ipv4Net)],
     filters: Filters,
@@ -86,14 +95,22 @@ fn build(
     let (mut zones, mut nodes) = (Vec::new(), Vec::new());
     for (asked, (private, public)) in draft.zones.iter().zip(pairs) {
         let zone: topology::ZoneName = asked.name.parse().map_err(|error| name("zones", &error))?;
-        for (node, ordinal) in asked.node_names(&draft.region).zip(1..) {
+        for (node, ordinal) in asked.node_names(&draft.region).zip(1_u8..) {
             let node = node.parse().map_err(|error| name("zones", &error))?;
-            nodes.push(Node { name: node, zone: zone.clone(), address: address(*private, ordinal) });
+            let given = existing
+                .zones
+                .get(&asked.name)
+                .and_then(|known| known.addresses.get(usize::from(ordinal) - 1)?.parse().ok());
+            nodes.push(Node {
+                name: node,
+                zone: zone.clone(),
+                address: given.unwrap_or_else(|| address(*private, ordinal)),
+            });
         }
         zones.push(Zone { name: zone, private: *private, public: *public });
     }
     let Filters { rules, joined_routes, denied, waivers, clients } = filters;
-    Ok(Network { draft, cluster, vpc, zones, nodes, rules, joined_routes, denied, waivers, clients })
+    Ok(Network { draft, existing, cluster, vpc, zones, nodes, rules, joined_routes, denied, waivers, clients })
 }
 
 fn address(subnet: Ipv4Net, ordinal: u8) -> Ipv4Addr {

@@ -2,7 +2,10 @@
 //!
 //! Both follow from names. Of an image that is named by its id nothing is known here.
 
-use super::Network;
+use super::{DEFAULT_IMAGE, Draft, Network};
+
+/// [`DEFAULT_IMAGE`] for Graviton instances.
+const DEFAULT_ARM_IMAGE: &str = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-arm64";
 
 /// Known systems by what the parameter that names their image contains, each with its release of glibc.
 const GLIBC: [(&str, (u32, u32)); 3] =
@@ -22,6 +25,15 @@ impl Network {
     }
 }
 
+/// Makes the default image follow the instance type. `cluster init` writes the default into the file, so either of its
+/// two names counts as the default.
+pub(super) fn choose_image(draft: &mut Draft) {
+    if [DEFAULT_IMAGE, DEFAULT_ARM_IMAGE].contains(&draft.image.as_str()) {
+        let arm = draft.instance_type.split_once('.').is_some_and(|(family, _)| is_arm(family));
+        draft.image = if arm { DEFAULT_ARM_IMAGE } else { DEFAULT_IMAGE }.to_owned();
+    }
+}
+
 /// Whether instances of a family (`m7g`, `c6gn`, `a1`) have Arm processors: a `g` after the generation says so.
 pub(super) fn is_arm(family: &str) -> bool {
     let after_generation = family.trim_start_matches(|one: char| one.is_ascii_lowercase());
@@ -32,7 +44,18 @@ pub(super) fn is_arm(family: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::Draft;
+
+    #[test]
+    fn the_default_image_follows_the_instance_type() {
+        for (kind, written, expected) in [
+            ("m7g.large", DEFAULT_IMAGE, DEFAULT_ARM_IMAGE),
+            ("m6i.large", DEFAULT_ARM_IMAGE, DEFAULT_IMAGE),
+            ("m7g.large", "ami-01234567", "ami-01234567"),
+        ] {
+            let draft = Draft { instance_type: kind.to_owned(), image: written.to_owned(), ..Draft::default() };
+            assert_eq!(Network::parse(draft).expect("valid").draft().image, expected, "{kind}");
+        }
+    }
 
     #[test]
     fn names_tell_what_runs_there() {

@@ -8,9 +8,12 @@ mod addresses;
 mod check;
 mod denied;
 mod draft;
+mod existing;
+mod existing_vpc;
 mod lists;
 mod machines;
 mod options;
+pub(crate) mod placement;
 mod policy;
 mod routes;
 mod rules;
@@ -27,8 +30,10 @@ pub(crate) use addresses::block;
 pub(crate) use check::EPHEMERAL;
 pub use denied::{Denied, MAX_DENIED};
 pub use draft::{DEFAULT_IMAGE, DEFAULT_TLS_POLICY, DeniedDraft, Draft, RouteDraft, RuleDraft, WaiverDraft, ZoneDraft};
+pub use existing::{Existing, ExistingZone};
 pub(crate) use lists::MAX_ENTRIES;
 pub use lists::{HIGH, ListEntry, ListSide, Protocol};
+pub use placement::{SubnetLayout, VpcLayout};
 pub use policy::{DeniedRow, Policy, Sender};
 pub use routes::{JoinedRoute, MAX_ROUTES};
 pub use rules::{Group, GroupId, MAX_EXTRA_RULES, NODE_EXPORTER_PORT, Other, PROMETHEUS_PORT, Packets, Rule};
@@ -50,6 +55,7 @@ pub const FIRST_NODE_ADDRESS: u32 = 10;
 pub struct Network {
     draft: Draft,
     cluster: ClusterName,
+    existing: Existing,
     vpc: Ipv4Net,
     zones: Vec<Zone>,
     nodes: Vec<Node>,
@@ -110,10 +116,18 @@ impl Network {
     /// # Errors
     /// Everything that is impossible about it; never an empty list.
     pub fn parse(draft: Draft) -> Result<Self, Vec<Impossible>> {
-        check::parse(draft)
+        Self::parse_with(draft, Existing::default())
     }
 
-    /// What it was made from; `Network::parse` of it gives this network again.
+    /// As [`Network::parse`], for a cluster that uses resources of others.
+    ///
+    /// # Errors
+    /// As [`Network::parse`].
+    pub fn parse_with(draft: Draft, existing: Existing) -> Result<Self, Vec<Impossible>> {
+        check::parse(draft, existing)
+    }
+
+    /// What it was made from; `Network::parse_with` of it and [`Network::existing`] gives this network again.
     #[must_use]
     pub const fn draft(&self) -> &Draft {
         &self.draft
@@ -123,6 +137,10 @@ impl Network {
     #[must_use]
     pub fn settled_draft(&self) -> Draft {
         let mut draft = self.draft.clone();
+        // The blocks of existing subnets are read, not derived.
+        if self.vpc_id().is_some() {
+            return draft;
+        }
         for (asked, zone) in draft.zones.iter_mut().zip(&self.zones) {
             asked.private_cidr = Some(zone.private.to_string());
             asked.public_cidr = Some(zone.public.to_string());

@@ -10,9 +10,14 @@ use crate::topology::Impossible;
 use crate::topology::layout::impossible;
 
 const SINGLE: &str = "single";
+const NONE: &str = "none";
 const INTERNAL: &str = "internal";
 
 impl Draft {
+    pub(super) fn is_offline(&self) -> bool {
+        self.nat.as_deref() == Some(NONE)
+    }
+
     /// The port that the load balancer listens on.
     #[must_use]
     pub fn listener_port(&self) -> u16 {
@@ -21,6 +26,18 @@ impl Draft {
 }
 
 impl Network {
+    /// Whether its nodes have no route to the internet (`nat: none`).
+    #[must_use]
+    pub fn is_offline(&self) -> bool {
+        self.draft.is_offline()
+    }
+
+    /// Whether NAT gateways or a public load balancer need an internet gateway.
+    #[must_use]
+    pub fn needs_internet_gateway(&self) -> bool {
+        !self.is_offline() || (self.has_load_balancer() && !self.is_internal())
+    }
+
     /// The zone whose NAT gateway the nodes of a zone use.
     #[must_use]
     pub fn gateway_zone<'a>(&'a self, zone: &'a Zone) -> &'a Zone {
@@ -57,8 +74,10 @@ impl Network {
 }
 
 pub(super) fn check(draft: &Draft, found: &mut Vec<Impossible>) {
-    let choices =
-        [("nat", &draft.nat, ["per-zone", SINGLE]), ("load_balancer", &draft.load_balancer, ["public", INTERNAL])];
+    let choices = [
+        ("nat", &draft.nat, &["per-zone", SINGLE, NONE][..]),
+        ("load_balancer", &draft.load_balancer, &["public", INTERNAL]),
+    ];
     for (key, word, known) in choices {
         if let Some(word) = word.as_deref().filter(|word| !known.contains(word)) {
             found.push(impossible(key, format!("unknown value {word:?}"), format!("write {}", known.join(" or "))));

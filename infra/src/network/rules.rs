@@ -163,18 +163,25 @@ impl Rule {
     }
 }
 
-/// The rules of the reference network.
-pub(super) fn reference(draft: &Draft, vpc: Ipv4Net, clients: &[Ipv4Net]) -> Vec<Rule> {
+/// The built-in rules. `vpc` is none for an existing VPC, which is not trusted as a whole.
+pub(super) fn reference(draft: &Draft, vpc: Option<Ipv4Net>, clients: &[Ipv4Net]) -> Vec<Rule> {
     let ports = draft.ports;
-    let network = Other::Cidr(vpc);
+    let network = vpc.map_or(Other::Group(Group::Monitoring), Other::Cidr);
     let nodes = Other::Group(Group::Nodes);
-    let mut rules = vec![
-        Rule::of(Group::Nodes, Packets::tcp(ports.api), network, "REST from the network"),
+    let api = |other, description: &str| Rule::of(Group::Nodes, Packets::tcp(ports.api), other, description);
+    let mut rules = vec![match vpc {
+        Some(_) => api(network, "REST from the network"),
+        None => api(Other::Group(Group::LoadBalancer), "REST from the load balancer"),
+    }];
+    // "Everybody" would be the whole VPC again, so those clients must use the load balancer.
+    let direct = clients.iter().filter(|client| vpc.is_none() && (client.prefix_len() > 0 || draft.zones.len() == 1));
+    rules.extend(direct.map(|client| api(Other::Cidr(*client), "REST from clients")));
+    rules.extend([
         Rule::of(Group::Nodes, Packets::tcp(ports.peer), nodes, "replication between nodes"),
         Rule::of(Group::Nodes, Packets::udp(ports.gossip), nodes, "membership between nodes"),
         Rule::of(Group::Monitoring, Packets::tcp(PROMETHEUS_PORT), network, "Prometheus from the network"),
         Rule::of(Group::Monitoring, Packets::tcp(NODE_EXPORTER_PORT), network, "node exporter from the network"),
-    ];
+    ]);
     let public = clients.iter().map(|client| {
         Rule::of(Group::LoadBalancer, Packets::tcp(draft.listener_port()), Other::Cidr(*client), "REST from clients")
     });

@@ -135,7 +135,7 @@ const BAD_DRAFTS: [(&str, Change); 36] = [
     }),
     ("ports", |d| d.ports = Ports { api: 9100, peer: 9100, gossip: 40000 }),
     ("type", |d| d.instance_type = "large".to_owned()),
-    ("arm", |d| d.instance_type = "m7g.large".to_owned()),
+    ("arm", |d| (d.instance_type, d.image) = ("m7g.large".to_owned(), "/images/x86_64".to_owned())),
     ("image", |d| d.image = "debian".to_owned()),
     ("volume", |d| d.volume_gib = 0),
     ("nobody", |d| d.client_cidrs.clear()),
@@ -182,7 +182,7 @@ fn bad_drafts_say_where_why_and_what_instead() {
     ports.api: port 9100 is used by Prometheus or the node exporter; choose another port
     ports.peer: port 9100 is used by Prometheus or the node exporter; choose another port
     type: instance_type: "large" is not an instance type; for example m6i.large
-    arm: image: m7g.large has an Arm CPU, but the image /aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64 is for x86_64; take /aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-arm64
+    arm: image: m7g.large has an Arm CPU, but the image /images/x86_64 is for x86_64; take /images/arm64
     image: image: "debian" is neither an AMI ID nor an SSM parameter; ami-0123456789abcdef0, or /aws/service/…
     volume: volume_gib: 0 GiB is out of range; a gp3 volume has 1 to 65536 GiB; for example 100
     nobody: client_cidrs: found 0 client CIDR blocks; 1 to 6 are allowed; use 0.0.0.0/0 to allow all clients, or merge blocks into larger ones

@@ -234,6 +234,7 @@ impl<'d, 'a> Graph<'d, 'a> {
             }
             Spec::Instance(instance) => vec![Place::Address(instance.address)],
             Spec::GatewayEndpoint(endpoint) => vec![Place::Service(&endpoint.service)],
+            Spec::InterfaceEndpoint(endpoint) => vec![Place::Service(&endpoint.service)],
             Spec::FlowLog(log) => key_of(Kind::Vpc, &log.vpc).map(Place::FlowLog).into_iter().collect(),
             Spec::VolumeAttachment(attachment) => key_of(Kind::Instance, &attachment.instance)
                 .map(|instance| Place::Device(instance, &attachment.device))
@@ -255,6 +256,7 @@ impl<'d, 'a> Graph<'d, 'a> {
             Spec::NatGateway(gateway) => places.extend(desired(&gateway.address).map(Place::PublicAddress)),
             Spec::Instance(instance) => places.push(Place::Address(instance.address)),
             Spec::GatewayEndpoint(endpoint) => places.push(Place::Service(&endpoint.service)),
+            Spec::InterfaceEndpoint(endpoint) => places.push(Place::Service(&endpoint.service)),
             Spec::FlowLog(log) => places.extend(desired(&log.vpc).map(Place::FlowLog)),
             Spec::VolumeAttachment(attachment) => {
                 places.extend(desired(&attachment.instance).map(|at| Place::Device(at, &attachment.device)));

@@ -133,6 +133,7 @@ fn detail(spec: &Spec) -> String {
         Spec::SecurityGroupRule(rule) => rule.description.clone(),
         Spec::Certificate(certificate) => certificate.domain.clone(),
         Spec::GatewayEndpoint(endpoint) => endpoint.service.clone(),
+        Spec::InterfaceEndpoint(endpoint) => endpoint.service.clone(),
         Spec::NetworkAclEntry(entry) => acl_entry(entry),
         _ => String::new(),
     }

@@ -52,6 +52,7 @@ pub(super) const fn of_delete(kind: Kind, idle: bool) -> Risk {
         | Kind::NetworkAclEntry
         | Kind::NetworkAclAssociation
         | Kind::GatewayEndpoint
+        | Kind::InterfaceEndpoint
         | Kind::FlowLog
         | Kind::ListenerRule
         | Kind::TargetRegistration => Risk::Disruptive,

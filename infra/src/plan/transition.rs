@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Plan};
-use crate::network::{Draft, Network, ZoneDraft};
+use crate::network::{Draft, Existing, Network, ZoneDraft};
 use crate::observed::{Condition, Found, Observed};
 use crate::resource::{Instance, Kind, Reference, Resource, Spec};
 use crate::topology::{Impossible, NodeName};
@@ -102,8 +102,16 @@ impl Transition {
     /// # Errors
     /// There is no room for both.
     pub fn interim(&self) -> Result<Network, Vec<Impossible>> {
+        self.interim_with(Existing::default())
+    }
+
+    /// As [`Transition::interim`], for a cluster that uses resources of others.
+    ///
+    /// # Errors
+    /// As [`Transition::interim`].
+    pub fn interim_with(&self, existing: Existing) -> Result<Network, Vec<Impossible>> {
         // The loss of a zone is judged for the desired network, and by the nodes for each ring.
-        Network::parse(Draft { accept_zone_outage: true, ..self.origin.network.clone() })
+        Network::parse_with(Draft { accept_zone_outage: true, ..self.origin.network.clone() }, existing)
     }
 
     /// The outdated nodes that may be serving, and those that certainly are not.

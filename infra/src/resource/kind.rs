@@ -99,6 +99,7 @@ kinds! {
     NetworkAclEntry        "network acl entry"        Content  true     false
     NetworkAclAssociation  "network acl association"  Content  true     false
     GatewayEndpoint        "gateway endpoint"         Tag      false    true
+    InterfaceEndpoint      "interface endpoint"       Tag      false    true
     LogGroup               "log group"                Name     false    true
     Role                   "role"                     Name     false    true
     InstanceProfile        "instance profile"         Name     false    true

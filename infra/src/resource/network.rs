@@ -238,3 +238,37 @@ impl Model for GatewayEndpoint {
         links.each(Kind::RouteTable, &mut self.tables);
     }
 }
+
+/// Private addresses in the VPC for a service of AWS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InterfaceEndpoint {
+    /// Its VPC.
+    pub vpc: Reference,
+    /// The service, for example `com.amazonaws.us-east-1.ssm`.
+    pub service: String,
+    /// The subnets that get an interface, at most one in each zone.
+    pub subnets: BTreeSet<Reference>,
+    /// The security groups of those interfaces.
+    pub groups: BTreeSet<Reference>,
+    /// Whether the service's usual host name resolves to them.
+    pub private_dns: bool,
+}
+
+impl Model for InterfaceEndpoint {
+    fn fields(&self) -> Vec<Field> {
+        let Self { vpc, service, subnets, groups, private_dns } = self;
+        vec![
+            replace("vpc", vpc),
+            replace("service", service),
+            configure("subnets", subnets),
+            configure("groups", groups),
+            configure("private dns", *private_dns),
+        ]
+    }
+
+    fn link(&mut self, links: &mut Links<'_>) {
+        links.one(Kind::Vpc, &mut self.vpc);
+        links.each(Kind::Subnet, &mut self.subnets);
+        links.each(Kind::SecurityGroup, &mut self.groups);
+    }
+}

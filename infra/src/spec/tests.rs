@@ -185,7 +185,7 @@ flow_log_days: 31
     line 5     vpc_cidr              10.0.0.1/16 has host bits set; 10.0.0.0/16 is the block that holds it
     line 8     zones[1].name         "eu-west-1b" is not a zone of us-east-1; for example us-east-1b
     line 9     zones[2]              the zone has no name; add name:
-    line 10    zones[3]              a list is not a mapping; keys: name, nodes, private_cidr, public_cidr
+    line 10    zones[3]              a list is not a mapping; keys: name, nodes, private_cidr, public_cidr, private_subnet, public_subnet, addresses
     line 12    ports.peer            "none" is not a whole number
     line 14    client_cidrs[0]       "10.0.0.0/33" is not an IPv4 CIDR block; for example 10.0.0.0/16
     line 15    client_cidrs[1]       a number is not a string; write one block per line: - 203.0.113.0/24
@@ -497,6 +497,8 @@ fn the_rendered_default_explains_itself() {
     # client_port: 443                  # port of the load balancer; default: ports.api
     # kms_key: "arn:aws:kms:us-east-1:123456789012:key/ID"  # KMS key for new volumes
     # permissions_boundary: "arn:aws:iam::123456789012:policy/NAME"  # permissions boundary for the IAM roles
+    # instance_profile: "NAME"          # existing instance profile for the nodes
+    # flow_log_role: "NAME"             # existing IAM role for flow logs
     "#);
 }
 

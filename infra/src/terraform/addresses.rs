@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::desired::endpoints::GROUP;
 use crate::observed::Found;
 use crate::plan::Comparison;
 use crate::resource::{Direction, Key, Resource, Spec};
@@ -108,6 +109,11 @@ impl Place {
     }
 }
 
+/// Whether a state holds an address. Resources that became optional had no index before, and Terraform moves them by itself.
+pub(super) fn is_known(address: &str, holds: impl Fn(&str) -> bool) -> bool {
+    holds(address) || address.strip_suffix("[0]").is_some_and(holds)
+}
+
 /// Everything that stands for a desired resource in terraform/: itself first, then its parts.
 #[must_use]
 pub fn places(resource: &Resource) -> Vec<Place> {
@@ -123,26 +129,31 @@ fn place(role: &str, spec: &Spec) -> (String, Import) {
     let nodes = |rest: &str| format!("module.nodes.{rest}");
     let groups = |rest: &str| format!("module.security_groups.{rest}");
     let address = match spec {
-        Spec::Vpc(_) => vpc("aws_vpc.main"),
-        Spec::InternetGateway(_) => vpc("aws_internet_gateway.main"),
+        Spec::Vpc(_) => vpc("aws_vpc.main[0]"),
+        Spec::InternetGateway(_) => vpc("aws_internet_gateway.main[0]"),
         Spec::Subnet(_) => vpc(&by_side("aws_subnet", role)),
         // The public subnets share one table.
-        Spec::RouteTable(_) if role == "public" => vpc("aws_route_table.public"),
+        Spec::RouteTable(_) if role == "public" => vpc("aws_route_table.public[0]"),
         Spec::RouteTable(_) => vpc(&by_side("aws_route_table", role)),
-        Spec::GatewayEndpoint(_) => vpc(&format!("aws_vpc_endpoint.{role}")),
+        Spec::GatewayEndpoint(_) => vpc(&format!("aws_vpc_endpoint.{role}[0]")),
+        Spec::InterfaceEndpoint(_) => keyed("module.endpoints.aws_vpc_endpoint.main", role),
         Spec::ElasticIp(_) => keyed("module.nat.aws_eip.main", role),
         Spec::NatGateway(_) => keyed("module.nat.aws_nat_gateway.main", role),
-        Spec::SecurityGroup(group) if group.default => groups("aws_default_security_group.main"),
+        Spec::SecurityGroup(_) if role == GROUP => "module.endpoints.aws_security_group.main[0]".to_owned(),
+        Spec::SecurityGroupRule(_) if part(role, 0) == GROUP => {
+            "module.endpoints.aws_vpc_security_group_ingress_rule.https[0]".to_owned()
+        }
+        Spec::SecurityGroup(group) if group.default => groups("aws_default_security_group.main[0]"),
         Spec::SecurityGroup(_) => groups(&keyed("aws_security_group.main", role)),
         Spec::SecurityGroupRule(rule) => match rule.direction {
             Direction::In => groups(&keyed("aws_vpc_security_group_ingress_rule.main", role)),
             Direction::Out => groups(&keyed("aws_vpc_security_group_egress_rule.main", role)),
         },
         Spec::NetworkAcl(_) => keyed("module.nacls.aws_network_acl.main", role),
-        Spec::LogGroup(_) => "module.vpc_flow.aws_cloudwatch_log_group.flow_logs".to_owned(),
-        Spec::FlowLog(_) => "module.vpc_flow.aws_flow_log.main".to_owned(),
-        Spec::Role(_) => format!("{}.aws_iam_role.{}", role_module(role), underscored(role)),
-        Spec::InstanceProfile(_) => nodes(&format!("aws_iam_instance_profile.{role}")),
+        Spec::LogGroup(_) => "module.vpc_flow.aws_cloudwatch_log_group.flow_logs[0]".to_owned(),
+        Spec::FlowLog(_) => "module.vpc_flow.aws_flow_log.main[0]".to_owned(),
+        Spec::Role(_) => format!("{}.aws_iam_role.{}[0]", role_module(role), underscored(role)),
+        Spec::InstanceProfile(_) => nodes(&format!("aws_iam_instance_profile.{role}[0]")),
         Spec::Certificate(_) => alb(&keyed("aws_acm_certificate.lb", role)),
         Spec::TargetGroup(_) => alb("aws_lb_target_group.nodes"),
         Spec::LoadBalancer(_) => alb("aws_lb.main"),
@@ -176,8 +187,8 @@ fn parts(resource: &Resource) -> Vec<(String, Import)> {
     match &resource.spec {
         Spec::Role(spec) => {
             let place = format!("{}.aws_iam_role_policy.{}", role_module(role), underscored(role));
-            // The flow logs' role has one and no key for it.
-            let address = |policy: &str| if role == FLOW_LOGS { place.clone() } else { keyed(&place, policy) };
+            // The flow logs' role has only one.
+            let address = |policy: &str| if role == FLOW_LOGS { format!("{place}[0]") } else { keyed(&place, policy) };
             spec.policies.keys().map(|policy| (address(policy), Import::Policy(policy.clone()))).collect()
         }
         Spec::LoadBalancer(balancer) => {
@@ -214,7 +225,7 @@ fn by_side(resource: &str, role: &str) -> String {
 fn route(role: &str) -> String {
     let (table, destination) = role.split_once('/').unwrap_or((role, ""));
     match (table.split_once('-'), destination) {
-        (None, "0.0.0.0/0") => "module.vpc.aws_route.public".to_owned(),
+        (None, "0.0.0.0/0") => "module.vpc.aws_route.public[0]".to_owned(),
         (None, joined) => keyed("module.vpc.aws_route.joined_public", joined),
         (Some(_), "0.0.0.0/0") => by_side("module.nat.aws_route", table),
         (Some((_, zone)), joined) => keyed("module.vpc.aws_route.joined_private", &format!("{zone}/{joined}")),

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use super::addresses::{Imported, ListAssociations, imports};
+use super::addresses::{Imported, ListAssociations, imports, is_known};
 use super::lock::LockInfo;
 use crate::observed::{Observed, Unseen};
 use crate::plan::{Action, Blocker, Comparison, Plan, Step as Planned};
@@ -85,7 +85,7 @@ pub enum Refusal {
 pub fn to_terraform(seen: &Seen<'_>) -> Result<Vec<Imported>, Refusal> {
     let _tags = whole(seen)?;
     let all = imports(&Comparison::of(seen.desired, seen.observed), seen.lists);
-    Ok(all.into_iter().filter(|one| !seen.known.contains(&one.address)).collect())
+    Ok(all.into_iter().filter(|one| !is_known(&one.address, |address| seen.known.contains(address))).collect())
 }
 
 /// What is left to do until kvctl's own engine is the manager.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::addresses::{ListAssociations, places};
+use super::addresses::{ListAssociations, is_known, places};
 use crate::observed::Condition;
 use crate::plan::Comparison;
 use crate::resource::Spec;
@@ -23,7 +23,8 @@ pub fn orphans(compared: &Comparison<'_>, state: &[String]) -> Vec<(String, Stri
             continue;
         }
         for place in places(kept.resource) {
-            if known.contains(place.address.as_str()) || !exists(&place.address, &kept.found.spec) {
+            if is_known(&place.address, |address| known.contains(address)) || !exists(&place.address, &kept.found.spec)
+            {
                 continue;
             }
             all.extend(place.import_id(kept.found, &lists).map(|id| (place.address, id)));
@@ -42,7 +43,7 @@ fn exists(address: &str, spec: &Spec) -> bool {
         Spec::Bucket(bucket) if is("aws_s3_bucket_server_side_encryption_configuration") => bucket.encrypted,
         Spec::Role(role) if is("aws_iam_role_policy") => {
             role.policies.keys().any(|policy| address.contains(&format!("[\"{policy}\"]")))
-                || (!address.ends_with(']') && !role.policies.is_empty())
+                || (address.ends_with("[0]") && !role.policies.is_empty())
         }
         _ => true,
     }
@@ -65,10 +66,12 @@ mod tests {
         let addresses: Vec<String> = all.iter().map(|(address, _)| address.clone()).collect();
         assert!(addresses.len() > 70, "{}", addresses.len());
         assert_eq!(orphans(&compared, &addresses), []);
-        let vpc = "module.vpc.aws_vpc.main".to_owned();
+        let vpc = "module.vpc.aws_vpc.main[0]".to_owned();
         let rest: Vec<String> = addresses.iter().filter(|one| **one != vpc).cloned().collect();
         let id = world.ids(|one| one.kind() == Kind::Vpc).remove(0).1;
         assert_eq!(orphans(&compared, &rest), [(vpc.clone(), id.clone())]);
+        let of_earlier_release: Vec<String> = addresses.iter().map(|one| one.replace("[0]", "")).collect();
+        assert_eq!(orphans(&compared, &of_earlier_release), []);
         // What goes away is not taken up.
         world.get_mut(Kind::Vpc, &id).condition = Condition::Deleting { state: "deleting".to_owned() };
         assert_eq!(orphans(&Comparison::of(&desired, &world.observed), &rest), []);

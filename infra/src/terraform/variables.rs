@@ -65,7 +65,7 @@ pub fn secret_paths(network: &Network) -> Vec<String> {
 pub fn variables(network: &Network, files: &Files) -> Value {
     let draft = network.draft();
     let certificate_files = draft.certificate.is_none() && network.has_load_balancer();
-    json!({
+    let mut variables = json!({
         "project": draft.project,
         "environment": draft.environment,
         "region": draft.region,
@@ -99,7 +99,18 @@ pub fn variables(network: &Network, files: &Files) -> Value {
         "secrets": files.secrets,
         "secrets_version": files.secrets_version,
         "s3_path_style": files.s3_path_style,
-    })
+    });
+    let existing = network.existing();
+    for (name, value) in [
+        ("vpc_id", &existing.vpc_id),
+        ("instance_profile", &existing.instance_profile),
+        ("flow_log_role", &existing.flow_log_role),
+    ] {
+        if let Some(value) = value {
+            variables[name] = json!(value);
+        }
+    }
+    variables
 }
 
 fn zones(network: &Network) -> BTreeMap<&str, Value> {
@@ -107,12 +118,15 @@ fn zones(network: &Network) -> BTreeMap<&str, Value> {
     for (position, zone) in network.zones().iter().enumerate() {
         let here = network.nodes().iter().filter(|node| node.zone == zone.name);
         let nodes: BTreeMap<&str, String> = here.map(|node| (node.name.as_str(), node.address.to_string())).collect();
-        let value = json!({
+        let mut value = json!({
             "private_cidr": zone.private.to_string(),
             "public_cidr": zone.public.to_string(),
             "nodes": nodes,
             "position": position,
         });
+        if let Some((private, public)) = network.subnet_ids(zone) {
+            (value["private_subnet"], value["public_subnet"]) = (json!(private), json!(public));
+        }
         zones.insert(zone.name.as_str(), value);
     }
     zones
@@ -200,6 +214,8 @@ mod tests {
         let written = of(Draft::default());
         let mut known: Vec<&str> = written.as_object().expect("an object").keys().map(String::as_str).collect();
         known.extend(LEFT_OUT.iter().map(|(name, _)| *name));
+        // Written only when they are set.
+        known.extend(["vpc_id", "instance_profile", "flow_log_role"]);
         known.sort_unstable();
         declared.sort_unstable();
         assert_eq!(known, declared);

@@ -32,6 +32,10 @@ const MET_IN_ZONE: usize = 4;
 
 /// What every script does, after its settings.
 pub const BODY: &str = include_str!("../../../terraform/nodes/machine.sh");
+/// Inserted before [`START`] if package mirrors are out of reach.
+const OFFLINE: &str = include_str!("../../../terraform/nodes/offline.sh");
+/// How the last line of [`BODY`] begins.
+const START: &str = "main \"$@\"";
 
 /// What one machine has to know, as plain values.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +60,8 @@ struct Machine {
     sha256: String,
     /// Name of the parameters' folder, without a slash at its end.
     parameters: String,
+    /// Whether package mirrors are out of reach.
+    offline: bool,
 }
 
 /// The script for one node; at most [`MAX_BYTES`] for every network that can be parsed.
@@ -83,6 +89,7 @@ impl Machine {
             object: artifact_path(&inputs.artifact_sha256),
             sha256: inputs.artifact_sha256.clone(),
             parameters: network.parameter("").trim_end_matches('/').to_owned(),
+            offline: network.is_offline(),
         }
     }
 
@@ -104,8 +111,9 @@ impl Machine {
         let head =
             format!("#!/bin/bash\n# Makes this machine node {} of {}; written by kvctl.\n", self.node, self.cluster);
         let assignments = settings.map(|(name, value)| format!("{name}={}\n", quote(&value)));
+        let body = if self.offline { BODY.replace(START, &format!("{OFFLINE}{START}")) } else { BODY.to_owned() };
         // Without its comment lines, because EC2 limits the size. `terraform/nodes/script.tf` strips the same lines.
-        let body = BODY.split_inclusive('\n').filter(|line| !line.trim_start_matches(' ').starts_with('#'));
+        let body = body.split_inclusive('\n').filter(|line| !line.trim_start_matches(' ').starts_with('#'));
         [head, assignments.concat(), "\n".to_owned(), body.collect()].concat()
     }
 }

@@ -95,12 +95,24 @@ fn only_the_first_node_of_each_zone_forms_the_ring() {
 }
 
 #[test]
+fn without_nat_a_missing_tool_fails_at_once() {
+    let network = Network::parse(Draft { nat: Some("none".to_owned()), ..Draft::default() }).expect("valid");
+    let script = script_of(&network, "a1");
+    let functions = script.rsplit_once(START).expect("the last line").0;
+    let output =
+        Command::new("bash").args(["-c", &format!("{functions}PATH=/nowhere; retry tools install_tools")]).output();
+    let errors = String::from_utf8(output.expect("bash starts").stderr).expect("text");
+    assert!(errors.contains("FAILED in step start: the image lacks diffutils e2fsprogs awscli-2"), "{errors}");
+}
+
+#[test]
 fn the_largest_network_fits() {
     let zones = ["a", "b", "c", "d", "e", "f"].map(|letter| {
         let name = format!("us-east-1{letter}");
         ZoneDraft { nodes: crate::topology::MAX_NODES_PER_ZONE, ..ZoneDraft::new(name) }
     });
-    let network = Network::parse(Draft { zones: zones.to_vec(), ..Draft::default() }).expect("valid");
+    let draft = Draft { zones: zones.to_vec(), nat: Some("none".to_owned()), ..Draft::default() };
+    let network = Network::parse(draft).expect("valid");
     assert_eq!(network.nodes().len(), 192);
     let join = |name: &str| script_of(&network, name).lines().find(|line| line.starts_with("join")).map(str::to_owned);
     let (met, other) = (join("a1").expect("a list"), join("f32").expect("a list"));

@@ -15,6 +15,7 @@ pub mod finding;
 pub mod fix;
 mod layers;
 pub mod local;
+pub mod owner;
 pub mod render;
 pub mod snapshot;
 pub mod terraform;
@@ -65,15 +66,24 @@ pub fn verify(network: &Network, desired: &[Resource], snapshot: &Snapshot, topi
     let mut findings = Vec::new();
     let mut checked = Vec::new();
     let absent = checks::is_absent(&context);
-    for check in checks::all().filter(|check| topics.contains(&check.topic) || checks::is_always_run(check)) {
+    let owners_part = network.vpc_id().is_some() && topics.iter().copied().any(checks::owner::is_network);
+    let chosen = |check: &&Check| match checks::owner::is_owners(check) {
+        true => owners_part,
+        false if check.id == "KV-NET-015" && !network.is_offline() => false,
+        false => topics.contains(&check.topic) || checks::is_always_run(check),
+    };
+    for check in checks::all().filter(chosen) {
         // Of what does not exist there is one thing to say.
-        let asked = !absent || checks::is_always_run(check);
+        let asked = (!absent && checks::owner::applies(check, network)) || checks::is_always_run(check);
         let (outcome, found) = if asked { run(check, &context) } else { (Outcome::Skipped, Vec::new()) };
         let (id, title) = (check.id.to_owned(), check.title.to_owned());
         checked.push(Checked { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }
-    follow(&context, &mut findings);
+    // Journeys know only the cluster's own subnets.
+    if network.vpc_id().is_none() {
+        follow(&context, &mut findings);
+    }
     let mut report = Report { verdict: Verdict::Pass, checks: checked, findings };
     report.judge();
     report

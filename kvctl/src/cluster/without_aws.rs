@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::path::Path;
 
+use infra::network::Network;
 use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
 
@@ -82,6 +83,10 @@ pub(crate) async fn all_groups(
 
 pub(crate) async fn terraform_preview(_: &Session, _: &Target, _: Option<&Path>) -> Result<String, CommandError> {
     Err(unavailable().hint("files need none: kvctl compare engines --from plan.json"))
+}
+
+pub(crate) async fn suggest(_: &Session, _: &Network, _: &str, _: bool) -> Result<Network, CommandError> {
+    Err(unavailable())
 }
 
 pub(crate) fn resolve(_: &Session, _: Option<&str>, _: &Layout) -> Result<Target, CommandError> {

@@ -15,7 +15,9 @@ use crate::ui::Output;
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Print the IAM policy that an operator of the cluster needs
-    #[command(after_help = "Example:\n  kvctl aws policy -f cluster.yaml > policy.json")]
+    #[command(after_help = "Examples:
+  kvctl aws policy -f cluster.yaml > policy.json
+  kvctl aws policy -f cluster.yaml --role nodes --trust")]
     Policy(Policy),
 }
 
@@ -31,6 +33,12 @@ pub struct Policy {
     /// Also allow access to the secrets that `cluster share` stores: the CA key and the admin token
     #[arg(long)]
     pub shared: bool,
+    /// Print the policy that an existing role needs instead
+    #[arg(long, value_enum, conflicts_with = "shared")]
+    role: Option<network::IamRole>,
+    /// Print the role's trust policy instead of its permissions
+    #[arg(long, requires = "role")]
+    trust: bool,
 }
 
 /// Runs a command on what AWS must allow.
@@ -40,7 +48,10 @@ pub struct Policy {
 pub fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     let Command::Policy(asked) = command;
     let target = network::resolve(session, asked.name.as_deref(), &Layout::of(asked.file.as_deref(), None))?;
-    let policy = target.operator_policy(asked.shared);
+    let policy = match asked.role {
+        Some(role) => target.role_policy(role, asked.trust)?,
+        None => target.operator_policy(asked.shared),
+    };
     match session.settings.output {
         Output::Jsonl => session.ui.json_line(&policy)?,
         Output::Table | Output::Json => session.ui.json(&policy)?,

@@ -56,7 +56,7 @@ run "groups" {
     error_message = "names and descriptions"
   }
   assert {
-    condition     = length(aws_default_security_group.main.ingress) == 0 && length(aws_default_security_group.main.egress) == 0 && aws_default_security_group.main.tags["kvstore:role"] == "default"
+    condition     = length(aws_default_security_group.main[0].ingress) == 0 && length(aws_default_security_group.main[0].egress) == 0 && aws_default_security_group.main[0].tags["kvstore:role"] == "default"
     error_message = "the network's own group lets nothing pass"
   }
 }

@@ -20,25 +20,25 @@ variables {
 
 run "everything_is_logged_by_the_minute" {
   assert {
-    condition     = aws_flow_log.main.traffic_type == "ALL" && aws_flow_log.main.max_aggregation_interval == 60 && aws_cloudwatch_log_group.flow_logs.retention_in_days == 30
+    condition     = aws_flow_log.main[0].traffic_type == "ALL" && aws_flow_log.main[0].max_aggregation_interval == 60 && aws_cloudwatch_log_group.flow_logs[0].retention_in_days == 30
     error_message = "all traffic, a minute, 30 days"
   }
   assert {
-    condition     = aws_flow_log.main.tags["Name"] == "kvstore-dev-fl-vpc" && output.log_group_name == "kvstore-dev-lg-flow-logs" && aws_iam_role.flow_logs.name == "kvstore-dev-role-flow-logs-us-east-1"
+    condition     = aws_flow_log.main[0].tags["Name"] == "kvstore-dev-fl-vpc" && output.log_group_name == "kvstore-dev-lg-flow-logs" && aws_iam_role.flow_logs[0].name == "kvstore-dev-role-flow-logs-us-east-1"
     error_message = "names follow the scheme"
   }
 }
 
 run "the_role_serves_this_account_only" {
   assert {
-    condition = jsondecode(aws_iam_role.flow_logs.assume_role_policy).Statement[0].Condition == {
+    condition = jsondecode(aws_iam_role.flow_logs[0].assume_role_policy).Statement[0].Condition == {
       StringEquals = { "aws:SourceAccount" = "123456789012" }
       ArnLike      = { "aws:SourceArn" = "arn:aws:ec2:us-east-1:123456789012:vpc-flow-log/*" }
     }
     error_message = "no other account's flow logs can use it"
   }
   assert {
-    condition = aws_iam_role_policy.flow_logs.policy == join("", [
+    condition = aws_iam_role_policy.flow_logs[0].policy == join("", [
       "{\"Statement\":[{\"Action\":[\"logs:CreateLogStream\",\"logs:DescribeLogStreams\",\"logs:PutLogEvents\"],\"Effect\":\"Allow\",",
       "\"Resource\":[\"arn:aws:logs:us-east-1:123456789012:log-group:kvstore-dev-lg-flow-logs\",",
       "\"arn:aws:logs:us-east-1:123456789012:log-group:kvstore-dev-lg-flow-logs:*\"]},",

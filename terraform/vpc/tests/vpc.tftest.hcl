@@ -30,7 +30,7 @@ run "everything_by_zone" {
     error_message = "no subnet gives public addresses away"
   }
   assert {
-    condition     = aws_vpc.main.enable_dns_hostnames && aws_vpc.main.enable_dns_support
+    condition     = aws_vpc.main[0].enable_dns_hostnames && aws_vpc.main[0].enable_dns_support
     error_message = "names are resolved"
   }
 }
@@ -46,7 +46,7 @@ run "names_and_tags" {
     error_message = "the common tags, Name and role, nothing else"
   }
   assert {
-    condition = [for one in [aws_vpc.main, aws_internet_gateway.main, aws_route_table.public, aws_vpc_endpoint.s3] : one.tags["Name"]] == [
+    condition = [for one in [aws_vpc.main[0], aws_internet_gateway.main[0], aws_route_table.public[0], aws_vpc_endpoint.s3[0]] : one.tags["Name"]] == [
       "kvstore-dev-vpc", "kvstore-dev-igw", "kvstore-dev-rtb-public", "kvstore-dev-vpce-s3",
     ]
     error_message = "names follow the scheme"
@@ -55,11 +55,11 @@ run "names_and_tags" {
 
 run "only_public_subnets_route_to_the_internet_gateway" {
   assert {
-    condition     = aws_route.public.gateway_id == aws_internet_gateway.main.id && aws_route.public.route_table_id == aws_route_table.public.id
+    condition     = aws_route.public[0].gateway_id == aws_internet_gateway.main[0].id && aws_route.public[0].route_table_id == aws_route_table.public[0].id
     error_message = "the public table routes to the internet gateway"
   }
   assert {
-    condition     = aws_vpc_endpoint.s3.route_table_ids == toset([for table in aws_route_table.private : table.id]) && aws_vpc_endpoint.s3.service_name == "com.amazonaws.us-east-1.s3"
+    condition     = aws_vpc_endpoint.s3[0].route_table_ids == toset([for table in aws_route_table.private : table.id]) && aws_vpc_endpoint.s3[0].service_name == "com.amazonaws.us-east-1.s3"
     error_message = "private subnets reach S3 by the endpoint"
   }
 }
@@ -70,7 +70,7 @@ run "the_endpoint_in_china" {
     region = "cn-north-1"
   }
   assert {
-    condition     = aws_vpc_endpoint.s3.service_name == "com.amazonaws.cn-north-1.s3"
+    condition     = aws_vpc_endpoint.s3[0].service_name == "com.amazonaws.cn-north-1.s3"
     error_message = "the gateway endpoint has the same name there"
   }
 }

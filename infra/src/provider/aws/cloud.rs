@@ -107,7 +107,7 @@ impl Aws {
         desired: &[Resource],
         chosen: impl Fn(&Query<'_>) -> bool,
     ) -> Result<Observed, Failure> {
-        let scope = Scope::new(cluster, desired);
+        let scope = Scope::new(cluster, desired).with_former_roles(self.clients.region());
         let mut observed = Observed { cluster: cluster.to_owned(), ..Observed::default() };
         for query in
             try_join_all(by_kind::queries(&self.clients, &scope).into_iter().filter(chosen).map(Query::take)).await?

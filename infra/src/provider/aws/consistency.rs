@@ -27,12 +27,18 @@ pub(super) async fn hidden(clients: &Clients, cluster: &str, found: &[Found]) ->
         return Ok(Vec::new());
     }
     let ours = tagged(clients, cluster, &dangling).await?;
-    // A network that holds ours is needed even if it says that it is somebody else's.
-    let networks = dangling.iter().filter(|(kind, id)| *kind == Kind::Vpc && !ours.contains(id));
+    // A VPC that kvctl created is needed even if it has lost its tag.
+    let networks = dangling.iter().filter(|(kind, id)| *kind == Kind::Vpc && !ours.contains(id) && is_own(id, found));
     let networks: Vec<String> = networks.map(|(_, id)| id.clone()).collect();
     let strayed = vpc::existing(clients, &networks).await?;
     let hidden = dangling.into_iter().filter(|(_, id)| ours.contains(id) || strayed.contains(id));
     Ok(hidden.collect())
+}
+
+/// Whether the cluster has subnets, route tables or ACLs in a VPC. It never has in one that somebody else created.
+fn is_own(vpc: &str, found: &[Found]) -> bool {
+    let parts = found.iter().filter(|one| matches!(one.kind(), Kind::Subnet | Kind::RouteTable | Kind::NetworkAcl));
+    parts.flat_map(|one| one.spec.links()).any(|(kind, id)| kind == Kind::Vpc && id.to_string() == vpc)
 }
 
 /// What to tell of those that stayed hidden.
@@ -72,6 +78,7 @@ const fn holds(found: &Found) -> bool {
                 | Spec::SecurityGroup(_)
                 | Spec::NetworkAcl(_)
                 | Spec::GatewayEndpoint(_)
+                | Spec::InterfaceEndpoint(_)
                 | Spec::NatGateway(_)
                 | Spec::LoadBalancer(_)
                 | Spec::Instance(_)

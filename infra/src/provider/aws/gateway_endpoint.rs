@@ -1,6 +1,6 @@
 //! Gateway endpoints: a route to a service in chosen tables, without NAT.
 //!
-//! Interface endpoints are never reported and never made. The cloud spells the states in several ways (`available`,
+//! The same query also reports interface endpoints. The cloud spells the states in several ways (`available`,
 //! `Available`); they are compared without case.
 
 use aws_sdk_ec2::operation::delete_vpc_endpoints::builders::DeleteVpcEndpointsFluentBuilder;
@@ -22,10 +22,10 @@ use crate::plan::Difference;
 use crate::provider::{Class, Failure, Ids};
 use crate::resource::{GatewayEndpoint, Reference, Spec};
 
-const DESCRIBE: &str = "ec2:DescribeVpcEndpoints";
-const CREATE: &str = "ec2:CreateVpcEndpoint";
-const MODIFY: &str = "ec2:ModifyVpcEndpoint";
-const DELETE: &str = "ec2:DeleteVpcEndpoints";
+pub(super) const DESCRIBE: &str = "ec2:DescribeVpcEndpoints";
+pub(super) const CREATE: &str = "ec2:CreateVpcEndpoint";
+pub(super) const MODIFY: &str = "ec2:ModifyVpcEndpoint";
+pub(super) const DELETE: &str = "ec2:DeleteVpcEndpoints";
 
 pub(super) async fn list(clients: &Clients, filters: &[Filter]) -> Result<Vec<types::VpcEndpoint>, Failure> {
     let page =
@@ -33,7 +33,7 @@ pub(super) async fn list(clients: &Clients, filters: &[Filter]) -> Result<Vec<ty
     clients.pages(DESCRIBE, page, |answer| (answer.vpc_endpoints, answer.next_token)).await
 }
 
-async fn by_id(clients: &Clients, id: &str) -> Result<Option<types::VpcEndpoint>, Failure> {
+pub(super) async fn by_id(clients: &Clients, id: &str) -> Result<Option<types::VpcEndpoint>, Failure> {
     let page = |token| clients.ec2.describe_vpc_endpoints().vpc_endpoint_ids(id).set_next_token(token).send();
     let all = clients.pages(DESCRIBE, page, |answer| (answer.vpc_endpoints, answer.next_token)).await;
     Ok(none_if_gone(all)?.pop())
@@ -45,8 +45,10 @@ fn is_gateway(endpoint: &types::VpcEndpoint) -> bool {
 
 pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<Found>, Failure> {
     let mut endpoints = list(clients, &[of_cluster(scope.cluster)]).await?;
-    endpoints.retain(|endpoint| is_gateway(endpoint) && standing(endpoint) != Condition::Gone);
-    translate(DESCRIBE, &endpoints, seen)
+    endpoints.retain(|endpoint| standing(endpoint) != Condition::Gone);
+    let interfaces: Vec<Found> = endpoints.iter().filter_map(super::interface_endpoint::seen).collect();
+    endpoints.retain(is_gateway);
+    Ok([translate(DESCRIBE, &endpoints, seen)?, interfaces].concat())
 }
 
 fn seen(endpoint: &types::VpcEndpoint) -> Option<Found> {
@@ -59,7 +61,7 @@ fn seen(endpoint: &types::VpcEndpoint) -> Option<Found> {
     Some(found(endpoint.vpc_endpoint_id()?, endpoint.tags(), spec, standing(endpoint)))
 }
 
-fn standing(endpoint: &types::VpcEndpoint) -> Condition {
+pub(super) fn standing(endpoint: &types::VpcEndpoint) -> Condition {
     let state = endpoint.state().map_or("unknown", types::State::as_str).to_ascii_lowercase();
     match state.as_str() {
         "available" => Condition::Ready,
@@ -141,7 +143,7 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
     Ok(by_id(clients, id).await?.as_ref().map_or(Condition::Gone, standing))
 }
 
-fn deletion(clients: &Clients, id: &str) -> DeleteVpcEndpointsFluentBuilder {
+pub(super) fn deletion(clients: &Clients, id: &str) -> DeleteVpcEndpointsFluentBuilder {
     clients.ec2.delete_vpc_endpoints().vpc_endpoint_ids(id)
 }
 

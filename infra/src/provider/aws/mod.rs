@@ -6,6 +6,7 @@
 //! decisions, never retries a mutating call, and keeps no state between calls. The exceptions are `objects` and
 //! `upload`, which transfer backups outside any plan.
 
+mod address_probe;
 mod alias;
 mod balancer;
 mod bucket;
@@ -29,6 +30,7 @@ mod identity;
 mod instance;
 mod instance_launch;
 mod instance_profile;
+mod interface_endpoint;
 mod internet_gateway;
 mod listener;
 mod listener_rule;
@@ -41,6 +43,7 @@ mod network_acl_association;
 mod network_acl_entry;
 mod object;
 mod objects;
+mod owner;
 mod pace;
 mod pages;
 mod parameter;
@@ -68,6 +71,7 @@ mod volume;
 mod volume_attachment;
 mod vpc;
 
+pub use address_probe::probe_addresses;
 pub use clients::{Caller, Clients, ConnectError, Options, configured_region};
 pub use cloud::Aws;
 pub use connector::{CallLog, LoggedCall};
@@ -76,7 +80,8 @@ pub use material::{
     read_text,
 };
 pub use objects::{Objects, StoredObject};
-pub use preflight::{Preflight, Problem, Topic, needs_preflight, preflight};
+pub use owner::vpc_layout;
+pub use preflight::{Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
 pub use script::{MAX_OUTPUT, Script, ScriptError};
 pub use session::{Session, SessionOptions, is_not_connected};
 pub use shared::Shared;
@@ -100,6 +105,7 @@ dispatch::table! {
         NetworkAclEntry => network_acl_entry()() dry_runs,
         NetworkAclAssociation => network_acl_association()() dry_runs,
         GatewayEndpoint => gateway_endpoint()() dry_runs,
+        InterfaceEndpoint => interface_endpoint()() dry_runs,
         LogGroup => log_group()(),
         Role => role()(),
         InstanceProfile => instance_profile()(),
@@ -124,7 +130,7 @@ dispatch::table! {
         elastic_ip => [ElasticIp],
         nat_gateway => [NatGateway],
         route_table => [RouteTable, Route, RouteTableAssociation],
-        gateway_endpoint => [GatewayEndpoint],
+        gateway_endpoint => [GatewayEndpoint, InterfaceEndpoint],
         security_group => [SecurityGroup, SecurityGroupRule],
         network_acl => [NetworkAcl, NetworkAclEntry, NetworkAclAssociation],
         log_group => [LogGroup],

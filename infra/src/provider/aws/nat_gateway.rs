@@ -33,7 +33,7 @@ pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<
     translate(DESCRIBE, &list(clients, &[of_cluster(scope.cluster)]).await?, seen)
 }
 
-fn seen(gateway: &types::NatGateway) -> Option<Found> {
+pub(super) fn seen(gateway: &types::NatGateway) -> Option<Found> {
     let addresses = gateway.nat_gateway_addresses();
     let first = addresses.iter().find(|address| address.is_primary() == Some(true)).or(addresses.first());
     // One that failed or is going may have lost its address.

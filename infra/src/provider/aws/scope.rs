@@ -23,7 +23,7 @@ pub(super) struct Scope<'a> {
     pub(super) cluster: &'a str,
     /// The resources that are desired; those of kinds recognised by name are looked up by it.
     pub(super) desired: &'a [Resource],
-    optional: [(Kind, String); 2],
+    optional: Vec<(Kind, String)>,
     vpcs: OnceCell<Vec<types::Vpc>>,
     subnets: OnceCell<Vec<types::Subnet>>,
 }
@@ -32,7 +32,15 @@ impl<'a> Scope<'a> {
     /// Of one observation.
     pub(super) fn new(cluster: &'a str, desired: &'a [Resource]) -> Self {
         let (vpcs, subnets) = (OnceCell::const_new(), OnceCell::const_new());
-        Self { cluster, desired, optional: optional(cluster), vpcs, subnets }
+        Self { cluster, desired, optional: optional(cluster).into(), vpcs, subnets }
+    }
+
+    /// Also looks for the roles that the cluster had before it was given existing ones.
+    pub(super) fn with_former_roles(mut self, region: &str) -> Self {
+        let names =
+            [(Kind::Role, "role-nodes"), (Kind::Role, "role-flow-logs"), (Kind::InstanceProfile, "profile-nodes")];
+        self.optional.extend(names.map(|(kind, name)| (kind, format!("{}-{name}-{region}", self.cluster))));
+        self
     }
 
     /// The desired resources of one kind.

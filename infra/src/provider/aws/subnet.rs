@@ -31,7 +31,7 @@ pub(super) async fn observe(clients: &Clients, scope: &Scope<'_>) -> Result<Vec<
     translate(DESCRIBE, scope.subnets(clients).await?, seen)
 }
 
-fn seen(subnet: &types::Subnet) -> Option<Found> {
+pub(super) fn seen(subnet: &types::Subnet) -> Option<Found> {
     let spec = Subnet {
         vpc: Reference::Id(subnet.vpc_id()?.to_owned()),
         cidr: subnet.cidr_block()?.parse().ok()?,

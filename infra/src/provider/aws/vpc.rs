@@ -57,7 +57,7 @@ async fn attribute(clients: &Clients, id: &str, name: &VpcAttributeName) -> Resu
 }
 
 /// The network as it is; none if it went between the calls.
-async fn describe(clients: &Clients, vpc: &types::Vpc) -> Result<Option<Found>, Failure> {
+pub(super) async fn describe(clients: &Clients, vpc: &types::Vpc) -> Result<Option<Found>, Failure> {
     let id = vpc.vpc_id().ok_or_else(|| incomplete(DESCRIBE, "vpc id", Class::Transient))?;
     let (support, hostnames) = (VpcAttributeName::EnableDnsSupport, VpcAttributeName::EnableDnsHostnames);
     match try_join(attribute(clients, id, &support), attribute(clients, id, &hostnames)).await {

@@ -2,10 +2,12 @@
 //!
 //! What cannot be read is reported here. Whether a network can be made of what was read is `network`'s to say.
 
-use super::{Foreign, OF_HOSTS, Section, Walk, engine, foreign_keys, hosts, local, ports};
-use crate::network::{DeniedDraft, Draft, RouteDraft, RuleDraft, WaiverDraft, ZoneDraft};
+use std::collections::BTreeMap;
 
-pub(super) const KEYS: [&str; 33] = [
+use super::{Foreign, OF_HOSTS, Section, Walk, engine, foreign_keys, hosts, local, ports};
+use crate::network::{DeniedDraft, Draft, Existing, ExistingZone, RouteDraft, RuleDraft, WaiverDraft, ZoneDraft};
+
+pub(super) const KEYS: [&str; 36] = [
     "provider",
     "project",
     "environment",
@@ -13,6 +15,7 @@ pub(super) const KEYS: [&str; 33] = [
     "profile",
     "account",
     "tags",
+    "vpc_id",
     "vpc_cidr",
     "zones",
     "nodes_per_zone",
@@ -39,8 +42,11 @@ pub(super) const KEYS: [&str; 33] = [
     "client_port",
     "kms_key",
     "permissions_boundary",
+    "instance_profile",
+    "flow_log_role",
 ];
-const ZONE_KEYS: [&str; 4] = ["name", "nodes", "private_cidr", "public_cidr"];
+const ZONE_KEYS: [&str; 7] =
+    ["name", "nodes", "private_cidr", "public_cidr", "private_subnet", "public_subnet", "addresses"];
 const RULE_KEYS: [&str; 6] = ["group", "direction", "protocol", "ports", "peer", "description"];
 /// Keys of a rule that have no default.
 const RULE_NEEDS: [&str; 4] = ["group", "ports", "peer", "description"];
@@ -51,17 +57,18 @@ const DENIED_KEYS: [&str; 5] = ["from", "to", "protocol", "ports", "reason"];
 const DENIED_NEEDS: [&str; 3] = ["from", "to", "reason"];
 const WAIVER_KEYS: [&str; 4] = ["check", "resource", "reason", "until"];
 
-pub(super) fn draft(walk: &mut Walk) -> Draft {
+pub(super) fn draft(walk: &mut Walk) -> (Draft, Existing) {
     let foreign = foreign_keys(&KEYS, &local::KEYS);
     let of_hosts = foreign_keys(&[&KEYS[..], &foreign].concat(), &hosts::KEYS);
     let fix = "a cluster in AWS takes its name from project and environment";
     let Some(root) = walk.root(&KEYS, &[Foreign { keys: &foreign, fix }, Foreign { keys: &of_hosts, fix: OF_HOSTS }])
     else {
-        return Draft::default();
+        return Default::default();
     };
     let default = walk.text(&root, "region").map_or_else(Draft::default, |region| Draft::for_region(&region));
     let nodes = walk.number(&root, "nodes_per_zone").unwrap_or(1);
-    Draft {
+    let mut subnets = BTreeMap::new();
+    let draft = Draft {
         project: walk.text(&root, "project").unwrap_or(default.project),
         environment: walk.text(&root, "environment").unwrap_or(default.environment),
         region: default.region,
@@ -69,7 +76,7 @@ pub(super) fn draft(walk: &mut Walk) -> Draft {
         account: walk.optional(&root, "account"),
         tags: walk.pairs(&root, "tags").unwrap_or_default(),
         vpc_cidr: walk.text(&root, "vpc_cidr").unwrap_or(default.vpc_cidr),
-        zones: zones(walk, &root, nodes).unwrap_or_else(|| with_nodes(default.zones, nodes)),
+        zones: zones(walk, &root, nodes, &mut subnets).unwrap_or_else(|| with_nodes(default.zones, nodes)),
         replicas: walk.number(&root, "replicas").unwrap_or(default.replicas),
         partitions: walk.number(&root, "partitions").unwrap_or(default.partitions),
         engine: engine(walk, &root),
@@ -95,7 +102,14 @@ pub(super) fn draft(walk: &mut Walk) -> Draft {
         client_port: walk.number(&root, "client_port"),
         kms_key: walk.optional(&root, "kms_key"),
         permissions_boundary: walk.optional(&root, "permissions_boundary"),
-    }
+    };
+    let existing = Existing {
+        vpc_id: walk.optional(&root, "vpc_id"),
+        zones: subnets,
+        instance_profile: walk.optional(&root, "instance_profile"),
+        flow_log_role: walk.optional(&root, "flow_log_role"),
+    };
+    (draft, existing)
 }
 
 /// A draft with only `denied` and `waivers` set.
@@ -111,7 +125,12 @@ fn with_nodes(mut zones: Vec<ZoneDraft>, nodes: u8) -> Vec<ZoneDraft> {
     zones
 }
 
-fn zones(walk: &mut Walk, root: &Section, nodes: u8) -> Option<Vec<ZoneDraft>> {
+fn zones(
+    walk: &mut Walk,
+    root: &Section,
+    nodes: u8,
+    subnets: &mut BTreeMap<String, ExistingZone>,
+) -> Option<Vec<ZoneDraft>> {
     let items = walk.list(root, "zones", "write one zone per line: - name: us-east-1a")?;
     let mut zones = Vec::new();
     for item in items {
@@ -123,6 +142,16 @@ fn zones(walk: &mut Walk, root: &Section, nodes: u8) -> Option<Vec<ZoneDraft>> {
             zone.nodes = walk.number(&section, "nodes").unwrap_or(nodes);
             zone.private_cidr = walk.optional(&section, "private_cidr");
             zone.public_cidr = walk.optional(&section, "public_cidr");
+            let known = ExistingZone {
+                private_subnet: walk.optional(&section, "private_subnet"),
+                public_subnet: walk.optional(&section, "public_subnet"),
+                addresses: walk
+                    .texts(&section, "addresses", "write one address per node: [10.0.0.21]")
+                    .unwrap_or_default(),
+            };
+            if known != ExistingZone::default() {
+                subnets.insert(zone.name.clone(), known);
+            }
             if !section.has("name") {
                 walk.add(&item.path, "the zone has no name", "add name:");
             }

@@ -24,8 +24,8 @@ const PORT_KEYS: [&str; 3] = ["api", "peer", "gossip"];
 pub fn parse(text: &str) -> Result<Specification, SpecError> {
     let mut walk = walk(text)?;
     if walk.peek("provider") == Some("aws") {
-        let draft = aws::draft(&mut walk);
-        let network = walk.finish(Network::parse(draft))?;
+        let (draft, existing) = aws::draft(&mut walk);
+        let network = walk.finish(Network::parse_with(draft, existing))?;
         return Ok(Specification::Aws(Box::new(network)));
     }
     if walk.peek("provider") == Some("hosts") {
@@ -45,8 +45,8 @@ pub fn parse(text: &str) -> Result<Specification, SpecError> {
 pub fn parse_policy(text: &str) -> Result<(Policy, Option<Network>), SpecError> {
     let mut walk = walk(text)?;
     if walk.peek("provider") == Some("aws") {
-        let draft = aws::draft(&mut walk);
-        let network = walk.finish(Network::parse(draft))?;
+        let (draft, existing) = aws::draft(&mut walk);
+        let network = walk.finish(Network::parse_with(draft, existing))?;
         return Ok((Policy::of(&network), Some(network)));
     }
     let draft = aws::policy(&mut walk);

@@ -3,18 +3,33 @@
 //! Optional keys that are not set are shown as comments with an example. Nothing is checked: a draft is written as is.
 
 use super::text::{Text, quoted};
-use crate::network::{DeniedDraft, Draft, RuleDraft, WaiverDraft, ZoneDraft};
+use crate::network::{DeniedDraft, Draft, Existing, ExistingZone, RuleDraft, WaiverDraft, ZoneDraft};
 
 /// The text for a draft.
-pub(super) fn render(draft: &Draft) -> String {
+pub(super) fn render(draft: &Draft, existing: &Existing) -> String {
     let mut text = Text::new("# A kvstore cluster on AWS. Check it: kvctl cluster plan -f cluster.yaml");
     place(&mut text, draft);
+    if let Some(id) = &existing.vpc_id {
+        text.line(&format!("vpc_id: {}", quoted(id)), "an existing VPC, which kvctl does not change");
+    }
     text.line("zones:", "failure domains; the replicas of a key go to different zones");
-    draft.zones.iter().for_each(|one| zone(&mut text, one));
+    for one in &draft.zones {
+        zone(&mut text, one);
+        if let Some(known) = existing.zones.get(&one.name) {
+            subnets(&mut text, known);
+        }
+    }
     ring(&mut text, draft);
     machines(&mut text, draft);
     access(&mut text, draft);
     options(&mut text, draft);
+    text.optional(
+        "instance_profile",
+        existing.instance_profile.as_deref(),
+        "NAME",
+        "existing instance profile for the nodes",
+    );
+    text.optional("flow_log_role", existing.flow_log_role.as_deref(), "NAME", "existing IAM role for flow logs");
     text.finish()
 }
 
@@ -42,6 +57,18 @@ fn zone(text: &mut Text, zone: &ZoneDraft) {
     }
     if let Some(cidr) = &zone.public_cidr {
         text.line(&format!("    public_cidr: {}", quoted(cidr)), "NAT gateway, load balancer");
+    }
+}
+
+fn subnets(text: &mut Text, zone: &ExistingZone) {
+    for (key, id) in [("private_subnet", &zone.private_subnet), ("public_subnet", &zone.public_subnet)] {
+        if let Some(id) = id {
+            text.line(&format!("    {key}: {}", quoted(id)), "");
+        }
+    }
+    if !zone.addresses.is_empty() {
+        let addresses: Vec<String> = zone.addresses.iter().map(|address| quoted(address)).collect();
+        text.line(&format!("    addresses: [{}]", addresses.join(", ")), "one for each node");
     }
 }
 

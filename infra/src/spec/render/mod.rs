@@ -16,6 +16,6 @@ pub fn render(specification: &Specification) -> String {
     match specification {
         Specification::Local(topology) => local::render(topology.draft()),
         Specification::Hosts(hosts) => hosts::render(hosts.draft(), hosts.setup()),
-        Specification::Aws(network) => aws::render(&network.settled_draft()),
+        Specification::Aws(network) => aws::render(&network.settled_draft(), network.existing()),
     }
 }

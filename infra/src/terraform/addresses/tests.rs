@@ -122,17 +122,17 @@ fn ids_have_the_forms_that_the_provider_takes() {
         one.id.split('-').map(without_number).collect::<Vec<_>>().join("-")
     };
     for (address, desired) in [
-        ("module.vpc.aws_vpc.main", "vpc-N"),
+        ("module.vpc.aws_vpc.main[0]", "vpc-N"),
         (r#"module.vpc.aws_subnet.private["us-east-1a"]"#, "subnet-N"),
-        ("module.vpc.aws_route.public", "route-table-N_0.0.0.0/0"),
+        ("module.vpc.aws_route.public[0]", "route-table-N_0.0.0.0/0"),
         (r#"module.nat.aws_route.private["us-east-1b"]"#, "route-table-N_0.0.0.0/0"),
         (r#"module.vpc.aws_route_table_association.public["us-east-1c"]"#, "subnet-N/route-table-N"),
         (r#"module.nacls.aws_network_acl_rule.main["private/in/200"]"#, "network-acl-N:200:6:false"),
         (r#"module.nacls.aws_network_acl_rule.main["public/out/310"]"#, "network-acl-N:310:17:true"),
         (r#"module.nacls.aws_network_acl_association.private["us-east-1a"]"#, "aclassoc-of-subnet-N"),
-        ("module.security_groups.aws_default_security_group.main", "security-group-N"),
-        ("module.vpc_flow.aws_iam_role.flow_logs", "kvstore-dev-role-flow-logs-us-east-1"),
-        ("module.vpc_flow.aws_iam_role_policy.flow_logs", "kvstore-dev-role-flow-logs-us-east-1:write-flow-logs"),
+        ("module.security_groups.aws_default_security_group.main[0]", "security-group-N"),
+        ("module.vpc_flow.aws_iam_role.flow_logs[0]", "kvstore-dev-role-flow-logs-us-east-1"),
+        ("module.vpc_flow.aws_iam_role_policy.flow_logs[0]", "kvstore-dev-role-flow-logs-us-east-1:write-flow-logs"),
         (r#"module.nodes.aws_iam_role_policy.nodes["read-secrets"]"#, "kvstore-dev-role-nodes-us-east-1:read-secrets"),
         ("module.nodes.aws_s3_bucket_public_access_block.artifacts", "kvstore-dev-artifacts-123456789012-us-east-1"),
         (r#"module.nodes.aws_ssm_parameter.secret["nodes/a1/key.pem"]"#, "/kvstore-dev/nodes/a1/key.pem"),
@@ -158,7 +158,7 @@ fn keys_are_literals_of_terraforms_language() {
 #[test]
 fn the_type_of_an_address_is_its_last_resource() {
     for (address, kind) in [
-        ("module.vpc.aws_vpc.main", Some("aws_vpc")),
+        ("module.vpc.aws_vpc.main[0]", Some("aws_vpc")),
         (r#"module.alb["main.x"].aws_lb_listener.main["8080"]"#, Some("aws_lb_listener")),
         (r#"aws_subnet.a["b.module.c"]"#, Some("aws_subnet")),
         ("module", None),

@@ -10,6 +10,7 @@ mod instances;
 mod load_balancer;
 mod nacls;
 mod network;
+pub(super) mod owner;
 mod owners;
 mod reachability;
 mod routes;
@@ -27,6 +28,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Check> {
         sg_rules::CHECKS,
         nacls::CHECKS,
         network::CHECKS,
+        owner::CHECKS,
         reachability::CHECKS,
         tags::CHECKS,
         attributes::FLOW_LOGS,

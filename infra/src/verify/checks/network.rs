@@ -4,6 +4,7 @@
 //! `routes`.
 
 use super::routes::{self, ROUTING};
+use crate::desired::endpoints::GROUP;
 use crate::network::Zone;
 use crate::observed::{Condition, Found};
 use crate::plan::Action;
@@ -176,6 +177,17 @@ pub(super) const CHECKS: &[Check] = &[
         example: "the NAT gateway of us-east-1a (nat-0a1) uses eipalloc-0f3, not kvstore-dev-eip-us-east-1a",
         kinds: &[Kind::NatGateway, Kind::ElasticIp],
         run: elastic_ip,
+        ..PLACE
+    },
+    Check {
+        id: "KV-NET-015",
+        severity: Severity::High,
+        title: "with nat: none, the interface endpoints and their rules are as specified",
+        rationale: "Without them, nodes cannot read their secrets or take commands, and new instances cannot start.",
+        fix: "kvctl cluster up creates them and resets their rules",
+        example: "kvstore-dev-vpce-ssm does not exist",
+        kinds: &[Kind::InterfaceEndpoint],
+        run: interface_endpoints,
         ..PLACE
     },
 ];
@@ -392,4 +404,25 @@ fn endpoint(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     }
     let defect = NetworkDefect::EndpointTables { name, id, tables: &left_out };
     vec![Finding { because, desired: keys, ..check.finding(Subject::of(found), &left_out, &defect) }]
+}
+
+fn interface_endpoints(check: &Check, context: &Context<'_>) -> Vec<Finding> {
+    let mut findings = super::drift::judge(check, context);
+    let lookup = Lookup::of(context);
+    let Some(group) = lookup.role(Kind::SecurityGroup, GROUP) else { return findings };
+    // The checks of security groups know only the three groups that rules can name.
+    for step in context.drift.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule) {
+        let (because, desired) = match &step.action {
+            Action::Create { resource } if resource.spec.parent().is_some_and(|parent| id_of(parent) == GROUP) => {
+                (Vec::new(), vec![step.key.clone()])
+            }
+            Action::Delete { found } if found.spec.parent().is_some_and(|parent| id_of(parent) == group.id) => {
+                (vec![found.id.clone()], Vec::new())
+            }
+            _ => continue,
+        };
+        let defect = NetworkDefect::EndpointRule { rule: &step.name, why: &step.because };
+        findings.push(Finding { because, desired, ..check.finding(Subject::of(group), &[&step.name], &defect) });
+    }
+    findings
 }

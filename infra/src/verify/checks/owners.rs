@@ -36,6 +36,7 @@ pub(super) fn of_missing(key: &Key) -> Owner {
         | Kind::Route
         | Kind::RouteTableAssociation
         | Kind::GatewayEndpoint => In(Topic::Network),
+        Kind::InterfaceEndpoint => Check("KV-NET-015"),
         Kind::FlowLog => Check("KV-FLOW-001"),
         Kind::LogGroup => Check("KV-FLOW-003"),
         Kind::Role if key.role == FLOW_LOGS => Check("KV-FLOW-004"),
@@ -168,6 +169,7 @@ mod tests {
         network acl entry        nacls          nacls          nacls          nacls          KV-CLUSTER-001
         network acl association  nacls          KV-NACL-004    KV-TAG-004     nacls          KV-CLUSTER-001
         gateway endpoint         network        KV-NET-013     KV-TAG-004     KV-TAG-005     KV-CLUSTER-001
+        interface endpoint       KV-NET-015     KV-NET-015     KV-TAG-004     KV-TAG-005     KV-CLUSTER-001
         log group                KV-FLOW-003    KV-FLOW-003    KV-TAG-004     KV-TAG-005     KV-CLUSTER-001
         role                     KV-EC2-007     KV-EC2-007     KV-TAG-004     KV-TAG-005     KV-CLUSTER-001
         instance profile         KV-EC2-007     KV-EC2-007     KV-TAG-004     KV-TAG-005     KV-CLUSTER-001

@@ -42,6 +42,8 @@ pub(in crate::verify) enum NetworkDefect<'a> {
     NatAddress { zone: &'a str, id: &'a str, address: &'a Reference, desired: &'a str },
     #[error("{name} ({id}) leads to {service}, not to {desired}")]
     EndpointService { name: &'a str, id: &'a str, service: &'a str, desired: &'a str },
+    #[error("rule {rule} of the endpoints' security group: {why}")]
+    EndpointRule { rule: &'a str, why: &'a str },
     #[error("{name} ({id}) does not serve {}", list(*.tables))]
     EndpointTables { name: &'a str, id: &'a str, tables: &'a [&'a str] },
     #[error("{subnet} sends {destination} through the NAT gateway of {zone}")]

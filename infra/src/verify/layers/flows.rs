@@ -121,7 +121,9 @@ impl Flow {
     /// The zone through whose NAT gateway it goes, if it does.
     pub(crate) fn gateway(&self, network: &Network) -> Option<usize> {
         match (self.from.place, self.to.place) {
-            (Place::Subnet(Side::Private, zone), Place::Outside) => network.single_gateway().or(Some(zone)),
+            (Place::Subnet(Side::Private, zone), Place::Outside) if !network.is_offline() => {
+                network.single_gateway().or(Some(zone))
+            }
             _ => None,
         }
     }
@@ -176,7 +178,22 @@ fn asked(network: &Network) -> Vec<Flow> {
     let world = End { place: Place::Outside, group: None, addresses: without(Ipv4Net::default(), &[network.vpc()]) };
     let mut flows = Vec::new();
     for node in members(network, Group::Nodes) {
-        for (protocol, port, what) in ASKED {
+        // Without NAT gateways that is only HTTPS: to S3 through its gateway endpoint, and to the interface endpoints,
+        // which share the load balancer's subnets.
+        for endpoint in members(network, Group::LoadBalancer).into_iter().filter(|_| network.is_offline()) {
+            let (first, to) =
+                (packets(TCP, &node, chosen(&node), &endpoint, &(443..=443)), End { group: None, ..endpoint });
+            flows.push(Flow {
+                reason: "nodes call the VPC endpoints".to_owned(),
+                rule: None,
+                from: node.clone(),
+                to,
+                first,
+                only: None,
+                incidental: false,
+            });
+        }
+        for (protocol, port, what) in ASKED.into_iter().filter(|(_, port, _)| *port == 443 || !network.is_offline()) {
             let first = packets(protocol, &node, chosen(&node), &world, &(port..=port));
             let reason = format!("nodes ask the world for {what}");
             flows.push(Flow {

@@ -106,6 +106,9 @@ struct Paths<'a> {
 /// The whole intent against what was seen: what must pass first, then what must not.
 #[must_use]
 pub fn matrix(network: &Network, snapshot: &Snapshot, desired: &[Resource]) -> Vec<Row> {
+    if network.vpc_id().is_some() {
+        return Vec::new();
+    }
     let plan = Plan::between(desired, &snapshot.observed);
     let paths = Paths::of(network, snapshot, desired, &plan);
     let mut rows = paths.allowed();
@@ -203,6 +206,8 @@ impl Paths<'_> {
             gates.push((Gate::List(side, zone, Direction::In), back.clone()));
             match flow.to.place {
                 Place::Subnet(..) | Place::Elsewhere => gates.push((Gate::Inside(side, zone), first.clone())),
+                // The route of the S3 endpoint has its own check.
+                Place::Outside if flow.rule.is_none() && self.network.is_offline() => {}
                 Place::Outside => gates.push((Gate::World(side, zone), first.clone())),
             }
         }
@@ -215,7 +220,7 @@ impl Paths<'_> {
             match flow.from.place {
                 Place::Subnet(..) | Place::Elsewhere => gates.push((Gate::Inside(side, zone), back)),
                 // How others come to private subnets (peerings, tunnels) is not the cluster's business.
-                Place::Outside if side == Side::Private => {}
+                Place::Outside if side == Side::Private || !self.network.needs_internet_gateway() => {}
                 Place::Outside => gates.push((Gate::World(side, zone), back)),
             }
         }

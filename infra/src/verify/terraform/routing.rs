@@ -6,10 +6,10 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::document::Item;
-use super::reader::{INTERNET_GATEWAY, NAT_GATEWAY, Reader, SUBNET, TABLE, VPC};
+use super::reader::{GROUP, INTERNET_GATEWAY, NAT_GATEWAY, Reader, SUBNET, TABLE, VPC};
 use crate::resource::{
-    ElasticIp, GatewayEndpoint, InternetGateway, Kind, NatGateway, Reference, Route, RouteTable, RouteTableAssociation,
-    RouteTarget, Spec, Subnet, Vpc,
+    ElasticIp, GatewayEndpoint, InterfaceEndpoint, InternetGateway, Kind, NatGateway, Reference, Route, RouteTable,
+    RouteTableAssociation, RouteTarget, Spec, Subnet, Vpc,
 };
 
 /// Attributes of a route beside those of gateways that say where it leads.
@@ -154,6 +154,18 @@ fn route_table_association<'a>(reader: &mut Reader<'a>, item: &'a Item) {
 
 fn gateway_endpoint<'a>(reader: &mut Reader<'a>, item: &'a Item) {
     let kind = item.values.get("vpc_endpoint_type").and_then(Value::as_str).unwrap_or("Gateway");
+    if kind == "Interface" {
+        let kind = Kind::InterfaceEndpoint;
+        let spec = InterfaceEndpoint {
+            vpc: reader.needed(item, kind, &["vpc_id"], VPC),
+            service: reader.text(item, kind, "service_name"),
+            subnets: reader.many(item, kind, &["subnet_ids"], SUBNET),
+            groups: reader.many(item, kind, &["security_group_ids"], GROUP),
+            private_dns: reader.flag(item, "private_dns_enabled", false),
+        };
+        reader.add(item, Spec::InterfaceEndpoint(spec));
+        return;
+    }
     if kind != "Gateway" {
         return reader.note(format!("{}: endpoints of type {kind} are not checked", item.address));
     }

@@ -151,3 +151,25 @@ fn the_manuals_count_what_there_is() {
         assert!(index.contains(&reported), "docs/internals/testing.md does not say: {reported}");
     }
 }
+
+#[test]
+fn a_network_without_nat_passes_and_its_endpoints_are_checked() {
+    use crate::resource::Kind;
+    for (load_balancer, gateways) in [("public", 1), ("internal", 0)] {
+        let (nat, load_balancer) = (Some("none".to_owned()), Some(load_balancer.to_owned()));
+        let mut healthy = Bed::of(crate::network::Draft { nat, load_balancer, ..Default::default() });
+        // A new group lets everything out. Both engines revoke that rule, but the test world keeps it.
+        assert_eq!(healthy.remove(|found| found.kind() == Kind::SecurityGroupRule && found.tags.is_empty()), 1);
+        let count = |kind| healthy.snapshot.observed.of(kind).count();
+        assert_eq!([Kind::NatGateway, Kind::InternetGateway, Kind::InterfaceEndpoint].map(count), [0, gateways, 3]);
+        assert_eq!(healthy.report().findings, Vec::new());
+        assert!(
+            crate::pricing::without_nat(&healthy.desired).is_some_and(|text| text.contains("66 USD a month, 44 less"))
+        );
+        for role in ["ssm", "endpoints/in/tcp/443/nodes"] {
+            let mut bed = healthy.clone();
+            assert_eq!(bed.remove(|found| found.role() == Some(role)), 1);
+            assert_eq!(ids(&bed.report()), ["KV-NET-015".to_owned()].into(), "{role}");
+        }
+    }
+}

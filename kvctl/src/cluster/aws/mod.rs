@@ -21,6 +21,7 @@ mod home;
 mod journals;
 mod list;
 mod observation;
+mod placement;
 mod plan;
 mod repairer;
 mod replace;
@@ -35,6 +36,7 @@ mod terraform;
 mod up;
 
 use self::events::end;
+use self::placement::{Purpose, place};
 use super::layout::Layout;
 use super::options::{AdoptOptions, DownOptions, PlanOptions, Tools, UpOptions};
 use crate::context::Engine;
@@ -48,6 +50,7 @@ pub(super) use delivery::Delivery;
 pub(super) use health::checks;
 pub(super) use journals::logs;
 pub(super) use list::clusters;
+pub(super) use placement::suggest;
 pub(super) use repairer::Repairer;
 pub(super) use rolling_restart::run as rolling_restart;
 pub(super) use sessions::shell;
@@ -64,6 +67,7 @@ fn engine(tools: &Tools, target: &target::Target) -> Engine {
 /// `cluster plan`.
 pub(super) async fn plan(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
     let target = resolve(session, plan.name.as_deref(), &plan.layout)?;
+    let target = Box::pin(place(session, target, Purpose::Plan)).await?;
     if engine(&plan.tools, &target) == Engine::Terraform {
         let (terraform, plan) = (plan.tools.terraform.as_deref(), plan.out.as_deref());
         let options = terraform::Options { terraform, plan, ..Default::default() };
@@ -75,13 +79,21 @@ pub(super) async fn plan(session: &Session, plan: &PlanOptions) -> Result<Exit, 
 /// `cluster up`.
 pub(super) async fn up(session: &Session, up: &UpOptions) -> Result<Exit, CommandError> {
     let target = resolve(session, up.name.as_deref(), &up.layout)?;
+    let target = Box::pin(place(session, target, Purpose::of_up(up.dry_run, up.plan.is_some()))).await?;
     let program = up.kvnode.as_deref();
     if engine(&up.tools, &target) == Engine::Terraform {
         let timeout = up.timeout.unwrap_or(terraform::TIMEOUT);
         let (terraform, plan) = (up.tools.terraform.as_deref(), up.plan.as_deref());
-        let accept_outage = up.accept_outage;
-        let options =
-            terraform::Options { terraform, kvnode: program, plan, timeout, accept_outage, ..Default::default() };
+        let (accept_outage, skip_preflight) = (up.accept_outage, up.skip_preflight);
+        let options = terraform::Options {
+            terraform,
+            kvnode: program,
+            plan,
+            timeout,
+            accept_outage,
+            skip_preflight,
+            ..Default::default()
+        };
         return match up.dry_run {
             true => terraform::plan(session, &target, &options).await,
             false => terraform::up(session, &target, &options).await,
@@ -122,6 +134,7 @@ pub(super) async fn down(session: &Session, down: &DownOptions) -> Result<Exit, 
 /// `cluster adopt`.
 pub(super) async fn adopt(session: &Session, adopt: &AdoptOptions) -> Result<Exit, CommandError> {
     let target = resolve(session, adopt.name.as_deref(), &adopt.layout)?;
+    let target = Box::pin(place(session, target, Purpose::Inspect)).await?;
     let (terraform, kvnode) = (adopt.terraform.as_deref(), adopt.kvnode.as_deref());
     let timeout = adopt.timeout.unwrap_or(terraform::TIMEOUT);
     let options = terraform::Options { terraform, kvnode, dry_run: adopt.dry_run, timeout, ..Default::default() };
@@ -134,5 +147,6 @@ pub(super) async fn adopt(session: &Session, adopt: &AdoptOptions) -> Result<Exi
 /// `cluster status`.
 pub(super) async fn status(session: &Session, name: Option<&str>, layout: &Layout) -> Result<Exit, CommandError> {
     let target = resolve(session, name, layout)?;
+    let target = Box::pin(place(session, target, Purpose::Inspect)).await?;
     end(session, status::run(session, &target).await)
 }

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use infra::network::Network;
 use infra::observed::Observed;
-use infra::plan::{Opening, Outage, Plan, written_by};
+use infra::plan::{Action, Opening, Outage, Plan, Step, written_by};
 use infra::pricing::{self, Estimate};
 use infra::provider::Cloud;
-use infra::provider::aws::{Preflight, Problem, Topic, needs_preflight, preflight};
+use infra::provider::aws::{Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
 use infra::resource::MANAGED_BY;
 use kvnode::runtime::clock;
 use serde::Serialize;
@@ -35,6 +35,8 @@ pub(super) struct Observation {
     outage: Option<Outage>,
     /// What becomes of the nodes, if they change.
     nodes: Option<Outlook>,
+    /// What `nat: none` changes in the cost.
+    saving: Option<String>,
 }
 
 /// Everything that is reported of a plan.
@@ -76,7 +78,15 @@ pub(super) async fn observe(target: &Target, connected: &Connected, stage: Stage
     let plan = Plan::between(&connected.desired, &observed);
     let calls = connected.cloud.clients().log().count() - before;
     let outage = plan.outage(target.network.replicas());
-    Ok(Observation { observed, plan, calls, at: now(), outage, nodes: None })
+    Ok(Observation {
+        observed,
+        plan,
+        calls,
+        at: now(),
+        outage,
+        nodes: None,
+        saving: pricing::without_nat(&connected.desired),
+    })
 }
 
 /// As [`observation`] before anything is changed, with what becomes of the nodes.
@@ -112,11 +122,48 @@ pub(super) async fn observe_as_its_manager(
 
 /// Checks what AWS would refuse, if something is to be made.
 pub(super) async fn check(target: &Target, connected: &Connected, plan: &Plan, skip: bool) -> Option<Preflight> {
-    if needs_preflight(plan) && !skip {
-        Some(preflight(connected.cloud.clients(), plan, target.network.draft().account.as_deref()).await)
-    } else {
-        None
+    if skip || !needs_checks(plan) {
+        return None;
     }
+    let clients = connected.cloud.clients();
+    let mut checked = preflight(clients, plan, target.network.draft().account.as_deref()).await;
+    checked.add(preflight_existing(clients, &target.network).await);
+    Some(checked)
+}
+
+/// A change of the instance profile creates nothing, but can cut the nodes off from their secrets.
+fn needs_checks(plan: &Plan) -> bool {
+    let changes_profile = |step: &Step| match &step.action {
+        Action::Update { changes, .. } => changes.iter().any(|one| one.field == "profile"),
+        _ => false,
+    };
+    needs_preflight(plan) || plan.steps.iter().any(changes_profile)
+}
+
+/// The part of the preflight that also applies to Terraform.
+///
+/// # Errors
+/// Something that `cluster.yaml` names cannot be used (exit 13). Nothing was changed.
+pub(super) async fn check_existing(
+    session: &Session,
+    target: &Target,
+    connected: &Connected,
+    plan: &Plan,
+) -> Result<(), CommandError> {
+    if !needs_checks(plan) {
+        return Ok(());
+    }
+    let Preflight { problems, warnings, .. } = preflight_existing(connected.cloud.clients(), &target.network).await;
+    for warning in warnings {
+        session.ui.warn(warning);
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let (lines, mut fixes): (Vec<String>, Vec<String>) = problems.into_iter().map(|one| (one.what, one.fix)).unzip();
+    fixes.dedup();
+    let error = CommandError::new(Exit::Refused, lines.join("\n"));
+    Err(fixes.into_iter().fold(error, CommandError::hint).hint(Stage::Untouched.hint()))
 }
 
 /// The wall clock as people read it.
@@ -191,6 +238,7 @@ impl Observation {
         text.extend(self.nodes.as_ref().map(Outlook::to_string));
         if word != Word::NoChanges {
             text.push_str(&cost_line(cost));
+            text.extend(self.saving.iter().map(|saving| format!("         {saving}\n")));
         }
         text.trim_end().to_owned()
     }

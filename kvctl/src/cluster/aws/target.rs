@@ -60,7 +60,10 @@ impl Target {
     /// # Errors
     /// There is none.
     pub(super) fn program(&self, session: &Session, named: Option<&Path>) -> Result<(PathBuf, String), CommandError> {
-        let program = launch::find_program(named, &session.settings.search_path)?;
+        let search_path = &session.settings.search_path;
+        let beside = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
+        let fitting = || foreign_program(&self.network, beside.iter().chain(search_path));
+        let program = launch::find_program(named.map(Path::to_owned).or_else(fitting).as_deref(), search_path)?;
         let digest = material::hash_file(&program)?;
         Ok((program, digest))
     }
@@ -156,7 +159,8 @@ impl Target {
         let place = AwsPlace { account: caller.account.clone(), region: self.network.region().to_owned(), engine };
         home::settle(&self.home, &place)?;
         // Every derived address is written down, so that zones added later move nothing.
-        let settled = Network::parse(self.network.settled_draft()).unwrap_or_else(|_| self.network.clone());
+        let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
+            .unwrap_or_else(|_| self.network.clone());
         let text = spec::render(&Specification::Aws(Box::new(settled)));
         let path = remembered_file(&self.folder);
         write_private(&path, text.as_bytes())
@@ -232,6 +236,15 @@ impl Target {
         }
         Ok(())
     }
+}
+
+/// The daemon for instances of another architecture than this machine's, which a release holds as `kvnode-ARCH`.
+fn foreign_program<'a>(network: &Network, directories: impl Iterator<Item = &'a PathBuf>) -> Option<PathBuf> {
+    let architecture = if network.has_arm_processors() { "aarch64" } else { "x86_64" };
+    if (std::env::consts::OS, std::env::consts::ARCH) == ("linux", architecture) {
+        return None;
+    }
+    directories.map(|directory| directory.join(format!("kvnode-{architecture}"))).find(|path| path.is_file())
 }
 
 /// What its instances have for a program.

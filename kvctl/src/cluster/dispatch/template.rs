@@ -9,6 +9,23 @@ use infra::topology::{Draft, Topology};
 
 use crate::cluster::layout::{Layout, Provider, impossible};
 use crate::error::CommandError;
+use crate::session::Session;
+
+/// As [`specification`], in an existing VPC whose subnets are read from AWS.
+pub(crate) async fn specification_in_vpc(
+    session: &Session,
+    name: Option<&str>,
+    region: Option<&str>,
+    mut layout: Layout,
+    vpc: &str,
+) -> Result<Specification, CommandError> {
+    layout.provider.get_or_insert(Provider::Aws);
+    let Specification::Aws(network) = specification(name, region, &layout)? else {
+        return Err(CommandError::usage("--vpc is for clusters on AWS").hint("use --provider aws"));
+    };
+    let zones_are_fixed = layout.zones.as_ref().is_some_and(|zones| zones.parse::<u8>().is_err());
+    Ok(Specification::Aws(Box::new(crate::cluster::aws::suggest(session, &network, vpc, zones_are_fixed).await?)))
+}
 
 /// The specification that `cluster init` writes.
 pub(crate) fn specification(

@@ -5,10 +5,9 @@
 
 pub(super) mod homes;
 
-use infra::desired::operator_policy;
+use infra::desired::{self, Inputs, operator_policy};
 use infra::network::{Draft, Network};
 use infra::topology::{ClusterName, NodeName};
-use serde::Serialize;
 use serde_json::{Map, json};
 
 use self::homes::{Home, Homes};
@@ -19,6 +18,15 @@ use crate::error::CommandError;
 use crate::provider::hosts::inventory::{Inventory, Shape};
 use crate::session::Session;
 use crate::state::Folder;
+
+/// An IAM role that a cluster uses.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum IamRole {
+    /// The role in `instance_profile`
+    Nodes,
+    /// The role in `flow_log_role`
+    FlowLogs,
+}
 
 /// A cluster as meant.
 #[derive(Clone)]
@@ -52,10 +60,11 @@ pub(crate) fn resolve(session: &Session, named: Option<&str>, layout: &Layout) -
         None => remembered(session, named, &contexts, &homes)?,
     };
     let mut draft = layout.apply_to_network(network.draft().clone())?;
+    let mut existing = network.existing().clone();
     if let Ok(known) = read(&remembered_file(&home.folder)) {
-        draft.keep_addresses(known.draft());
+        existing.keep_addresses(&mut draft, &known);
     }
-    let network = Network::parse(draft).map_err(|problems| impossible(&problems))?;
+    let network = Network::parse_with(draft, existing).map_err(|problems| impossible(&problems))?;
     let name: ClusterName = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
     if let Some(named) = named.filter(|named| *named != name.as_str() && *named != home.label) {
         let message = format!("the file describes cluster {name}, but the command line names {named}");
@@ -94,6 +103,14 @@ fn remembered(
 }
 
 impl Target {
+    /// The target for a network that no file describes yet.
+    #[cfg(feature = "aws")]
+    pub(super) fn unrecorded(session: &Session, network: &Network) -> Result<Self, CommandError> {
+        let home = Homes::load(session, &Contexts::load(&session.settings.state_dir)?)?.of(network, None)?;
+        let name = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
+        Ok(Self { folder: home.folder.clone(), pinned: None, name, network: network.clone(), home })
+    }
+
     /// The cluster as an Ansible inventory, with the private addresses of its nodes.
     pub(super) fn inventory(&self) -> Inventory {
         let (network, draft) = (&self.network, self.network.draft());
@@ -111,8 +128,27 @@ impl Target {
         shape.inventory(&self.folder, address)
     }
 
+    /// The permissions policy or the trust policy that an existing role needs.
+    ///
+    /// # Errors
+    /// The account is not known, or the document is not JSON.
+    pub(crate) fn role_policy(&self, role: IamRole, trust: bool) -> Result<serde_json::Value, CommandError> {
+        let account = self.pinned.as_ref().map(|place| &place.account).or(self.network.draft().account.as_ref());
+        let account = account.cloned().ok_or_else(|| {
+            CommandError::usage("a role's policy names the AWS account, which is not known")
+                .hint("set `account` in cluster.yaml")
+        })?;
+        let inputs = Inputs { account, artifact_sha256: String::new() };
+        let role = match role {
+            IamRole::Nodes => desired::nodes_role(&self.network, &inputs),
+            IamRole::FlowLogs => desired::flow_logs_role(&self.network, &inputs),
+        };
+        let text = if trust { role.trust } else { desired::merged_policy(&role) };
+        serde_json::from_str(&text).map_err(|error| CommandError::failed("cannot print the policy").because(&error))
+    }
+
     /// The IAM policy that an operator of the cluster needs. With `shared` it also covers `cluster share`.
-    pub(crate) fn operator_policy(&self, shared: bool) -> impl Serialize {
+    pub(crate) fn operator_policy(&self, shared: bool) -> serde_json::Value {
         let pinned = self.pinned.as_ref().map(|place| place.account.as_str());
         let account = pinned.or(self.network.draft().account.as_deref()).unwrap_or("*");
         operator_policy(&self.network, account, shared)

@@ -123,6 +123,12 @@ fn local_cluster(session: &Session, verify: &VerifyOptions) -> Result<Target, Co
 
 fn network(session: &Session, verify: &VerifyOptions) -> Result<Target, CommandError> {
     let target = network::resolve(session, verify.name.as_deref(), &verify.layout)?;
+    if !target.network.is_placed() {
+        let message = format!("the addresses of {} in its VPC are not known on this machine", target.name);
+        return Err(CommandError::usage(message)
+            .hint("run `kvctl cluster up` or `kvctl cluster share --fetch` first")
+            .hint("or set `private_cidr`, `public_cidr` and `addresses` in each zone of cluster.yaml"));
+    }
     Ok(Target::Network(Box::new(target)))
 }
 

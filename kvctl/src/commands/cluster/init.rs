@@ -22,6 +22,9 @@ pub struct Init {
     /// AWS region of the cluster [default: us-east-1]
     #[arg(long, value_name = "REGION")]
     pub region: Option<String>,
+    /// Existing VPC to use; its subnets are read from AWS
+    #[arg(long, value_name = "ID")]
+    vpc: Option<String>,
     /// File to write; `-` for standard output
     #[arg(long, default_value = "cluster.yaml", value_name = "FILE")]
     pub to: PathBuf,
@@ -30,8 +33,12 @@ pub struct Init {
     pub layout: LayoutArgs,
 }
 
-pub(super) fn run(session: &Session, init: &Init) -> Result<Exit, CommandError> {
-    let specification = dispatch::specification(init.name.as_deref(), init.region.as_deref(), &init.layout.layout())?;
+pub(super) async fn run(session: &Session, init: &Init) -> Result<Exit, CommandError> {
+    let (name, region, layout) = (init.name.as_deref(), init.region.as_deref(), init.layout.layout());
+    let specification = match &init.vpc {
+        Some(vpc) => Box::pin(dispatch::specification_in_vpc(session, name, region, layout, vpc)).await?,
+        None => dispatch::specification(name, region, &layout)?,
+    };
     let text = spec::render(&specification);
     if init.to.as_os_str() == "-" {
         session.ui.bytes(text.as_bytes())?;

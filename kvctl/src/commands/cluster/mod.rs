@@ -23,7 +23,8 @@ pub enum Command {
     /// Generate a commented cluster.yaml
     #[command(after_help = "Examples:
   kvctl cluster init
-  kvctl cluster init shop-prod --provider aws --region eu-west-1")]
+  kvctl cluster init shop-prod --provider aws --region eu-west-1
+  kvctl cluster init shop-prod --region eu-west-1 --vpc vpc-0123456789abcdef0")]
     Init(init::Init),
     /// Show what `up` would change (exit 10: changes pending)
     #[command(after_help = "Example:\n  kvctl cluster plan -f cluster.yaml")]
@@ -57,7 +58,7 @@ pub enum Command {
 /// As the command says.
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     match command {
-        Command::Init(init) => init::run(session, init),
+        Command::Init(init) => init::run(session, init).await,
         Command::Plan(plan) => plan::run(session, plan).await,
         Command::Up(up) => up::run(session, up).await,
         Command::Status(status) => status::run(session, status).await,

@@ -14,14 +14,15 @@ macro_rules! sources {
 }
 
 /// Path and text of each.
-const SOURCES: [(&str, &str); 39] = sources! {
+const SOURCES: [(&str, &str); 44] = sources! {
     ".terraform.lock.hcl"
     "alb/main.tf" "alb/outputs.tf" "alb/variables.tf" "alb/versions.tf"
     "backend.tf"
+    "endpoints/main.tf" "endpoints/outputs.tf" "endpoints/variables.tf" "endpoints/versions.tf"
     "main.tf"
     "nacls/main.tf" "nacls/outputs.tf" "nacls/variables.tf" "nacls/versions.tf"
     "nat/main.tf" "nat/outputs.tf" "nat/variables.tf" "nat/versions.tf"
-    "nodes/kvnode.service" "nodes/machine.sh"
+    "nodes/kvnode.service" "nodes/machine.sh" "nodes/offline.sh"
     "nodes/main.tf" "nodes/outputs.tf" "nodes/script.tf" "nodes/services.tf" "nodes/variables.tf" "nodes/versions.tf"
     "outputs.tf"
     "provider.tf"

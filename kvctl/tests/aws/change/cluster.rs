@@ -15,12 +15,12 @@ pub(crate) const PLAN: &str = "cluster plan -f cluster.yaml";
 /// Calls that bring a node into service or take it out.
 const TURNS: [&str; 4] = ["DeregisterTargets", "TerminateInstances", "RunInstances", "RegisterTargets"];
 const KEYS: usize = 8;
-/// Zone a keeps its first node in every test.
-const FIRST_NODE: &str = "--endpoint https://10.0.0.11:8080";
 
 pub(crate) struct Cluster<'a> {
     pub(crate) bed: &'a Bed,
     command: Box<dyn Fn(&str) -> Command + 'a>,
+    /// The flag that selects the first node of zone a, which every test keeps.
+    first_node: String,
 }
 
 impl<'a> Cluster<'a> {
@@ -30,14 +30,25 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn start_by(engine: &str, bed: &'a Bed, command: impl Fn(&str) -> Command + 'a) -> Self {
+        Self::start_as(engine, bed, command, ("", "10.0.0.11"))
+    }
+
+    /// With further keys of cluster.yaml, which give the first node this address.
+    pub(crate) fn start_as(
+        engine: &str,
+        bed: &'a Bed,
+        command: impl Fn(&str) -> Command + 'a,
+        (keys, address): (&str, &str),
+    ) -> Self {
         install_plugin(bed);
         program(&bed.file("bin/kvnode"), 1);
-        let cluster = Self { bed, command: Box::new(command) };
-        cluster.desire("");
+        let cluster =
+            Self { bed, command: Box::new(command), first_node: format!("--endpoint https://{address}:8080") };
+        cluster.desire(keys);
         cluster.run(&format!("{UP} --engine {engine}"), Vec::new()).exits(0);
         boot(bed);
         for key in 0..KEYS {
-            bed.kvctl(&format!("kv put key{key} value{key} {FIRST_NODE}")).exits(0);
+            bed.kvctl(&format!("kv put key{key} value{key} {}", cluster.first_node)).exits(0);
         }
         cluster
     }
@@ -72,7 +83,7 @@ impl<'a> Cluster<'a> {
 
     /// The nodes of the ring that hold partitions, and in brackets those that hold none.
     pub(crate) fn ring(&self) -> String {
-        let run = self.bed.kvctl(&format!("ring show -o json {FIRST_NODE}"));
+        let run = self.bed.kvctl(&format!("ring show -o json {}", self.first_node));
         let ring: Value = serde_json::from_str(&run.exits(0).stdout).expect("a document");
         let name = |node: &Value| {
             let name = node["name"].as_str().expect("a name");
@@ -100,7 +111,8 @@ impl<'a> Cluster<'a> {
         let volumes = census.of("volume").iter().filter(|line| line.contains("-vol-")).count();
         assert_eq!([census.of("instance").len(), volumes, census.of("parameter").len()], [count, count, 3 + 2 * count]);
         for key in 0..KEYS {
-            assert_eq!(self.bed.kvctl(&format!("kv get key{key} {FIRST_NODE}")).stdout.trim(), format!("value{key}"));
+            let read = self.bed.kvctl(&format!("kv get key{key} {}", self.first_node));
+            assert_eq!(read.stdout.trim(), format!("value{key}"));
         }
         self.kvctl(PLAN, 0);
     }

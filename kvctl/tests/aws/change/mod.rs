@@ -3,11 +3,12 @@
 //! Nodes are real processes, which come and go with their instances. `terraform::change` has the other engine.
 
 pub(crate) mod cluster;
+mod existing_vpc;
 
 use serde_json::{Value, json};
 
 use self::cluster::{Cluster, PLAN, UP};
-use crate::instances::with_addresses;
+use crate::instances::{Machine, program, with_addresses};
 use crate::proxy::Effect::{KillAfter, KillBefore};
 
 pub(crate) const FOUR: &str = "zones: [{name: us-east-1a, nodes: 2}, us-east-1b, us-east-1c]";
@@ -99,6 +100,25 @@ fn instances_are_replaced_one_at_a_time_wherever_up_is_killed() {
     cluster.rests_with("a1 b1 c1");
     assert!(bed.census().of("instance").iter().all(|line| line.contains("m6i.xlarge")));
     assert_eq!(cluster.kvctl("ring history -o jsonl", 0).stdout.lines().count(), 1, "each node kept its store");
+}
+
+#[test]
+fn a_cluster_moves_to_graviton_one_node_at_a_time() {
+    let Some((_turn, bed)) = with_addresses() else { return };
+    move_to_graviton(&Cluster::start(&bed));
+}
+
+/// Changes only `instance_type`. The daemon for arm64 is a stand-in here; the part `arm` of the deep tests runs a real one.
+pub(crate) fn move_to_graviton(cluster: &Cluster<'_>) {
+    program(&cluster.bed.file("bin/kvnode-aarch64"), 64);
+    cluster.desire("instance_type: m7g.large");
+    cluster.kvctl(UP, 0);
+    cluster.replaced_in_turn(3);
+    cluster.rests_with("a1 b1 c1");
+    let programs = Machine::all(cluster.bed).into_iter().map(|machine| machine.read("usr/local/bin/kvnode"));
+    assert_eq!(programs.filter(|text| text.contains("release 64")).count(), 3);
+    let instances = cluster.bed.client().ec2("DescribeInstances", &[]).body;
+    assert_eq!(instances.matches("<architecture>arm64<").count(), 3);
 }
 
 #[test]

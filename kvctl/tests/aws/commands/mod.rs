@@ -3,7 +3,9 @@
 mod boot;
 pub(crate) mod credentials;
 mod dry_runs;
+pub(crate) mod existing_roles;
 mod lifecycle;
+pub(crate) mod networks;
 pub(crate) mod options;
 mod output;
 mod policy;

@@ -4,7 +4,7 @@
 
 use super::kit::Lab;
 use crate::change::cluster::{Cluster, UP};
-use crate::change::{LARGER, OTHER_ZONE};
+use crate::change::{LARGER, OTHER_ZONE, move_to_graviton};
 use crate::instances::with_addresses;
 use crate::proxy::Effect::KillBefore;
 
@@ -31,4 +31,11 @@ fn instances_are_replaced_in_turn() {
     cluster.replaced_in_turn(3);
     assert!(lab.census().of("instance").iter().all(|line| line.contains("m6i.xlarge")));
     cluster.rests_with("a1 b1 c1");
+}
+
+#[test]
+fn a_cluster_moves_to_graviton_one_node_at_a_time() {
+    let Some((_turn, bed)) = with_addresses() else { return };
+    let Some(lab) = Lab::on(bed) else { return };
+    move_to_graviton(&Cluster::start_by("terraform", &lab.bed, |line| lab.command(line)));
 }

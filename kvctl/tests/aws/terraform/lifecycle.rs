@@ -25,7 +25,7 @@ fn up_gives_the_reference_network_once_and_down_leaves_nothing() {
     let run = lab.kvctl(PLAN);
     run.exits(10);
     assert_eq!(lab.changes(), [""; 0], "a plan changes nothing: {run}");
-    for words in ["create   state bucket", "create   module.vpc.aws_vpc.main  kvstore-dev-vpc", "0 to destroy"] {
+    for words in ["create   state bucket", "create   module.vpc.aws_vpc.main[0]  kvstore-dev-vpc", "0 to destroy"] {
         assert!(run.stdout.contains(words), "{words}: {run}");
     }
     let refused = lab.kvctl("cluster up --provider aws --engine terraform");

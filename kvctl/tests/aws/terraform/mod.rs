@@ -6,6 +6,7 @@
 mod adoption;
 mod change;
 mod compare;
+mod existing;
 mod interruption;
 mod kit;
 mod lifecycle;

@@ -5,6 +5,7 @@
 //! real operation would report the problem. Formatting is left to the caller.
 
 mod default_key;
+mod existing;
 mod needs;
 mod permissions;
 mod places;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::clients::Clients;
 use crate::plan::{Action, Plan};
 use crate::provider::{Class, Failure};
+pub use existing::preflight_existing;
 use needs::Needs;
 
 /// Something that would fail.
@@ -73,7 +75,8 @@ impl Preflight {
         Self::warning(format!("could not determine {question} ({failure})"))
     }
 
-    fn add(&mut self, other: Self) {
+    /// Adds the results of other checks.
+    pub fn add(&mut self, other: Self) {
         self.problems.extend(other.problems);
         self.warnings.extend(other.warnings);
         self.facts.extend(other.facts);

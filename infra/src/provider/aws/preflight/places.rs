@@ -149,7 +149,7 @@ async fn images(clients: &Clients, desired: &BTreeSet<String>) -> Preflight {
 }
 
 /// The image behind an id or a public parameter; none if there is none.
-async fn look_up_image(clients: &Clients, image: &str) -> Result<Option<Image>, Failure> {
+pub(super) async fn look_up_image(clients: &Clients, image: &str) -> Result<Option<Image>, Failure> {
     let id = if image.starts_with('/') {
         let action = "ssm:GetParameter";
         let answer = if_there(clients.read(action, || clients.ssm.get_parameter().name(image).send()).await)?;

@@ -41,6 +41,10 @@ pub(super) async fn check(clients: &Clients, plan: &Plan) -> Preflight {
     for step in &plan.steps {
         let (what, answer) = match named(step) {
             Some(Named::Alias { alias, balancer }) => (alias.name.as_str(), name(clients, alias, balancer).await),
+            // In an existing VPC the group may belong to another account, and EC2 checks it.
+            Some(Named::Group(_)) if network.is_none() && plan.steps.iter().all(|step| step.kind() != Kind::Vpc) => {
+                continue;
+            }
             Some(Named::Group(id)) => (id, group(clients, id, network).await),
             None => continue,
         };

@@ -33,8 +33,14 @@ pub async fn snapshot(aws: &Aws, cluster: &str, desired: &[Resource], taken: Str
     let clients = aws.clients();
     let before = clients.log().count();
     let account = clients.caller().await?.account;
-    let observed = aws.observe(cluster, desired).await?;
-    let surroundings = surroundings(clients, &observed).await?;
+    let mut observed = aws.observe(cluster, desired).await?;
+    let mut refused = Vec::new();
+    if let Some(vpc) = super::owner::vpc_of(desired) {
+        let owners = self::taken(Query::Neighbours, super::owner::resources(clients, vpc).await, &mut refused)?;
+        observed.found.extend(owners.into_iter().flatten());
+    }
+    let mut surroundings = surroundings(clients, &observed).await?;
+    surroundings.unseen.extend(refused);
     let source = Source::Live { account, region: clients.region().to_owned() };
     let calls = clients.log().count() - before;
     Ok(Snapshot { format: FORMAT, source, taken, calls, observed, surroundings })

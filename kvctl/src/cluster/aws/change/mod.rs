@@ -11,6 +11,7 @@ mod stages;
 
 use std::path::PathBuf;
 
+use infra::network::Existing;
 use infra::observed::{Condition, Observed};
 use infra::plan::{Origin, Outage, Plan, Transition};
 use infra::resource::Kind;
@@ -35,11 +36,22 @@ pub(super) const FILE: &str = "transition.json";
 /// Largest such file read: a line for each instance.
 const MAX_FILE: u64 = 1024 * 1024;
 
+/// The content of [`FILE`].
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Saved {
+    #[serde(flatten)]
+    origin: Origin,
+    #[serde(default, skip_serializing_if = "Existing::is_empty")]
+    existing: Existing,
+}
+
 /// What `up` has to do about the nodes.
 pub(super) struct Change<'a> {
     session: &'a Session,
     target: &'a Target,
     transition: Transition,
+    /// The existing subnets and addresses, including those of nodes that leave.
+    existing: Existing,
     /// Whether instances are replaced one at a time.
     rolls: bool,
     /// What is shown before.
@@ -57,11 +69,12 @@ impl<'a> Change<'a> {
         connected: &Connected,
         observed: &Observed,
     ) -> Result<Self, CommandError> {
-        let origin = load(target)?;
+        let Saved { origin, existing } = load(target)?;
+        let existing = target.network.existing().clone().with_leaving(&existing);
         let transition = Transition::between(&origin, &target.network, observed);
-        let outlook = Outlook::of(&origin, &transition, target, connected);
+        let outlook = Outlook::of((&origin, &existing), &transition, target, connected);
         let rolls = !outlook.replace.is_empty() || replace::in_hand(&target.folder)?.is_some();
-        let mut change = Self { session, target, transition, rolls, outlook };
+        let mut change = Self { session, target, transition, existing, rolls, outlook };
         let healthy = observed.of(Kind::TargetRegistration).filter(|one| one.condition == Condition::Ready).count();
         // A node that runs and is not healthy may be outside the ring: it was decommissioned, or never taken in.
         let doubtful = !rolls && change.transition.absent.is_empty() && healthy < target.network.nodes().len();
@@ -74,7 +87,8 @@ impl<'a> Change<'a> {
             change.transition.origin.ring_unsettled |= change.outlook.ring.is_some();
         }
         if change.is_pending() {
-            change.outlook.obstacle = obstacle(&change.transition, connected, observed).or(change.outlook.obstacle);
+            change.outlook.obstacle =
+                obstacle(&change.transition, &change.existing, connected, observed).or(change.outlook.obstacle);
         }
         Ok(change)
     }
@@ -156,7 +170,7 @@ impl<'a> Change<'a> {
     pub(super) fn begin(&self) -> Result<(), CommandError> {
         let origin = &self.transition.origin;
         let needed = self.is_staged() || !origin.images.is_empty() || file(self.target).exists();
-        if needed { save(self.target, origin) } else { Ok(()) }
+        if needed { save(self.target, origin, &self.existing) } else { Ok(()) }
     }
 
     /// Forgets it: the cluster is as desired.
@@ -170,8 +184,13 @@ impl<'a> Change<'a> {
 }
 
 /// Why even the first stage cannot be carried out without harm; none if it can.
-fn obstacle(transition: &Transition, connected: &Connected, observed: &Observed) -> Option<String> {
-    let interim = match transition.interim() {
+fn obstacle(
+    transition: &Transition,
+    existing: &Existing,
+    connected: &Connected,
+    observed: &Observed,
+) -> Option<String> {
+    let interim = match transition.interim_with(existing.clone()) {
         Ok(interim) => interim,
         Err(problems) => {
             let reasons: Vec<String> = problems.into_iter().map(|problem| problem.reason).collect();
@@ -187,10 +206,11 @@ fn file(target: &Target) -> PathBuf {
 }
 
 /// That of an unfinished change, else what was desired last.
-fn load(target: &Target) -> Result<Origin, CommandError> {
+fn load(target: &Target) -> Result<Saved, CommandError> {
     let path = file(target);
     let Some(bytes) = read_bounded(&path, MAX_FILE)? else {
-        return Ok(Origin::at_rest(read(&remembered_file(&target.folder)).as_ref().unwrap_or(&target.network)));
+        let last = read(&remembered_file(&target.folder)).unwrap_or_else(|_| target.network.clone());
+        return Ok(Saved { origin: Origin::at_rest(&last), existing: last.existing().clone() });
     };
     serde_json::from_slice(&bytes).map_err(|error| {
         CommandError::failed(format!("{} cannot be read", path.display()))
@@ -199,7 +219,8 @@ fn load(target: &Target) -> Result<Origin, CommandError> {
     })
 }
 
-fn save(target: &Target, origin: &Origin) -> Result<(), CommandError> {
-    let text = serde_json::to_vec_pretty(origin).expect("invariant: plain structs serialize");
+fn save(target: &Target, origin: &Origin, existing: &Existing) -> Result<(), CommandError> {
+    let saved = Saved { origin: origin.clone(), existing: existing.clone() };
+    let text = serde_json::to_vec_pretty(&saved).expect("invariant: plain structs serialize");
     Ok(write_private(&file(target), &text).map_err(state::Error::from)?)
 }

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use infra::network::Network;
+use infra::network::{Existing, Network};
 use infra::plan::{Origin, Transition};
 use infra::pricing;
 use infra::topology::NodeName;
@@ -30,12 +30,18 @@ pub(in crate::cluster::aws) struct Outlook {
 
 impl Outlook {
     /// All that is known without asking a node.
-    pub(super) fn of(origin: &Origin, transition: &Transition, target: &Target, connected: &Connected) -> Self {
+    pub(super) fn of(
+        (origin, existing): (&Origin, &Existing),
+        transition: &Transition,
+        target: &Target,
+        connected: &Connected,
+    ) -> Self {
         let monthly = |network: &Network| {
             let estimate = pricing::estimate(network.region(), connected.resources(network).iter());
             estimate.unknown.is_empty().then_some(estimate.monthly)
         };
-        let before = Network::parse(origin.network.clone()).ok().and_then(|network| monthly(&network));
+        let before =
+            Network::parse_with(origin.network.clone(), existing.clone()).ok().and_then(|network| monthly(&network));
         Self {
             retire: transition.leaving.clone(),
             replace: transition.serving_and_idle().0,

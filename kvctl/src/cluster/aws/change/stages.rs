@@ -51,7 +51,11 @@ impl Change<'_> {
         if !transition.leaving.is_empty() {
             target.forget_nodes(&transition.leaving)?;
         }
-        save(target, &Origin { images: transition.origin.images.clone(), ..Origin::at_rest(&target.network) })?;
+        save(
+            target,
+            &Origin { images: transition.origin.images.clone(), ..Origin::at_rest(&target.network) },
+            target.network.existing(),
+        )?;
         if self.rolls {
             Box::pin(self.roll(engine, boots, &now.absent)).await?;
         }
@@ -69,7 +73,7 @@ impl Change<'_> {
     /// Up to a ring of the desired nodes; no node that serves is stopped.
     async fn reshape(&self, engine: &impl Engine, boots: &Boots<'_>) -> Result<(), CommandError> {
         let Self { session, target, transition, .. } = self;
-        let network = transition.interim().map_err(|problems| impossible(&problems))?;
+        let network = transition.interim_with(self.existing.clone()).map_err(|problems| impossible(&problems))?;
         let interim = Target { network, ..Target::clone(target) };
         // Also where an interrupted run has made the instances, and not yet what the load balancer needs.
         let joins = self.outlook.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());

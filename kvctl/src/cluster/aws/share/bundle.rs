@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use infra::network::Draft;
+use infra::network::{Draft, Existing};
 use infra::provider::aws::Secret;
 use kvnode::certificates::write_private;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,8 @@ const MAX_FILE: u64 = 1024 * 1024;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Bundle {
     pub(super) network: Draft,
+    #[serde(default, skip_serializing_if = "Existing::is_empty")]
+    pub(super) existing: Existing,
     pub(super) engine: Engine,
     /// The KMS key that every operator encrypts it with.
     pub(super) key: Option<String>,
@@ -38,7 +40,7 @@ impl Bundle {
     pub(super) fn of(target: &Target, key: Option<String>) -> Result<Self, CommandError> {
         let network = Draft { profile: None, ..target.network.settled_draft() };
         let engine = target.pinned.as_ref().map(|place| place.engine).unwrap_or_default();
-        Ok(Self { network, engine, key, files: files(&target.folder)? })
+        Ok(Self { network, existing: target.network.existing().clone(), engine, key, files: files(&target.folder)? })
     }
 
     pub(super) fn parse(text: &Secret) -> Option<Self> {
@@ -94,7 +96,17 @@ mod tests {
     fn a_document_that_names_other_files_is_not_read() {
         let is_read = |name: &str| {
             let files = [(name.to_owned(), String::new())].into();
-            Bundle::parse(&Bundle { network: Draft::default(), engine: Engine::Sdk, key: None, files }.text()).is_some()
+            Bundle::parse(
+                &Bundle {
+                    network: Draft::default(),
+                    existing: Existing::default(),
+                    engine: Engine::Sdk,
+                    key: None,
+                    files,
+                }
+                .text(),
+            )
+            .is_some()
         };
         assert_eq!(["tokens", "certs/a1-key.pem"].map(is_read), [true; 2]);
         assert_eq!(["../tokens", "certs/../../ca.pem", "/ca.pem", "terraform/main.tf"].map(is_read), [false; 4]);

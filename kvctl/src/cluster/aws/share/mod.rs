@@ -192,7 +192,8 @@ impl<'a> Sharing<'a> {
             CommandError::failed(format!("{path} cannot be read")).hint("use the release of kvctl that shared it")
         })?;
         let profile = target.network.draft().profile.clone();
-        let network = Network::parse(Draft { profile, ..bundle.network.clone() }).map_err(|all| impossible(&all))?;
+        let network = Network::parse_with(Draft { profile, ..bundle.network.clone() }, bundle.existing.clone())
+            .map_err(|all| impossible(&all))?;
         self.protect_own(&bundle)?;
         let host = connected.cloud.balancer_host(&network.name("alb")).await;
         let host = host.map_err(|failure| failure::of_call(&failure, &network, self.stage))?;

@@ -18,6 +18,7 @@ mod up;
 mod variables;
 
 use super::events::end;
+use super::placement::{Purpose, place};
 use super::share;
 use super::target::{Target, resolve};
 use crate::cluster::options::{TerraformOptions, TerraformStep};
@@ -48,7 +49,13 @@ pub(crate) async fn down(session: &Session, target: &Target, options: &Options<'
 
 /// Runs one subcommand of `kvctl terraform`.
 pub(crate) async fn step(session: &Session, options: &TerraformOptions) -> Result<Exit, CommandError> {
-    let target = &resolve(session, options.name.as_deref(), &options.layout)?;
+    let target = resolve(session, options.name.as_deref(), &options.layout)?;
+    let purpose = match &options.step {
+        TerraformStep::Apply { plan, .. } => Purpose::of_up(false, plan.is_some()),
+        TerraformStep::Plan { .. } | TerraformStep::Variables { .. } => Purpose::Plan,
+        _ => Purpose::Inspect,
+    };
+    let target = &Box::pin(place(session, target, purpose)).await?;
     let base = Options { terraform: options.terraform.as_deref(), ..Default::default() };
     match options.step {
         TerraformStep::Variables { ref kvnode, ref out } => {

@@ -10,6 +10,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// What every command that drives Terraform is given.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub(crate) struct Options<'a> {
     /// The Terraform binary, if it was named.
     pub(crate) terraform: Option<&'a Path>,
@@ -21,6 +22,8 @@ pub(crate) struct Options<'a> {
     pub(crate) delete_data: bool,
     /// Whether the cluster may stop serving meanwhile.
     pub(crate) accept_outage: bool,
+    /// Whether existing resources are used without checking them first.
+    pub(crate) skip_preflight: bool,
     /// Whether nothing is to be done.
     pub(crate) dry_run: bool,
     /// Longest time for all of it.
@@ -35,6 +38,7 @@ impl Default for Options<'_> {
             plan: None,
             delete_data: false,
             accept_outage: false,
+            skip_preflight: false,
             dry_run: false,
             timeout: TIMEOUT,
         }

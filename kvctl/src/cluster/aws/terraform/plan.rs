@@ -8,6 +8,7 @@ use infra::resource::Kind;
 use super::document;
 use super::driver::{Driver, keep_plan};
 use super::options::Options;
+use crate::cluster::aws::observation;
 use crate::cluster::aws::target::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -17,6 +18,9 @@ use crate::session::Session;
 pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_>) -> Result<Exit, CommandError> {
     let driver = Driver::begin(session, target, options, true).await?;
     let (seen, change) = driver.observe_with_nodes().await?;
+    if !options.skip_preflight {
+        observation::check_existing(session, target, &driver.connected, &seen.plan).await?;
+    }
     let standing = driver.standing().await?;
     let remote = standing != StateBucketStanding::Absent;
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
@@ -25,6 +29,9 @@ pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_
     document::show(&driver, &planned.changes, &standing, change.outlook())?;
     if let Some(outage) = change.outage(&seen.plan) {
         session.ui.note(format!("outage   {outage}; requires --accept-outage"));
+    }
+    if let Some(saving) = infra::pricing::without_nat(&driver.desired) {
+        session.ui.note(format!("cost     {saving}"));
     }
     driver.tell_openings(&seen);
     if let Some(path) = options.plan {

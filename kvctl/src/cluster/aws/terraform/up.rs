@@ -17,6 +17,7 @@ use crate::cluster::aws::boot::Boots;
 use crate::cluster::aws::change::{self, Outlook, Scope};
 use crate::cluster::aws::delivery;
 use crate::cluster::aws::failure::{self as aws_failure, Stage};
+use crate::cluster::aws::observation;
 use crate::cluster::aws::target::Target;
 use crate::context::Engine;
 use crate::error::CommandError;
@@ -39,6 +40,9 @@ const MOST_ODD: usize = 20;
 pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_>) -> Result<Exit, CommandError> {
     let driver = Driver::begin(session, target, options, true).await?;
     let (seen, mut change) = driver.observe_with_nodes().await?;
+    if !options.skip_preflight {
+        observation::check_existing(session, target, &driver.connected, &seen.plan).await?;
+    }
     change.admit(&seen.plan, options.plan.is_some(), options.accept_outage).await?;
     driver.tell_openings(&seen);
     let boots = Boots::new(session, target, &driver.connected, &seen.observed);

@@ -1,0 +1,49 @@
+//! The interface endpoints that replace NAT gateways with `nat: none`, and their security group.
+//!
+//! They are in the subnets that would hold the NAT gateways: in the nodes' subnets, EC2 could give them a node's address.
+//! S3 has a gateway endpoint in every cluster. An existing VPC gets no endpoints, because private DNS would redirect its
+//! other users too.
+
+use super::list::{List, public_subnet, vpc};
+use crate::network::Group;
+use crate::resource::{
+    Direction, InterfaceEndpoint, Key, Kind, Peer, PortRange, SecurityGroup, SecurityGroupRule, Spec,
+};
+
+/// Role of the endpoints' security group.
+pub(crate) const GROUP: &str = "endpoints";
+/// Parameters, commands and sessions, and the data volume's history. SSM agents since 3.3.40 need no `ec2messages`.
+const SERVICES: [&str; 3] = ["ssm", "ssmmessages", "ec2"];
+
+pub(super) fn add(list: &mut List<'_>) {
+    let network = list.network;
+    if !network.is_offline() || network.vpc_id().is_some() {
+        return;
+    }
+    let spec = SecurityGroup {
+        vpc: vpc().into(),
+        description: format!("{}: the VPC endpoints", network.cluster()),
+        default: false,
+    };
+    let group = list.add(GROUP, network.name("sg-endpoints"), Spec::SecurityGroup(spec), Vec::new());
+    let rule = SecurityGroupRule {
+        group: group.clone().into(),
+        direction: Direction::In,
+        protocol: "tcp".to_owned(),
+        ports: Some(PortRange { from: 443, to: 443 }),
+        peer: Peer::Group(Key::new(Kind::SecurityGroup, Group::Nodes.role()).into()),
+        description: "HTTPS from nodes".to_owned(),
+    };
+    let rule = list.add_content(Spec::SecurityGroupRule(rule), Vec::new());
+    for service in SERVICES {
+        let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };
+        let spec = InterfaceEndpoint {
+            vpc: vpc().into(),
+            service: format!("{prefix}com.amazonaws.{}.{service}", network.region()),
+            subnets: network.zones().iter().map(|zone| public_subnet(zone).into()).collect(),
+            groups: [group.clone().into()].into(),
+            private_dns: true,
+        };
+        list.add(service, network.name(&format!("vpce-{service}")), Spec::InterfaceEndpoint(spec), vec![rule.clone()]);
+    }
+}

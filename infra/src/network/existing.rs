@@ -1,0 +1,86 @@
+//! Resources that a cluster uses but does not own.
+//!
+//! Only the form of their names is checked here. The preflight checks that they exist and can be used.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Draft, Network};
+use crate::topology::Impossible;
+use crate::topology::layout::impossible;
+
+/// What the account already has. kvctl never changes, tags or deletes any of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Existing {
+    /// Id of the VPC; none: the cluster has its own.
+    pub vpc_id: Option<String>,
+    /// The subnets in that VPC, by zone name.
+    pub zones: BTreeMap<String, ExistingZone>,
+    /// Name of the nodes' instance profile; none: the cluster has its own profile and role.
+    pub instance_profile: Option<String>,
+    /// Name of the role that writes flow logs; none: the cluster has its own.
+    pub flow_log_role: Option<String>,
+}
+
+/// A zone's part of an existing VPC.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ExistingZone {
+    /// Id of the nodes' subnet.
+    pub private_subnet: Option<String>,
+    /// Id of the load balancer's subnet; none: an internal load balancer shares the nodes' subnet.
+    pub public_subnet: Option<String>,
+    /// The nodes' addresses, in the order of their numbers. Missing ones are yet to be chosen.
+    pub addresses: Vec<String>,
+}
+
+impl Existing {
+    /// Whether the cluster owns everything that it uses.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Network {
+    /// Id of the existing VPC that it is in; none if it has its own.
+    #[must_use]
+    pub fn vpc_id(&self) -> Option<&str> {
+        self.existing.vpc_id.as_deref()
+    }
+
+    /// Whether it has a flow log. That of an existing VPC records other people's traffic too, so it must be asked for.
+    #[must_use]
+    pub const fn has_flow_log(&self) -> bool {
+        self.existing.vpc_id.is_none() || self.existing.flow_log_role.is_some()
+    }
+
+    /// The resources that it uses but does not own.
+    #[must_use]
+    pub const fn existing(&self) -> &Existing {
+        &self.existing
+    }
+}
+
+pub(super) fn check(draft: &Draft, existing: &Existing, found: &mut Vec<Impossible>) {
+    let own = |kind: &str| format!("{}-{}-{kind}-{}", draft.project, draft.environment, draft.region);
+    let names = [
+        ("instance_profile", &existing.instance_profile, 128, own("profile-nodes")),
+        ("flow_log_role", &existing.flow_log_role, 64, own("role-flow-logs")),
+    ];
+    for (key, name, longest, own) in names {
+        let Some(name) = name else { continue };
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte));
+        if !is_plain || !(1..=longest).contains(&name.len()) {
+            let fix = "write the name only, which is the last part of the ARN";
+            found.push(impossible(key, format!("{name:?} is not an IAM name"), fix));
+        } else if *name == own {
+            let reason = format!("{name} is the name that kvctl gives to the one it creates and deletes");
+            found.push(impossible(key, reason, "use another name, or omit the key"));
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Validates and lays out a cluster in an existing VPC.
+//!
+//! CIDR blocks and node addresses come from AWS. Until `placement` has filled them in, a network has placeholders for
+//! them and [`Network::is_placed`] is false.
+
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+
+use super::addresses::{Pairs, block};
+use super::{Draft, Existing, ExistingZone, Network, Zone};
+use crate::topology::Impossible;
+use crate::topology::layout::impossible;
+
+impl Network {
+    /// Whether all CIDR blocks and node addresses are known.
+    #[must_use]
+    pub fn is_placed(&self) -> bool {
+        self.vpc_id().is_none()
+            || self.draft.zones.iter().all(|zone| {
+                let known = self.existing.zones.get(&zone.name);
+                zone.private_cidr.is_some()
+                    && known.is_some_and(|known| {
+                        known.addresses.len() >= zone.nodes.into()
+                            && (known.public_subnet.is_none() || zone.public_cidr.is_some())
+                    })
+            })
+    }
+
+    /// Ids of the existing subnets of a zone's nodes and of its load balancer, which may be the same.
+    #[must_use]
+    pub fn subnet_ids(&self, zone: &Zone) -> Option<(&str, &str)> {
+        let known = self.existing.zones.get(zone.name.as_str())?;
+        let private = known.private_subnet.as_deref()?;
+        Some((private, known.public_subnet.as_deref().unwrap_or(private)))
+    }
+}
+
+fn is_id(text: &str, prefix: &str) -> bool {
+    let is_hex = |id: &str| id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    text.strip_prefix(prefix).is_some_and(|id| matches!(id.len(), 8 | 17) && is_hex(id))
+}
+
+/// Refuses keys that need `vpc_id` and lack it, or that would change the owner's network.
+pub(super) fn check(draft: &Draft, existing: &Existing, found: &mut Vec<Impossible>) {
+    let Some(id) = &existing.vpc_id else {
+        for (index, _) in draft.zones.iter().enumerate().filter(|(_, zone)| existing.zones.contains_key(&zone.name)) {
+            found.push(impossible(
+                format!("zones[{index}]"),
+                "subnet IDs and addresses need vpc_id",
+                "add it, or remove them",
+            ));
+        }
+        return;
+    };
+    if !is_id(id, "vpc-") {
+        found.push(impossible("vpc_id", format!("{id:?} is not a VPC ID"), "for example vpc-0123456789abcdef0"));
+    }
+    let gateways = draft.nat.is_some() && !draft.is_offline();
+    for (key, is_set) in [("nat", gateways), ("routes", !draft.routes.is_empty())] {
+        if is_set {
+            found.push(impossible(
+                key,
+                "kvctl does not change the routes of an existing VPC",
+                "remove it, and ask the VPC's owner",
+            ));
+        }
+    }
+}
+
+/// The blocks of each zone's subnets. Without a public subnet both are the private one's.
+pub(super) fn subnets(draft: &Draft, existing: &Existing, found: &mut Vec<Impossible>) -> Option<Pairs> {
+    let before = found.len();
+    let needs_public = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
+    let (none, mut pairs) = (ExistingZone::default(), Pairs::new());
+    for (number, zone) in (0_u8..).zip(&draft.zones) {
+        let (known, path) = (existing.zones.get(&zone.name).unwrap_or(&none), format!("zones[{number}]"));
+        let keys = [
+            (
+                "private_subnet",
+                &known.private_subnet,
+                true,
+                "add it; `kvctl cluster init` with --vpc finds the subnets",
+            ),
+            ("public_subnet", &known.public_subnet, needs_public, "add it, or set load_balancer: internal"),
+        ];
+        for (key, id, is_needed, fix) in keys {
+            match id {
+                None if is_needed => found.push(impossible(path.clone(), format!("{} has no {key}", zone.name), fix)),
+                Some(id) if !is_id(id, "subnet-") => found.push(impossible(
+                    format!("{path}.{key}"),
+                    format!("{id:?} is not a subnet ID"),
+                    "for example subnet-0123456789abcdef0",
+                )),
+                _ => {}
+            }
+        }
+        let mut read = |text: &Option<String>, key: &str| block(text.as_deref()?, &format!("{path}.{key}"), found);
+        let (private, public) = (read(&zone.private_cidr, "private_cidr"), read(&zone.public_cidr, "public_cidr"));
+        addresses(&known.addresses, private, &path, found);
+        let private = private.unwrap_or_else(|| Ipv4Net::new_assert([240, 0, number, 0].into(), 24));
+        pairs.push((private, public.unwrap_or(private)));
+    }
+    (found.len() == before).then_some(pairs)
+}
+
+fn addresses(all: &[String], subnet: Option<Ipv4Net>, path: &str, found: &mut Vec<Impossible>) {
+    for (index, text) in all.iter().enumerate() {
+        let reason = match (text.parse::<Ipv4Addr>(), subnet) {
+            (Err(_), _) => format!("{text:?} is not an IPv4 address"),
+            _ if all[..index].contains(text) => format!("{text} is listed twice"),
+            (Ok(address), Some(subnet)) if !is_assignable(subnet, address) => {
+                format!("{text} is outside {subnet}, or reserved by AWS")
+            }
+            _ => continue,
+        };
+        found.push(impossible(
+            format!("{path}.addresses[{index}]"),
+            reason,
+            "list a free address of the private subnet for each node",
+        ));
+    }
+}
+
+/// AWS reserves the first four addresses of a subnet and the last.
+pub(super) fn is_assignable(subnet: Ipv4Net, address: Ipv4Addr) -> bool {
+    subnet.contains(&address) && address.to_bits() - subnet.network().to_bits() >= 4 && address != subnet.broadcast()
+}

@@ -1,0 +1,334 @@
+//! Chooses subnets and node addresses in an existing VPC, from a description of it.
+//!
+//! An address that a node has stays its own. New nodes get the lowest free addresses from the subnet's twelfth on, as in
+//! the reference network. Everything here is pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+
+use super::existing_vpc::is_assignable;
+use super::{Draft, Existing, ExistingZone, FIRST_NODE_ADDRESS, Network, ZoneDraft};
+use crate::topology::Impossible;
+use crate::topology::layout::impossible;
+
+/// Free addresses that AWS demands in each subnet of a new load balancer.
+const BALANCER_ROOM: u32 = 8;
+
+/// An existing VPC, as far as this account can see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VpcLayout {
+    /// Its id.
+    pub id: String,
+    /// Its primary CIDR block.
+    pub cidr: Ipv4Net,
+    /// Whether another account owns it. The interfaces of other accounts are then invisible.
+    pub is_shared: bool,
+    /// Its subnets that have IPv4 addresses.
+    pub subnets: Vec<SubnetLayout>,
+    /// Addresses in use by anything but the cluster's instances, each with its network interface.
+    pub taken: BTreeMap<Ipv4Addr, String>,
+    /// The addresses that the cluster's nodes already have, by node name.
+    pub nodes: BTreeMap<String, Ipv4Addr>,
+    /// Ids of the subnets that the cluster's load balancer is already in.
+    pub balancer_subnets: BTreeSet<String>,
+}
+
+/// A subnet of a [`VpcLayout`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubnetLayout {
+    /// Its id.
+    pub id: String,
+    /// Its availability zone.
+    pub zone: String,
+    /// Its addresses.
+    pub cidr: Ipv4Net,
+    /// How many of them are free.
+    pub free: u32,
+    /// Whether it routes to an internet gateway.
+    pub is_public: bool,
+    /// Whether its route table is visible and has no default route.
+    pub is_isolated: bool,
+}
+
+impl Existing {
+    /// Fills in the blocks and addresses that the file leaves open from the cluster as it was last applied.
+    pub fn keep_addresses(&mut self, draft: &mut Draft, known: &Network) {
+        if self.vpc_id != known.existing.vpc_id {
+            return;
+        }
+        if self.vpc_id.is_none() {
+            return draft.keep_addresses(known.draft());
+        }
+        draft.vpc_cidr.clone_from(&known.draft.vpc_cidr);
+        for zone in &mut draft.zones {
+            let before =
+                known.draft.zones.iter().find(|one| one.name == zone.name).zip(known.existing.zones.get(&zone.name));
+            let (Some(now), Some((blocks, before))) = (self.zones.get_mut(&zone.name), before) else { continue };
+            if now.private_subnet == before.private_subnet {
+                zone.private_cidr.clone_from(&blocks.private_cidr);
+                let given = now.addresses.len();
+                now.addresses.extend(before.addresses.iter().take(zone.nodes.into()).skip(given).cloned());
+            }
+            if now.public_subnet == before.public_subnet {
+                zone.public_cidr.clone_from(&blocks.public_cidr);
+            }
+        }
+    }
+
+    /// Adds the zones and nodes that only `before` has, because they stay until their data has moved.
+    #[must_use]
+    pub fn with_leaving(mut self, before: &Self) -> Self {
+        for (name, before) in before.zones.iter().filter(|_| self.vpc_id == before.vpc_id) {
+            let now = self.zones.entry(name.clone()).or_insert_with(|| before.clone());
+            let given = now.addresses.len();
+            if now.private_subnet == before.private_subnet {
+                now.addresses.extend(before.addresses.iter().skip(given).cloned());
+            }
+        }
+        self
+    }
+}
+
+impl VpcLayout {
+    /// The network with this VPC's blocks and an address for every node.
+    ///
+    /// # Errors
+    /// A subnet is in another VPC or zone or is full, or a node's address is in use.
+    pub fn place(&self, network: &Network) -> Result<Network, Vec<Impossible>> {
+        let (mut draft, mut existing) = (network.draft.clone(), network.existing.clone());
+        draft.vpc_cidr = self.cidr.to_string();
+        let mut found = Vec::new();
+        for (index, zone) in draft.zones.iter_mut().enumerate() {
+            let known = existing.zones.entry(zone.name.clone()).or_default();
+            if let Err((reason, fix)) = self.place_zone(network, zone, known) {
+                found.push(impossible(format!("zones[{index}]"), reason, fix));
+            }
+        }
+        if found.is_empty() { Network::parse_with(draft, existing) } else { Err(found) }
+    }
+
+    fn place_zone(
+        &self,
+        network: &Network,
+        zone: &mut ZoneDraft,
+        known: &mut ExistingZone,
+    ) -> Result<(), (String, &'static str)> {
+        let subnet = |id: &str| match self.subnets.iter().find(|subnet| subnet.id == id) {
+            None => Err((
+                format!("{} has no IPv4 subnet {id} that this account can use", self.id),
+                "check the ID, and that the subnet is shared with this account",
+            )),
+            Some(subnet) if subnet.zone != zone.name => Err((
+                format!("{id} is in {}, not in {}", subnet.zone, zone.name),
+                "use this account's name for the zone",
+            )),
+            Some(subnet) => Ok(subnet),
+        };
+        let private = subnet(known.private_subnet.as_deref().unwrap_or_default())?;
+        let public = known.public_subnet.as_deref().map(subnet).transpose()?;
+        (zone.private_cidr, zone.public_cidr) =
+            (Some(private.cidr.to_string()), public.map(|one| one.cidr.to_string()));
+        let mut room = private.free;
+        for (index, node) in zone.node_names(network.region()).enumerate() {
+            if index == known.addresses.len() {
+                let own = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
+                let address = own.or_else(|| {
+                    room = room.checked_sub(1)?;
+                    self.free_address(private.cidr, &known.addresses)
+                });
+                let address = address
+                    .ok_or_else(|| (format!("{} has no free address for {node}", private.id), "use another subnet"))?;
+                known.addresses.push(address.to_string());
+            }
+            let address = &known.addresses[index];
+            if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
+                return Err((
+                    format!("the address {address} of {node} is in use by {holder}"),
+                    "free it, or set another one in `addresses`",
+                ));
+            }
+        }
+        let (id, free) =
+            public.filter(|one| one.id != private.id).map_or((&private.id, room), |one| (&one.id, one.free));
+        if network.has_load_balancer() && free < BALANCER_ROOM && !self.balancer_subnets.contains(id) {
+            let reason =
+                format!("{id} leaves {free} free addresses for the load balancer, which needs {BALANCER_ROOM}");
+            return Err((reason, "name a larger subnet as public_subnet"));
+        }
+        Ok(())
+    }
+
+    fn free_address(&self, subnet: Ipv4Net, chosen: &[String]) -> Option<Ipv4Addr> {
+        let usual = subnet.hosts().skip(FIRST_NODE_ADDRESS as usize);
+        usual.chain(subnet.hosts()).find(|address| {
+            is_assignable(subnet, *address)
+                && !self.taken.contains_key(address)
+                && !self.nodes.values().any(|own| own == address)
+                && !chosen.contains(&address.to_string())
+        })
+    }
+
+    /// A first specification for this VPC: in each zone, the private and the public subnet with the most free addresses.
+    /// Unless `zones_are_fixed`, zones without a private subnet are replaced by others that have one.
+    ///
+    /// # Errors
+    /// A zone has no private subnet, or the draft is not valid.
+    pub fn suggest(&self, mut draft: Draft, zones_are_fixed: bool) -> Result<Network, Vec<Impossible>> {
+        let best = |zone: &str, is_public: bool| {
+            self.subnets
+                .iter()
+                .filter(|one| one.zone == zone && one.is_public == is_public)
+                .max_by_key(|one| (one.free, &one.id))
+        };
+        if !zones_are_fixed {
+            let mut usable: Vec<&str> = self
+                .subnets
+                .iter()
+                .filter(|one| !one.is_public && one.zone.len() == draft.region.len() + 1)
+                .map(|one| one.zone.as_str())
+                .collect();
+            usable.sort_unstable();
+            usable.dedup();
+            if usable.len() >= draft.zones.len() {
+                for (zone, name) in draft.zones.iter_mut().zip(usable) {
+                    name.clone_into(&mut zone.name);
+                }
+            }
+        }
+        draft.vpc_cidr = self.cidr.to_string();
+        let is_public = draft.zones.len() > 1 && draft.zones.iter().all(|zone| best(&zone.name, true).is_some());
+        if draft.zones.len() == 1 {
+            // Without a load balancer, clients must be admitted by the nodes themselves.
+            draft.client_cidrs = vec![self.cidr.to_string()];
+        } else if !is_public {
+            draft.load_balancer = Some("internal".to_owned());
+        }
+        if draft.zones.iter().any(|zone| best(&zone.name, false).is_some_and(|subnet| subnet.is_isolated)) {
+            draft.nat = Some("none".to_owned());
+        }
+        let mut existing = Existing { vpc_id: Some(self.id.clone()), ..Existing::default() };
+        for zone in &mut draft.zones {
+            let missing = || {
+                vec![impossible(
+                    "zones",
+                    format!("{} has no private subnet in {}", self.id, zone.name),
+                    "choose the zones with --zones",
+                )]
+            };
+            let (private, public) =
+                (best(&zone.name, false).ok_or_else(missing)?, best(&zone.name, true).filter(|_| is_public));
+            let known = ExistingZone {
+                private_subnet: Some(private.id.clone()),
+                public_subnet: public.map(|one| one.id.clone()),
+                addresses: Vec::new(),
+            };
+            existing.zones.insert(zone.name.clone(), known);
+        }
+        Network::parse_with(draft, existing)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Three private /24 subnets whose first 20 addresses are in use.
+    pub(crate) fn layout() -> VpcLayout {
+        let subnet = |(number, letter): (u8, char)| SubnetLayout {
+            id: format!("subnet-0000000{letter}"),
+            zone: format!("us-east-1{letter}"),
+            cidr: Ipv4Net::new_assert([172, 20, number, 0].into(), 24),
+            free: 200,
+            is_public: false,
+            is_isolated: false,
+        };
+        let subnets: Vec<SubnetLayout> = (0..).zip("abc".chars()).map(subnet).collect();
+        let taken = subnets
+            .iter()
+            .flat_map(|one| one.cidr.hosts().take(20))
+            .map(|address| (address, "eni-1".to_owned()))
+            .collect();
+        VpcLayout {
+            id: "vpc-00000001".to_owned(),
+            cidr: "172.20.0.0/16".parse().unwrap(),
+            is_shared: false,
+            subnets,
+            taken,
+            nodes: BTreeMap::new(),
+            balancer_subnets: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn placed() -> Network {
+        layout().place(&layout().suggest(Draft::default(), false).unwrap()).unwrap()
+    }
+
+    fn addresses(network: &Network) -> Vec<String> {
+        network.nodes().iter().map(|node| node.address.to_string()).collect()
+    }
+
+    #[test]
+    fn nodes_get_free_addresses_and_keep_them() {
+        let file = layout().suggest(Draft::default(), false).unwrap();
+        assert!(!file.is_placed() && file.is_internal() && placed().is_placed());
+        assert_eq!(addresses(&placed()), ["172.20.0.21", "172.20.1.21", "172.20.2.21"]);
+        let (mut draft, mut existing) = (file.draft.clone(), file.existing.clone());
+        draft.zones[0].nodes = 2;
+        existing.keep_addresses(&mut draft, &placed());
+        let emptied = VpcLayout { taken: BTreeMap::new(), ..layout() };
+        let grown = emptied.place(&Network::parse_with(draft, existing).unwrap()).unwrap();
+        assert_eq!(addresses(&grown), ["172.20.0.21", "172.20.0.11", "172.20.1.21", "172.20.2.21"]);
+        assert_eq!(placed().existing.with_leaving(&grown.existing), grown.existing);
+        let running = VpcLayout { nodes: [("b1".to_owned(), [172, 20, 1, 99].into())].into(), ..layout() };
+        assert_eq!(addresses(&running.place(&file).unwrap())[1], "172.20.1.99");
+    }
+
+    #[test]
+    fn an_unusable_subnet_or_address_is_named() {
+        let mut vpc = layout();
+        vpc.taken.insert([172, 20, 0, 21].into(), "eni-2".to_owned());
+        vpc.subnets[1].zone = "us-east-1f".to_owned();
+        vpc.subnets.pop();
+        let reasons: Vec<String> = vpc.place(&placed()).unwrap_err().into_iter().map(|one| one.reason).collect();
+        assert_eq!(
+            reasons,
+            [
+                "the address 172.20.0.21 of a1 is in use by eni-2",
+                "subnet-0000000b is in us-east-1f, not in us-east-1b",
+                "vpc-00000001 has no IPv4 subnet subnet-0000000c that this account can use"
+            ]
+        );
+    }
+
+    #[test]
+    fn a_new_load_balancer_needs_room_beside_the_nodes() {
+        let mut vpc = layout();
+        vpc.subnets[0].free = 8;
+        let file = vpc.suggest(Draft::default(), false).unwrap();
+        let reason = "subnet-0000000a leaves 7 free addresses for the load balancer, which needs 8";
+        assert_eq!(vpc.place(&file).unwrap_err()[0].reason, reason);
+        vpc.balancer_subnets.insert("subnet-0000000a".to_owned());
+        assert_eq!(vpc.place(&file).unwrap(), placed());
+    }
+
+    #[test]
+    fn a_suggestion_follows_the_routes_and_opens_no_node_to_the_vpc() {
+        use crate::network::{Group, Other};
+        let network = placed();
+        let mut inbound = network.rules().iter().filter(|rule| rule.direction == crate::resource::Direction::In);
+        assert!(inbound.all(|rule| rule.group == Group::LoadBalancer || matches!(rule.other, Other::Group(_))));
+        let mut vpc = layout();
+        vpc.subnets[2].is_isolated = true;
+        assert!(vpc.suggest(Draft::default(), false).unwrap().is_offline() && !network.is_offline());
+    }
+
+    #[test]
+    fn the_file_reads_back_before_and_after_placement() {
+        for network in [layout().suggest(Draft::default(), false).unwrap(), placed()] {
+            let specification = crate::spec::Specification::Aws(Box::new(network));
+            assert_eq!(crate::spec::parse(&crate::spec::render(&specification)).unwrap(), specification);
+        }
+    }
+}

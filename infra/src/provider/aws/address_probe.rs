@@ -1,0 +1,91 @@
+//! Finds free addresses in a shared VPC, where the interfaces of other accounts are invisible.
+//!
+//! EC2 picks an address for a temporary interface, which is then deleted. A participant may not use the VPC's default
+//! security group, so the interfaces get a temporary one. Whatever an interrupted probe left is removed by the next.
+
+use std::net::Ipv4Addr;
+
+use aws_sdk_ec2::types::{ResourceType, TagSpecification};
+
+use super::clients::Clients;
+use super::failure::Effect;
+use super::identity::{ec2_tags, filter, incomplete};
+use super::pace::pause;
+use super::verbs::if_there;
+use super::{owner, security_group};
+use crate::network::Network;
+use crate::provider::{Class, Failure};
+use crate::resource::CLUSTER_TAG;
+
+const CREATE: &str = "ec2:CreateNetworkInterface";
+/// Attempts, a second apart, while EC2 does not yet know a new group or still counts a deleted interface.
+const ATTEMPTS: u32 = 20;
+
+/// One free address in each of `subnets`, all different.
+///
+/// # Errors
+/// A call failed. Calling again cleans up.
+pub async fn probe_addresses(clients: &Clients, network: &Network, subnets: &[&str]) -> Result<Vec<Ipv4Addr>, Failure> {
+    let (vpc, name) = (network.vpc_id().unwrap_or_default(), network.name("sg-address-probe"));
+    let mut tags = network.draft().tags.clone();
+    tags.insert(CLUSTER_TAG.to_owned(), network.cluster().to_owned());
+    let tagged = |kind| TagSpecification::builder().resource_type(kind).set_tags(Some(ec2_tags(&tags))).build();
+    let filters = [filter("vpc-id", vpc), filter("group-name", &name), super::identity::of_cluster(network.cluster())];
+    let group = match security_group::describe(clients, &filters).await?.pop() {
+        Some(left) => left.group_id,
+        None => {
+            let call = clients
+                .ec2
+                .create_security_group()
+                .vpc_id(vpc)
+                .group_name(&name)
+                .description("temporary; kvctl looks for free addresses");
+            let call = call.tag_specifications(tagged(ResourceType::SecurityGroup)).send();
+            clients.call("ec2:CreateSecurityGroup", Effect::Create, call).await?.group_id
+        }
+    };
+    let group = group.ok_or_else(|| incomplete("ec2:CreateSecurityGroup", "group id", Class::Unknown))?;
+    let mut made = owner::interfaces(clients, "group-id", &group).await?;
+    let (mut addresses, mut outcome) = (Vec::new(), Ok(()));
+    for subnet in subnets {
+        let call = clients
+            .ec2
+            .create_network_interface()
+            .subnet_id(*subnet)
+            .groups(&group)
+            .tag_specifications(tagged(ResourceType::NetworkInterface));
+        match patiently(|| clients.call(CREATE, Effect::Create, call.clone().send())).await {
+            Ok(response) => {
+                addresses.extend(
+                    response.network_interface().and_then(|one| one.private_ip_address()?.parse::<Ipv4Addr>().ok()),
+                );
+                made.extend(response.network_interface);
+            }
+            Err(failure) => {
+                outcome = Err(failure);
+                break;
+            }
+        }
+    }
+    for id in made.iter().filter_map(|one| one.network_interface_id()) {
+        let call = clients.ec2.delete_network_interface().network_interface_id(id);
+        if_there(
+            patiently(|| clients.call("ec2:DeleteNetworkInterface", Effect::Idempotent, call.clone().send())).await,
+        )?;
+    }
+    if_there(patiently(|| security_group::delete(clients, &group)).await)?;
+    outcome?;
+    if addresses.len() == subnets.len() { Ok(addresses) } else { Err(incomplete(CREATE, "address", Class::Unknown)) }
+}
+
+async fn patiently<T, F: Future<Output = Result<T, Failure>>>(call: impl Fn() -> F) -> Result<T, Failure> {
+    for _ in 1..ATTEMPTS {
+        match call().await {
+            Err(Failure { class: Class::NotYet | Class::InUse | Class::Throttled, .. }) => {
+                pause(std::time::Duration::from_secs(1)).await;
+            }
+            other => return other,
+        }
+    }
+    call().await
+}

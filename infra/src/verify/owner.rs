@@ -1,0 +1,410 @@
+//! Follows the cluster's traffic through the routes and network ACLs of a VPC that somebody else owns.
+//!
+//! The preflight and `verify` both use it. A path is open, blocked by a named rule, or leaves what this account can see.
+//! The owner's resources come as [`Found`] values without tags, with an explicit route table for every subnet, and with
+//! the route of the S3 gateway endpoint expanded to its CIDR blocks. Everything here is pure.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use packets::{Block, Packet, PacketSet, TCP, UDP};
+
+use super::layers::acls::AccessList;
+use super::layers::flows::answers;
+use super::layers::groups::first_host;
+use super::layers::routes::{self, Lane, Target};
+use super::layers::subnet_acls::SOMEBODY;
+use super::snapshot::ListEntry;
+use crate::network::{EPHEMERAL, Network};
+use crate::observed::Found;
+use crate::resource::{Direction, Spec};
+
+/// On the VPC, if another account owns it.
+pub const SHARED_TAG: &str = "kvstore:shared";
+/// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
+const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
+
+/// Traffic that is blocked, or whose fate cannot be seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The traffic, for example `us-east-1a to s3`.
+    pub flow: String,
+    /// Id of the ACL entry, ACL, route or route table that decides.
+    pub by: String,
+    /// What happens there.
+    pub what: String,
+    /// A packet that it happens to.
+    pub packet: Option<Packet>,
+    /// Whether it is certainly blocked.
+    pub is_blocked: bool,
+}
+
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.flow, self.what)?;
+        self.packet.map_or(Ok(()), |packet| write!(f, " ({packet})"))
+    }
+}
+
+type Passage = Result<(), Box<Obstacle>>;
+
+fn stop(is_blocked: bool, by: &str, what: String, packets: &PacketSet) -> Passage {
+    Err(Box::new(Obstacle { flow: String::new(), by: by.to_owned(), what, packet: packets.witness(), is_blocked }))
+}
+
+fn set(block: &Block) -> PacketSet {
+    PacketSet::of(std::slice::from_ref(block))
+}
+
+fn tcp(from: &[IpNet], to: &[IpNet], port: u16) -> Block {
+    Block {
+        protocols: TCP..=TCP,
+        source_ports: EPHEMERAL,
+        destination_ports: port..=port,
+        ..Block::between(from.to_vec(), to.to_vec())
+    }
+}
+
+/// Load balancers, NAT gateways and clients use every port from 1024. Single denied ports such as 3389 are common and
+/// harmless, so the ends of that range stand for the rest of it.
+fn from_high_ports(block: &Block) -> [Block; 3] {
+    [EPHEMERAL, 1024..=1024, 65535..=65535].map(|source_ports| Block { source_ports, ..block.clone() })
+}
+
+/// Every obstacle to the traffic that a cluster in an existing VPC needs.
+#[must_use]
+pub fn obstacles(network: &Network, owners: &[Found]) -> Vec<Obstacle> {
+    let (vpc, ports) = (Vpc(owners), network.ports());
+    let zones: Vec<_> = network
+        .zones()
+        .iter()
+        .filter_map(|zone| {
+            let nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
+            let nodes: Vec<IpNet> = nodes.map(|node| IpAddr::V4(node.address).into()).collect();
+            Some((zone, network.subnet_ids(zone)?, nodes))
+        })
+        .collect();
+    let mut all = Vec::new();
+    let mut note = |flow: String, passage: Passage| all.extend(passage.err().map(|one| Obstacle { flow, ..*one }));
+    for (zone, (subnet, balancer), nodes) in &zones {
+        for (other, (other_subnet, _), peers) in &zones {
+            let gossip = Block {
+                protocols: UDP..=UDP,
+                source_ports: ports.gossip..=ports.gossip,
+                ..tcp(nodes, peers, ports.gossip)
+            };
+            let between = [tcp(nodes, peers, ports.peer), gossip]
+                .iter()
+                .try_for_each(|block| vpc.inside(subnet, other_subnet, block));
+            note(format!("nodes of {} to those of {}", zone.name, other.name), between);
+            if network.has_load_balancer() {
+                let blocks = from_high_ports(&tcp(&[zone.public.into()], peers, ports.api));
+                note(
+                    format!("the load balancer in {} to nodes of {}", zone.name, other.name),
+                    blocks.iter().try_for_each(|block| vpc.inside(balancer, other_subnet, block)),
+                );
+            }
+        }
+        for service in SERVICES {
+            note(format!("nodes of {} to {service}", zone.name), vpc.service(subnet, nodes, service));
+        }
+        for client in network.clients().iter().filter(|_| network.has_load_balancer() && !network.is_internal()) {
+            let sample = if client.contains(&SOMEBODY) { IpAddr::V4(SOMEBODY) } else { first_host(&(*client).into()) };
+            let block = tcp(&[sample.into()], &[zone.public.into()], network.draft().listener_port());
+            note(format!("{client} to the load balancer in {}", zone.name), vpc.client(balancer, &block));
+        }
+    }
+    all
+}
+
+struct Vpc<'a>(&'a [Found]);
+
+impl Vpc<'_> {
+    fn specs(&self) -> impl Iterator<Item = &Spec> {
+        self.0.iter().map(|found| &found.spec)
+    }
+
+    fn block(&self, subnet: &str) -> Vec<IpNet> {
+        self.0
+            .iter()
+            .filter_map(|found| match &found.spec {
+                Spec::Subnet(one) if found.id == subnet => Some(one.cidr.into()),
+                _ => None,
+            })
+            .collect()
+    }
+
+    fn acl(&self, subnet: &str, direction: Direction, block: &Block) -> Passage {
+        let acl = self.specs().find_map(|spec| match spec {
+            Spec::NetworkAclAssociation(one) if one.subnet.to_string() == subnet => Some(&one.acl),
+            _ => None,
+        });
+        let Some(acl) = acl else {
+            return stop(false, subnet, format!("the network ACL of {subnet} is not visible"), &set(block));
+        };
+        let entries = self.specs().filter_map(|spec| match spec {
+            Spec::NetworkAclEntry(one) if one.acl == *acl => Some(ListEntry {
+                direction: one.direction,
+                number: one.number,
+                allow: one.allow,
+                protocol: one.protocol.clone(),
+                ports: one.ports,
+                cidr: one.cidr.parse().ok()?,
+            }),
+            _ => None,
+        });
+        let (id, entries) = (acl.to_string(), entries.collect::<Vec<_>>());
+        let list = AccessList::of_entries(&id, &entries);
+        let blocked = set(block).difference(&list.admitted(direction));
+        let Some(packet) = blocked.witness() else { return Ok(()) };
+        let way = if direction == Direction::In { "inbound" } else { "outbound" };
+        match list.deciding(direction, &packet) {
+            Some(line) => {
+                stop(true, &line.id, format!("{way} rule {} of {id} on {subnet} denies it", line.number), &blocked)
+            }
+            None => stop(true, &id, format!("no {way} rule of {id} on {subnet} allows it"), &blocked),
+        }
+    }
+
+    /// Requests cross the subnet's ACL in `direction`, and their responses in the other.
+    fn crosses(&self, subnet: &str, direction: Direction, block: &Block) -> Passage {
+        self.acl(subnet, direction, block)?;
+        self.acl(subnet, if direction == Direction::In { Direction::Out } else { Direction::In }, &answers(block))
+    }
+
+    fn routes(&self, subnet: &str) -> (String, Vec<Lane>) {
+        let table = self.specs().find_map(|spec| match spec {
+            Spec::RouteTableAssociation(one) if one.subnet.to_string() == subnet => Some(&one.table),
+            _ => None,
+        });
+        let all: BTreeMap<_, _> = self
+            .specs()
+            .filter_map(|spec| match spec {
+                Spec::Route(one) if Some(&one.table) == table => Some((one.destination.clone(), one.target.clone())),
+                _ => None,
+            })
+            .collect();
+        let id = table.map_or_else(|| format!("the route table of {subnet}"), ToString::to_string);
+        let lanes = routes::lanes(&id, &all);
+        (id, lanes)
+    }
+
+    /// Whether the subnet's routes take all packets to a target that is known to deliver them.
+    fn routed(&self, subnet: &str, block: &Block, delivers: fn(&Target) -> bool) -> Passage {
+        let (table, lanes) = self.routes(subnet);
+        let mut left = set(block);
+        for lane in &lanes {
+            let taken = left.intersection(&lane.takes);
+            left = left.difference(&lane.takes);
+            if taken.is_empty() || delivers(&lane.target) {
+                continue;
+            }
+            return match &lane.target {
+                Target::Other(id) => stop(
+                    false,
+                    &lane.id,
+                    format!("route {} leads to {id}, and kvctl cannot see further", lane.id),
+                    &taken,
+                ),
+                Target::Nowhere => stop(true, &lane.id, format!("route {} is a blackhole", lane.id), &taken),
+                Target::InternetGateway(id) => stop(
+                    true,
+                    &lane.id,
+                    format!("route {} leads to {id}, but nodes have no public address", lane.id),
+                    &taken,
+                ),
+                Target::NatGateway(_) | Target::Local => {
+                    stop(true, &lane.id, format!("route {} leads the wrong way", lane.id), &taken)
+                }
+            };
+        }
+        if left.is_empty() {
+            Ok(())
+        } else {
+            stop(!lanes.is_empty(), &table, format!("{table} has no route for it"), &left)
+        }
+    }
+
+    fn inside(&self, from: &str, to: &str, block: &Block) -> Passage {
+        if from == to {
+            return Ok(());
+        }
+        self.crosses(from, Direction::Out, block)?;
+        self.crosses(to, Direction::In, block)?;
+        self.routed(from, block, |target| *target == Target::Local)?;
+        self.routed(to, &answers(block), |target| *target == Target::Local)
+    }
+
+    fn client(&self, subnet: &str, block: &Block) -> Passage {
+        from_high_ports(block).iter().try_for_each(|block| self.crosses(subnet, Direction::In, block))?;
+        self.routed(subnet, &answers(block), |target| matches!(target, Target::InternetGateway(_) | Target::Local))
+    }
+
+    fn service(&self, subnet: &str, nodes: &[IpNet], service: &str) -> Passage {
+        let (is_it, (table, lanes)) = (|name: &str| name.ends_with(&format!(".{service}")), self.routes(subnet));
+        for found in self.0 {
+            match &found.spec {
+                Spec::GatewayEndpoint(one) if is_it(&one.service) => {
+                    let through = lanes.iter().filter(|lane| lane.target == Target::Other(found.id.clone()));
+                    let blocks: Vec<IpNet> = through.map(|lane| lane.destination).collect();
+                    if !blocks.is_empty() {
+                        return self.crosses(subnet, Direction::Out, &tcp(nodes, &blocks, 443));
+                    }
+                }
+                Spec::InterfaceEndpoint(one) if one.private_dns && is_it(&one.service) => {
+                    for to in one.subnets.iter().map(ToString::to_string) {
+                        self.inside(subnet, &to, &tcp(nodes, &self.block(&to), 443))?;
+                    }
+                    return self.admits(&found.id, one, nodes);
+                }
+                _ => {}
+            }
+        }
+        let block = tcp(nodes, &[IpAddr::V4(SOMEBODY).into()], 443);
+        let lane = lanes.iter().find(|lane| !lane.takes.intersection(&set(&block)).is_empty());
+        let is_remote = |lane: &Lane| matches!(&lane.target, Target::Other(id) if !id.starts_with("vpce-"));
+        let may_hide_endpoint =
+            self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG)) || lanes.iter().any(is_remote);
+        match lane.map(|lane| &lane.target) {
+            None if may_hide_endpoint => stop(
+                false,
+                &table,
+                format!("{table} has no default route; an endpoint that this account cannot see must serve it"),
+                &set(&block),
+            ),
+            None => stop(
+                true,
+                &table,
+                format!("{table} has no default route, and the VPC has no endpoint for {service}"),
+                &set(&block),
+            ),
+            Some(target) => {
+                self.crosses(subnet, Direction::Out, &block)?;
+                match target {
+                    Target::NatGateway(id) => self.nat(id, &block),
+                    _ => self.routed(subnet, &block, |_| false),
+                }
+            }
+        }
+    }
+
+    fn nat(&self, id: &str, block: &Block) -> Passage {
+        let subnet = self.0.iter().find_map(|found| match &found.spec {
+            Spec::NatGateway(one) if found.id == id => Some(one.subnet.to_string()),
+            _ => None,
+        });
+        let Some(subnet) = subnet else {
+            return stop(false, id, format!("it leaves through {id}, which this account cannot see"), &set(block));
+        };
+        self.crosses(&subnet, Direction::In, block)?;
+        let translated = Block { sources: self.block(&subnet), ..block.clone() };
+        from_high_ports(&translated).iter().try_for_each(|block| self.crosses(&subnet, Direction::Out, block))?;
+        self.routed(&subnet, &translated, |target| matches!(target, Target::InternetGateway(_)))
+    }
+
+    /// Whether an interface endpoint's security groups admit the nodes by address.
+    fn admits(&self, id: &str, endpoint: &crate::resource::InterfaceEndpoint, nodes: &[IpNet]) -> Passage {
+        let rules = self.specs().filter_map(|spec| match spec {
+            Spec::SecurityGroupRule(rule)
+                if rule.direction == Direction::In && endpoint.groups.contains(&rule.group) =>
+            {
+                Some(rule)
+            }
+            _ => None,
+        });
+        let https = rules.filter(|rule| {
+            ["tcp", "-1"].contains(&rule.protocol.as_str())
+                && rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&443))
+        });
+        let blocks: Vec<Option<IpNet>> = https
+            .map(|rule| match &rule.peer {
+                crate::resource::Peer::Cidr(cidr) => cidr.parse().ok(),
+                _ => None,
+            })
+            .collect();
+        if nodes.iter().all(|node| blocks.iter().flatten().any(|block| block.contains(node))) {
+            return Ok(());
+        }
+        // A rule for a group or a prefix list may still admit them.
+        stop(
+            blocks.iter().all(Option::is_some),
+            id,
+            format!("no security group of {id} admits their addresses on tcp/443"),
+            &PacketSet::none(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::placement::tests::{layout, placed};
+    use crate::observed::Condition;
+    use crate::resource::{
+        NetworkAclAssociation, NetworkAclEntry, PortRange, Reference, Route, RouteTableAssociation, RouteTarget,
+    };
+
+    /// The obstacles in three subnets with this default route, and an ACL that allows all but one inbound TCP port.
+    fn check(default: Option<&str>, denied: i32) -> Vec<Obstacle> {
+        let id = |id: &str| Reference::Id(id.to_owned());
+        let route = |destination: &str, target: &str| {
+            Spec::Route(Route {
+                table: id("rtb-1"),
+                destination: destination.to_owned(),
+                target: RouteTarget::Other(target.to_owned()),
+            })
+        };
+        let all = |direction| NetworkAclEntry {
+            acl: id("acl-1"),
+            direction,
+            number: 100,
+            allow: true,
+            protocol: "-1".to_owned(),
+            ports: None,
+            cidr: "0.0.0.0/0".to_owned(),
+        };
+        let deny = NetworkAclEntry {
+            number: 90,
+            allow: false,
+            protocol: "6".to_owned(),
+            ports: Some(PortRange { from: denied, to: denied }),
+            ..all(Direction::In)
+        };
+        let mut specs = Vec::from([all(Direction::In), all(Direction::Out), deny].map(Spec::NetworkAclEntry));
+        specs.push(route("172.20.0.0/16", "local"));
+        specs.extend(default.map(|target| route("0.0.0.0/0", target)));
+        for subnet in layout().subnets {
+            specs.push(Spec::NetworkAclAssociation(NetworkAclAssociation { acl: id("acl-1"), subnet: id(&subnet.id) }));
+            specs.push(Spec::RouteTableAssociation(RouteTableAssociation {
+                table: id("rtb-1"),
+                subnet: id(&subnet.id),
+            }));
+        }
+        let found = |spec| Found {
+            id: String::new(),
+            name: String::new(),
+            tags: BTreeMap::new(),
+            spec,
+            condition: Condition::Ready,
+        };
+        obstacles(&placed(), &specs.into_iter().map(found).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_rule_that_blocks_a_flow_is_named() {
+        for (default, denied, count, by) in [
+            (Some("tgw-1"), 3389, 0, ""),
+            (Some("tgw-1"), 7946, 6, "acl-1/in/90"),
+            (Some("tgw-1"), 8080, 6, "acl-1/in/90"),
+            (Some("tgw-1"), 40000, 24, "acl-1/in/90"),
+            (Some("blackhole"), 22, 12, "rtb-1/0.0.0.0/0"),
+            (None, 22, 12, "rtb-1"),
+        ] {
+            let blocked: Vec<String> =
+                check(default, denied).into_iter().filter(|one| one.is_blocked).map(|one| one.by).collect();
+            assert_eq!(blocked, vec![by; count], "{default:?} {denied}");
+        }
+        assert_eq!(check(Some("tgw-1"), 3389).len(), 12, "a path through a transit gateway is not proven");
+    }
+}
