@@ -25,7 +25,7 @@
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/src/ui, kvctl/src/cluster/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        what `make dist` packs, on a machine without a compiler     3  .ci/dist
-#   arm         the daemon cross-compiled for arm64, under qemu-user        4  .ci/dist, dependencies of kvnode
+#   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #
 # Tests that `make test` leaves out stand in `.ci/deep-tests`: part, program, name.
 set -eu
@@ -88,7 +88,7 @@ run() {
     # All that no other part has, so that no test that tries a sample is forgotten here.
     aws) KVSTORE_DEEP=1 sh .ci/aws.sh --skip terraform:: --skip sweep:: --skip mixtures_of_faults ;;
     terraform)
-        sh .ci/terraform.sh modules real
+        sh .ci/terraform.sh modules real options upgrade
         listed terraform aws sh .ci/aws.sh
         ;;
     sweep) KVSTORE_DEEP=1 sh .ci/aws.sh sweep:: ;;
@@ -108,7 +108,7 @@ run() {
         sh .ci/hosts.sh
         # For kvnode, which the machines run.
         cargo test --workspace --locked --test it --no-run
-        # The two full scenarios run beside the others, which take turns.
+        # The full scenarios run beside the others, which take turns.
         listed whole-aws machine cargo test --workspace --locked --test machine -- --show-output --test-threads=6
         ;;
     clients) listed clients it cargo test --workspace --locked --test it -- --test-threads=1 ;;
@@ -119,7 +119,12 @@ run() {
     health) listed health it cargo test --workspace --locked --test it -- ;;
     page) listed page it cargo test --workspace --locked --test it -- ;;
     fuzz) sh .ci/fuzz.sh ;;
-    arm) sh .ci/dist/arm.sh ;;
+    arm)
+        sh .ci/dist/arm.sh
+        sh .ci/hosts.sh
+        cargo test --workspace --locked --test it --no-run
+        listed arm machine cargo test --workspace --locked --test machine -- --show-output
+        ;;
     dist)
         sh .ci/hosts.sh
         # The programs of the tests: those that are shipped take much longer to compile, and are packed the same way.
@@ -140,7 +145,7 @@ missing=
 for part; do
     case $part in
     clients) needed="haproxy nginx prometheus node npm java" ;;
-    arm) needed="qemu-aarch64 readelf" ;;
+    arm) needed="qemu-aarch64 readelf haproxy nft" ;;
     fuzz) needed="c++ prlimit basenc" ;;
     health) needed="faketime mount" ;;
     hosts) needed="nft debootstrap" ;;

@@ -1,7 +1,7 @@
 #!/bin/sh
 # terraform/: formatting, validation, tests with a made-up provider, checkov, and the real thing on the emulated AWS in
-# a network of its own with nothing but loopback. Words name the steps to run: static, mock, modules, checkov, real;
-# none: all.
+# a network of its own with nothing but loopback. Words name the steps to run: static, mock, modules, checkov, real,
+# options, upgrade; none: all.
 #
 # The provider comes from TF_PLUGIN_MIRROR, from a folder `tf-plugins` on this machine, or from the registry, in that
 # order (TF_PLUGIN_MIRROR=registry skips the search); the lock file says which one it must be. What cannot run here is LEFT OUT, which is a failure with CI=true.
@@ -9,8 +9,8 @@ set -eu
 cd "$(dirname "$0")/.."
 root=$PWD
 work=$root/target/terraform
-steps=${*:-static mock modules checkov real}
-modules="vpc nat security_groups nacls vpc-flow alb nodes"
+steps=${*:-static mock modules checkov real options upgrade}
+modules="vpc nat endpoints security_groups nacls vpc-flow alb nodes"
 wants() { case " $steps " in *" $1 "*) ;; *) return 1 ;; esac; }
 step() { printf '\n-- terraform: %s\n' "$1"; }
 left_out=0
@@ -85,12 +85,12 @@ if wants static; then
     for wanted in 'use_lockfile *= true' 'encrypt *= true'; do grep -q "$wanted" terraform/backend.tf; done
 fi
 
-if wants static || wants mock || wants modules || wants real; then
+if wants static || wants mock || wants modules || wants real || wants options || wants upgrade; then
     step "provider"
     if ! terraform -chdir="$copy" init -input=false -no-color -backend=false -lockfile=readonly >"$work/init.log" 2>&1; then
         cat "$work/init.log" >&2
         leave_out "validation and tests of terraform/: the provider hashicorp/aws of the lock file cannot be installed (needs registry.terraform.io, or TF_PLUGIN_MIRROR=folder made by \`terraform providers mirror\`)"
-        steps=$(echo " $steps " | sed 's/ mock / /; s/ modules / /; s/ real / /; s/ static / /')
+        steps=$(echo " $steps " | sed 's/ mock / /; s/ modules / /; s/ real / /; s/ options / /; s/ upgrade / /; s/ static / /')
     fi
 fi
 
@@ -146,8 +146,10 @@ if wants checkov; then
     fi
 fi
 
-if wants real; then
-    step "the real provider on the emulated AWS"
+# emulated STEP SCRIPT
+emulated() {
+    wants "$1" || return 0
+    step "the real provider on the emulated AWS: $2"
     python=$(sh .ci/emulator.sh)
     alone="unshare --net"
     [ "$(id -u)" = 0 ] || alone="unshare --map-root-user --net"
@@ -157,8 +159,15 @@ if wants real; then
         leave_out "terraform on the emulated AWS: no network namespace can be made here ($alone)"
     else
         python=$root/$python
-        $alone "$python" -B .ci/loopback.py "$python" -B "$root/terraform/tests/end_to_end.py" \
-            "$root/terraform" "$root/kvctl/tests/aws/emulator/launcher.py" "$work/real"
+        PYTHONPATH=$root/kvctl/tests/aws/emulator $alone "$python" -B .ci/loopback.py "$python" -B "$root/terraform/tests/$2" \
+            "$root/terraform" "$root/kvctl/tests/aws/emulator/launcher.py" "$work/$1"
     fi
+}
+emulated real end_to_end.py
+emulated options network_options.py
+if wants upgrade && ! git cat-file -e f35c727e68562db4631f03895b938b2764de93ca 2>/dev/null; then
+    leave_out "the state of release 0.2.0, which this clone does not have (git fetch --unshallow)"
+else
+    emulated upgrade upgrade.py
 fi
 finish

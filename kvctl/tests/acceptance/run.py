@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import boto3
-from scenario import FIRST_TYPE, FULL, SHORT, Cluster, Failed, Step
+from scenario import FIRST_TYPE, FULL, GRAVITON_TYPE, SHORT, Cluster, Failed, Step
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # A second attempt removes what was still in use during the first.
@@ -48,6 +48,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--region", default=os.environ.get("AWS_REGION", "us-east-1"))
     parser.add_argument("--project", help="the project name of the cluster; default: a random one")
     parser.add_argument("--short", action="store_true", help="only up, put, get, verify and down")
+    parser.add_argument("--base", type=Path, help="a cluster.yaml with further settings, such as vpc_id")
+    parser.add_argument("--graviton", action="store_true", help="change to an arm64 type; needs kvnode-aarch64 in PATH")
     return parser.parse_args()
 
 
@@ -136,6 +138,10 @@ def prepare(options: argparse.Namespace, engine: str) -> Cluster:
     project = options.project or f"kvtest{secrets.token_hex(3)}"
     directory = Path(tempfile.mkdtemp(prefix=f"{project}-"))
     cluster = Cluster(options.kvctl.resolve(), options.kvnode.resolve(), engine, project, options.region, directory)
+    if options.base:
+        cluster.base = options.base.read_text()
+    if options.graviton:
+        cluster.second_type = GRAVITON_TYPE
     cluster.specify(FIRST_TYPE)
     return cluster
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from http.client import HTTPException
 from pathlib import Path
 
-FIRST_TYPE, SECOND_TYPE = "t3.small", "t3.medium"
+FIRST_TYPE, SECOND_TYPE, GRAVITON_TYPE = "t3.small", "t3.medium", "t4g.small"
 # kvctl's own limit for one stage is 45 minutes.
 LONGEST_COMMAND_SECONDS = 2 * 60 * 60
 REQUEST_PAUSE_SECONDS = 0.2
@@ -37,6 +37,10 @@ class Cluster:
     project: str
     region: str
     directory: Path
+    # A cluster.yaml for everything that the scenario does not set itself.
+    base: str = ""
+    second_type: str = SECOND_TYPE
+    instance_type: str = FIRST_TYPE
     # Every acknowledged write; each key is written once.
     written: dict[str, str] = field(default_factory=dict)
 
@@ -47,7 +51,10 @@ class Cluster:
     def specify(self, instance_type: str) -> None:
         settings = {"provider": "aws", "project": self.project, "environment": "dev", "region": self.region}
         settings |= {"instance_type": instance_type, "volume_gib": "1"}
-        (self.directory / "cluster.yaml").write_text("".join(f"{key}: {value}\n" for key, value in settings.items()))
+        kept = [line for line in self.base.splitlines() if line.partition(":")[0] not in settings]
+        lines = [*kept, *(f"{key}: {value}" for key, value in settings.items())]
+        (self.directory / "cluster.yaml").write_text("\n".join(lines) + "\n")
+        self.instance_type = instance_type
 
     def run(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> str:
         """Runs kvctl and returns its standard output."""
@@ -138,7 +145,9 @@ def load(cluster: Cluster) -> Iterator[None]:
 
 
 def up(cluster: Cluster) -> None:
-    cluster.manage("up", "--kvnode", str(cluster.kvnode))
+    # For Graviton, kvctl must find the daemon by itself.
+    daemon = [] if cluster.instance_type == GRAVITON_TYPE else ["--kvnode", str(cluster.kvnode)]
+    cluster.manage("up", *daemon)
 
 
 def put_and_get(cluster: Cluster) -> None:
@@ -158,7 +167,7 @@ def rolling_restart(cluster: Cluster) -> None:
 
 
 def change_instance_type(cluster: Cluster) -> None:
-    cluster.specify(SECOND_TYPE)
+    cluster.specify(cluster.second_type)
     with load(cluster):
         up(cluster)
     cluster.run("cluster", "status")

@@ -79,7 +79,8 @@ impl Account {
         account
     }
 
-    fn set(&self, settings: &Value) -> Result<String, String> {
+    /// Changes the emulator's settings.
+    pub(super) fn set(&self, settings: &Value) -> Result<String, String> {
         let (url, body) = (format!("{ENDPOINT}/strict/settings"), settings.to_string());
         self.lab.attempt_inside(&["curl", "--silent", "--fail-with-body", "--data-binary", &body, &url])
     }

@@ -40,7 +40,8 @@ pub(super) struct World {
 pub(super) struct Instance {
     id: String,
     node: String,
-    address: String,
+    pub(super) address: String,
+    pub(super) architecture: String,
     user_data: String,
     volume: Option<String>,
     reboots: u32,
@@ -138,6 +139,9 @@ impl Hypervisor {
             let path = host.root().join(OVERRIDES).join(program);
             std::fs::write(&path, format!("#!/bin/sh\n{commands}\n")).expect("written");
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("executable");
+        }
+        if instance.architecture == "arm64" {
+            super::graviton::install_qemu(&host.root());
         }
         host.start(&self.decoy.binds());
         self.launched += 1;

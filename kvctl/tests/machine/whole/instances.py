@@ -16,6 +16,7 @@ from moto.ec2.models import ec2_backends
 from moto.s3.models import s3_backends
 from strict import consoles
 from strict.core import STATE, Call, after, guard
+from strict.endpoints import reaches
 
 REGION = "us-east-1"
 DATA_DEVICE = "/dev/sdf"
@@ -96,6 +97,7 @@ def _instance(instance: Any) -> dict[str, object]:
         "id": instance.id,
         "node": ec2().tags[instance.id].get("kvstore:role", ""),
         "address": instance.private_ip,
+        "architecture": instance.architecture,
         "user_data": instance.user_data.decode(),
         "volume": next(attached, None),
         "reboots": REBOOTS[instance.id],
@@ -105,7 +107,8 @@ def _instance(instance: Any) -> dict[str, object]:
 def publish(directory: Path) -> None:
     """Writes the running instances for the hypervisor, and registers their agents. Needs the emulator's lock."""
     running = [one for one in ec2().all_instances() if one._state.name == "running"]
-    agents = {one.id: machine_directory(directory, one.id) / "agent" for one in running}
+    connected = (one for one in running if reaches(one, "ssm") and reaches(one, "ssmmessages"))
+    agents = {one.id: machine_directory(directory, one.id) / "agent" for one in connected}
     STATE.machines = {name: Agent(init) for name, path in agents.items() if (init := _read(path))}
     tags = ec2().tags
     world = {

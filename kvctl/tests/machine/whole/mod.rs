@@ -5,7 +5,9 @@
 //! `kvctl/tests/acceptance`, the same program that `make test-real-aws` runs. `docs/aws/assumptions.md` lists what is real.
 
 mod account;
+mod existing;
 mod first_boot;
+mod graviton;
 mod hypervisor;
 
 use std::fs::File;
@@ -19,6 +21,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use self::account::{Account, is_possible, tests_directory};
+use self::hypervisor::Hypervisor;
 use crate::{ONE_AT_A_TIME, emulator, needs, terraform_tools};
 
 const PROJECT: &str = "kvtest";
@@ -26,10 +29,19 @@ const ACCOUNT_ID: &str = "123456789012";
 /// How much faster than configured the load balancer checks and drains in the short tests.
 const HASTE: u32 = 5;
 
+fn specify(account: &Account, keys: &str) {
+    let text = format!("provider: aws\nproject: {PROJECT}\n{keys}");
+    std::fs::write(account.lab.folder.join("cluster.yaml"), text).expect("written");
+}
+
 /// The acceptance run, with `answer` typed at its question.
+///
+/// It takes further settings from the account's `cluster.yaml`, if the test has written one.
 fn acceptance(account: &mut Account, engine: &str, answer: &str) -> Command {
     let directory = account.lab.folder.clone();
-    std::fs::write(directory.join("cluster.yaml"), format!("provider: aws\nproject: {PROJECT}\n")).expect("written");
+    if !directory.join("cluster.yaml").exists() {
+        specify(account, "");
+    }
     // kvctl never deletes Terraform's state bucket. The acceptance run does, with permissions of its own.
     let bucket = format!("arn:aws:s3:::{PROJECT}-terraform-state-{ACCOUNT_ID}-us-east-1");
     let actions = ["s3:DeleteBucket", "s3:DeleteObjectVersion", "s3:ListBucketVersions"];
@@ -40,7 +52,7 @@ fn acceptance(account: &mut Account, engine: &str, answer: &str) -> Command {
     let mut command = account.command(&emulator::python());
     command.arg("-B").arg(tests_directory().join("acceptance/run.py"));
     command.args(["--kvctl", env!("CARGO_BIN_EXE_kvctl"), "--kvnode"]).arg(needs::daemon());
-    command.args(["--engine", engine, "--project", PROJECT, "--report", "report.md"]);
+    command.args(["--engine", engine, "--project", PROJECT, "--base", "cluster.yaml", "--report", "report.md"]);
     command.stdin(File::open(directory.join("answer")).expect("the typed reply"));
     command
 }
@@ -56,15 +68,15 @@ fn report(account: &Account) -> String {
     report
 }
 
-/// Runs the full scenario with the load balancer's real timings.
+/// Runs the full scenario with further options of the acceptance run, and calls `watch` regularly.
 #[expect(clippy::print_stderr, reason = "the report shows how long each step took")]
-fn full_scenario(engine: &str) {
-    let mut account = Account::new(1);
-    let mut command = acceptance(&mut account, engine, "yes\n");
-    let Some(tools) = tools_of(engine, &account) else { return };
-    command.envs(tools);
+fn full_scenario(account: &mut Account, engine: &str, options: &[&str], mut watch: impl FnMut(&Hypervisor)) {
+    let mut command = acceptance(account, engine, "yes\n");
+    let Some(tools) = tools_of(engine, account) else { return };
+    command.envs(tools).args(options);
     let mut formatted = std::collections::BTreeSet::new();
     account.finish(command, 0, |hypervisor, _| {
+        watch(hypervisor);
         for (id, tags) in hypervisor.world().volumes {
             match tags.contains_key(FORMAT_TAG) {
                 true => assert!(!formatted.contains(&id), "{id} holds data and was marked as unformatted again"),
@@ -72,7 +84,7 @@ fn full_scenario(engine: &str) {
             }
         }
     });
-    let report = report(&account);
+    let report = report(account);
     eprintln!("{report}");
     assert_eq!(report.matches("| passed |").count(), 9, "{report}");
     // Three nodes, each with a first instance, one of the other type, and one after `down`; always the same volume.
@@ -83,14 +95,14 @@ fn full_scenario(engine: &str) {
 #[test]
 fn the_full_scenario_passes_with_the_sdk() {
     if is_possible() {
-        full_scenario("sdk");
+        full_scenario(&mut Account::new(1), "sdk", &[], |_| {});
     }
 }
 
 #[test]
 fn the_full_scenario_passes_with_terraform() {
     if is_possible() {
-        full_scenario("terraform");
+        full_scenario(&mut Account::new(1), "terraform", &[], |_| {});
     }
 }
 

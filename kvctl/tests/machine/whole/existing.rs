@@ -1,0 +1,89 @@
+//! The scenario without internet access: in an existing VPC with existing roles, and in a VPC of the cluster's own.
+//!
+//! `kvctl/tests/aws/emulator/owner.py` builds the existing VPC, with neighbours on the first addresses of every subnet.
+//! Instances reach only the services that have an endpoint, and a call of the package manager never returns.
+
+use std::sync::PoisonError;
+
+use serde_json::json;
+
+use super::account::{Account, is_possible, tests_directory};
+use super::hypervisor::Hypervisor;
+use super::{HASTE, PROJECT, acceptance, full_scenario, report, specify};
+use crate::{ONE_AT_A_TIME, emulator};
+
+const NO_MIRROR: &str = "echo 'waiting for a package mirror'; exec sleep 3600";
+
+fn without_internet(haste: u32) -> Account {
+    let mut account = Account::new(haste);
+    account.set(&json!({ "routes_apply": true })).expect("the setting exists");
+    account.hypervisor.overrides.extend(["a1", "b1", "c1"].map(|node| (node, ("apt-get", NO_MIRROR))));
+    account
+}
+
+fn assert_nobody_waits(hypervisor: &Hypervisor) {
+    let logs = hypervisor.logs();
+    assert!(!logs.contains("waiting for a package mirror"), "{logs}");
+}
+
+/// Runs `owner.py`, which no policy restricts.
+fn owner(account: &mut Account, arguments: &[&str]) -> String {
+    let mut command = account.command(&emulator::python());
+    command.env("AWS_ACCESS_KEY_ID", "owner").env("AWS_DEFAULT_REGION", "us-east-1");
+    command.arg("-B").arg(tests_directory().join("aws/emulator/owner.py")).args(arguments);
+    account.finish(command, 0, |_, _| {}).output.trim().to_owned()
+}
+
+fn in_an_isolated_vpc(engine: &str) {
+    let mut account = without_internet(1);
+    let vpc = owner(&mut account, &["vpc"]);
+    let file = account.kvctl(&format!("cluster init {PROJECT}-dev --vpc {vpc} --to - --quiet"), 0).output;
+    let file = format!("{file}instance_profile: team-nodes\nflow_log_role: team-flow-logs\n");
+    std::fs::write(account.lab.folder.join("cluster.yaml"), file).expect("written");
+    for role in ["nodes", "flow-logs"] {
+        let [trust, policy] = ["--trust", ""]
+            .map(|flag| account.kvctl(&format!("aws policy -f cluster.yaml --quiet --role {role} {flag}"), 0).output);
+        owner(&mut account, &["role", &format!("team-{role}"), &trust, &policy]);
+    }
+    let before = owner(&mut account, &["describe"]);
+
+    let mut addresses = std::collections::BTreeSet::new();
+    full_scenario(&mut account, engine, &[], |hypervisor| {
+        assert_nobody_waits(hypervisor);
+        addresses.extend(hypervisor.world().instances.into_iter().map(|instance| instance.address));
+    });
+    // After the neighbours and the owner's three endpoints, and the same for all three instances of a node.
+    assert!(addresses.is_empty() || addresses.iter().eq(["10.0.0.19", "10.0.1.19", "10.0.2.19"]), "{addresses:?}");
+    let after = owner(&mut account, &["describe"]);
+    assert_eq!(before.lines().zip(after.lines()).find(|(before, after)| before != after), None);
+}
+
+#[test]
+fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
+    if is_possible() {
+        in_an_isolated_vpc("sdk");
+    }
+}
+
+#[test]
+fn the_full_scenario_passes_in_an_isolated_vpc_with_terraform() {
+    if is_possible() {
+        in_an_isolated_vpc("terraform");
+    }
+}
+
+#[test]
+fn the_short_scenario_passes_with_endpoints_instead_of_nat() {
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    if !is_possible() {
+        return;
+    }
+    let mut account = without_internet(HASTE);
+    specify(&account, "nat: none\nload_balancer: internal\n");
+    let mut command = acceptance(&mut account, "sdk", "yes\n");
+    command.arg("--short");
+    account.finish(command, 0, |hypervisor, _| assert_nobody_waits(hypervisor));
+    let report = report(&account);
+    assert_eq!(report.matches("| passed |").count(), 4, "{report}");
+    account.assert_clean();
+}
