@@ -13,6 +13,7 @@ pub mod memory;
 #[doc(hidden)]
 pub mod safeguard;
 pub mod tasks;
+pub(crate) mod wal_file;
 pub mod worker;
 
 /// The simulator has its own version of this module, in which each run chooses one.

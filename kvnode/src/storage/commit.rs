@@ -2,8 +2,8 @@
 //!
 //! While a sync runs, the next batch gathers by itself, so that batches grow with load. After a batch of several the
 //! thread also pauses for the time of a sync: fewer, larger batches cost far less of a busy processor, and a writer
-//! that comes alone never waits. A batch that finds the disk full is answered so and the engine reopened from what is on disk. Any other
-//! failure is final: after a failed sync the kernel may have dropped the pages and let the next one succeed
+//! that comes alone never waits. A batch that finds the disk full is refused, and an engine without a log is reopened.
+//! Any other failure is final: after a failed sync the kernel may have dropped the pages and let the next one succeed
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020), so it is never repeated.
 
 use std::collections::BTreeSet;
@@ -20,10 +20,11 @@ use super::in_flight::Waiter;
 use super::queue::Operation;
 use super::shared::Shared;
 use super::tally::Tally;
+use super::wal::Flusher;
 use super::{WriteError, counter, keyspace};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
-use crate::runtime::worker::Worker;
+use crate::runtime::worker::{self, Worker};
 
 /// How often the numbers of records are saved with a batch.
 const SAVE_TOTALS_EVERY: Duration = Duration::from_secs(1);
@@ -59,6 +60,8 @@ pub(super) struct Committer {
     unsynced: Option<Unsynced>,
     /// The number of operations taken for the current batch.
     taken: usize,
+    /// The thread that moves the log to the engine.
+    flusher: Option<worker::Thread>,
     _alarm: Alarm,
 }
 
@@ -109,13 +112,15 @@ impl Worker for Committer {
 }
 
 impl Committer {
-    /// A committer for this store.
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    /// A committer for this store. Starts the flusher of its log.
+    pub(super) fn new(shared: Arc<Shared>) -> std::io::Result<Self> {
+        let flusher = shared.disk.as_ref().map(|disk| Flusher::new(Arc::clone(&disk.wal), Arc::clone(&shared)));
+        let flusher = flusher.map(|flusher| worker::spawn("storage-flush", flusher)).transpose()?;
         let ledger = shared.ledger.lock().clone();
         let totals_saved_at = clock::monotonic_now();
         let (totals_changed, closing, down_since, marking, marks, unsynced, taken) = Default::default();
         let _alarm = Alarm(Arc::clone(&shared));
-        Self {
+        Ok(Self {
             shared,
             ledger,
             totals_saved_at,
@@ -126,11 +131,12 @@ impl Committer {
             marks,
             unsynced,
             taken,
+            flusher,
             _alarm,
-        }
+        })
     }
 
-    /// Commits the last batch, which saves the totals, and closes the engine.
+    /// Commits the last batch, which saves the totals, empties the log and closes the engine.
     fn close(&mut self) {
         self.shared.reclaim.stop();
         if self.shared.failure.get().is_none() {
@@ -140,8 +146,14 @@ impl Committer {
                 self.sync(batch);
             }
         }
+        if let (Some(disk), None) = (&self.shared.disk, self.shared.failure.get())
+            && let Err(error) = disk.wal.empty()
+        {
+            tracing::warn!(%error, "the write-ahead log was not emptied; the next start of this release applies it");
+        }
         self.shared.readers.close();
         self.shared.store.close();
+        self.flusher.take().into_iter().for_each(worker::Thread::join);
     }
 
     /// Hands the operations to the engine as one batch, and leaves it in `unsynced` if it needs a sync.
@@ -151,13 +163,20 @@ impl Committer {
             return self.refuse(operations, &failed);
         }
         self.reopen_if_down();
-        if self.down_since.is_some() {
+        if self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due()) {
             return self.refuse(operations, &WriteError::DiskFull);
         }
         let shared = Arc::clone(&self.shared);
         let (mut batch, published, mut answers) = self.draft(&shared, operations);
         if batch.is_empty() {
             return self.answer(answers);
+        }
+        if let Some(disk) = &shared.disk {
+            // An entry of the log is atomic anyway, and so the tally needs no list of changes.
+            batch.join();
+            if let Err(error) = disk.wal.make_room(batch.bytes()) {
+                return self.give_up(&error, answers);
+            }
         }
         let tally = shared.applied.lock().tally.seal(&mut batch, &published.changes);
         let bytes = batch.bytes();
@@ -238,7 +257,6 @@ impl Committer {
     fn make_visible(&self, batch: Batch, tally: Tally, published: &Published) -> Result<(), engine::Error> {
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
-        self.shared.readers.note_cached(published.changes.iter().map(|change| &change.row[..]));
         self.shared.applied.lock().advance(tally, &published.changes);
         self.shared.digests.lock().advance(&published.restamped);
         self.shared.dead_ranges.lock().advance(&published.restamped);
@@ -274,9 +292,11 @@ impl Committer {
     /// Ends a batch that is not durable.
     fn give_up(&mut self, error: &engine::Error, mut answers: Answers) {
         let outcome = if *error == engine::Error::Full {
-            // Before anyone is told: what the engine shows of this batch must be gone first.
-            self.reopen();
-            self.shared.generation.fetch_add(1, Ordering::SeqCst);
+            // Before anyone is told: what the engine shows of this batch must be gone first. A log shows none of it.
+            if self.shared.disk.is_none() {
+                self.reopen();
+                self.shared.generation.fetch_add(1, Ordering::SeqCst);
+            }
             WriteError::DiskFull
         } else {
             let reason = error.to_string();

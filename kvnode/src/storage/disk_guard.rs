@@ -50,6 +50,12 @@ pub struct DiskSpace {
     pub floor_bytes: u64,
 }
 
+/// The size of the file system that holds a directory, in bytes; the maximum if it is unknown.
+pub(super) fn disk_bytes(directory: &std::path::Path) -> u64 {
+    let bytes = statvfs(directory).map(|space| space.blocks().saturating_mul(space.fragment_size()));
+    bytes.ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+}
+
 /// Free space of one file system against a floor.
 pub(super) struct DiskGuard {
     folder: Option<PathBuf>,

@@ -3,7 +3,7 @@
 //! Copy N is the directory `open/copy-N`, and number 0 is the engine's own directory. The store is the highest copy with
 //! a marker `copy-N.complete`. An open engine cannot be moved, so its files return to the engine's directory at the next
 //! close or start: first all other files are deleted, then the marker is renamed to `copy-N.moving`, then the files are
-//! moved. Release 0.2.0 refuses the store until that is done, because it needs `open` to be a file.
+//! moved. Older releases refuse the store until that is done, because `open` is a directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -24,15 +24,10 @@ pub(super) fn path(engine: &Path, number: u64) -> PathBuf {
 
 /// Creates the directory of the next copy.
 pub(super) fn create(engine: &Path, number: u64) -> io::Result<()> {
-    let mark = engine.join(OPEN_MARK);
-    if mark.is_file() {
-        fs::remove_file(&mark)?;
-    }
-    DirBuilder::new().recursive(true).mode(0o700).create(&mark)?;
     // An earlier attempt may have left a part of this copy.
     remove_unused(engine, number - 1)?;
     DirBuilder::new().mode(0o700).create(path(engine, number))?;
-    sync_folder(&mark)
+    sync_folder(&engine.join(OPEN_MARK))
 }
 
 /// Makes a copy the store.
@@ -70,19 +65,12 @@ pub(super) fn remove_unused(engine: &Path, number: u64) -> io::Result<()> {
 /// Moves the store into the engine's own directory, and deletes all copies. No engine may be open.
 pub(super) fn settle(engine: &Path) -> io::Result<()> {
     let mark = engine.join(OPEN_MARK);
-    if !mark.is_dir() {
+    let found = if mark.is_dir() { copies(engine)? } else { Vec::new() };
+    if found.is_empty() {
         return Ok(());
     }
-    move_home(engine, &mark)?;
-    fs::remove_dir(&mark)?;
-    File::create(&mark)?;
-    sync_folder(engine)
-}
-
-fn move_home(engine: &Path, mark: &Path) -> io::Result<()> {
-    let found = copies(engine)?;
     // A killed process may have left a marker that is not durable yet.
-    sync_folder(mark)?;
+    sync_folder(&mark)?;
     let markers = found.into_iter().filter(|(_, path)| path.extension().is_some());
     let Some((number, marker)) = markers.max() else { return remove_unused(engine, 0) };
     let copy = path(engine, number);
@@ -90,7 +78,7 @@ fn move_home(engine: &Path, mark: &Path) -> io::Result<()> {
     if marker != moving {
         remove_unused(engine, number)?;
         fs::rename(marker, &moving)?;
-        sync_folder(mark)?;
+        sync_folder(&mark)?;
     }
     if copy.try_exists()? {
         for file in entries(&copy)? {
@@ -120,15 +108,19 @@ mod tests {
     fn a_start_finishes_the_switch_from_every_step() {
         let check = |files: &[&str], expected: &str| {
             let engine = tempfile::tempdir().expect("a directory");
-            for file in files.iter().chain(&["acknowledged=kept"]) {
+            for file in files.iter().chain(&["acknowledged=kept", "open/0.log=kept"]) {
                 let (name, content) = file.split_once('=').unwrap_or((file, ""));
                 let path = engine.path().join(name);
                 fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| fs::write(path, content)).unwrap();
             }
             settle(engine.path()).expect("settled");
             let read = |name| fs::read_to_string(engine.path().join(name)).expect("there");
-            assert_eq!(["db", "conf", "acknowledged", "open"].map(read), [expected, expected, "kept", ""]);
-            assert_eq!(entries(engine.path()).unwrap().len(), 4, "{files:?}");
+            assert_eq!(["db", "conf", "acknowledged", "open/0.log"].map(read), [expected, expected, "kept", "kept"]);
+            assert_eq!(
+                (entries(engine.path()).unwrap().len(), copies(engine.path()).unwrap().len()),
+                (4, 0),
+                "{files:?}"
+            );
         };
         let (db, conf) = ("open/copy-2/db=new", "open/copy-2/conf=new");
         check(&["db=old", "conf=old", db], "old");

@@ -2,9 +2,10 @@
 //!
 //! After a failed write-back the kernel marks the lost pages clean, and shows them to the next process as if they were
 //! on the disk (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). So a mark stands
-//! in the folder while a store is open, and only a clean close removes it. It is never synced: it lives exactly as long
-//! as the page cache does, and so does the danger. Where it is found, everything is written out, then dropped from
-//! the cache, before the engine reads a byte. It knows no engine but by the names of the files that a start may leave.
+//! in the folder while a store is open, and only a clean close removes it. Where it is found, everything is written
+//! out, then dropped from the cache, before the engine reads a byte. The mark is a directory, and holds the write-ahead
+//! log. Release 0.2.0 creates a file of that name before it opens the engine, so it fails on a store whose log may not be
+//! applied, and changes nothing. This module knows no engine but by the names of the files that a start may leave.
 
 use std::fs::{DirBuilder, File, Metadata, Permissions};
 use std::io;
@@ -13,27 +14,32 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-/// Stands while a store is open, and after it did not close cleanly. A file, or a directory of `engine_copies`.
+/// Stands while a store is open, and after it did not close cleanly.
 pub(super) const OPEN_MARK: &str = "open";
 
 /// Makes the folder ready for the engine.
 pub(super) fn prepare(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     close_to_others(folder, 0o700)?;
-    if folder.join(OPEN_MARK).exists() {
+    let mark = folder.join(OPEN_MARK);
+    if mark.exists() {
         forget_cached(folder)?;
     }
-    if !folder.join(OPEN_MARK).is_dir() {
-        File::create(folder.join(OPEN_MARK))?;
+    if mark.is_file() {
+        // Left by release 0.2.0.
+        std::fs::remove_file(&mark)?;
     }
+    DirBuilder::new().recursive(true).mode(0o700).create(&mark)?;
+    sync_folder(folder)?;
     // The folder's own name must survive a power cut too.
     folder.parent().map_or(Ok(()), sync_folder)?;
     remove_leftovers(folder)
 }
 
-/// Says that all is on the disk and that the engine has let go of its files.
+/// Says that all is on the disk and that the engine has let go of its files. Fails if a log remains.
 pub(super) fn release(folder: &Path) -> io::Result<()> {
-    std::fs::remove_file(folder.join(OPEN_MARK))
+    std::fs::remove_dir(folder.join(OPEN_MARK))?;
+    sync_folder(folder)
 }
 
 /// Removes what keeps sled from opening a store that is whole. A snapshot that it had not finished it would take for

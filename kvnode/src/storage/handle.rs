@@ -79,13 +79,16 @@ impl Storage {
         let quarantined = guarded.as_deref().and_then(quarantine::last);
         let guard = DiskGuard::new(guarded, config.free_floor);
         let shared = Arc::new(Shared::new(config, parts, guard));
-        load(&shared).map_err(|error| {
+        load(&shared).and_then(|()| apply_log(&shared)).map_err(|error| {
             shared.store.close();
             open_error(&shared.config, &error)
         })?;
         shared.readers.expect_misses(shared.store.size_on_disk());
-        let thread = worker::spawn("storage-commit", Committer::new(Arc::clone(&shared)));
-        let thread = thread.map_err(|error| OpenError::Failed { folder, reason: error.to_string().into() })?;
+        let thread = Committer::new(Arc::clone(&shared)).and_then(|it| worker::spawn("storage-commit", it));
+        let thread = thread.map_err(|error| {
+            shared.store.close();
+            OpenError::Failed { folder, reason: error.to_string().into() }
+        })?;
         let inner = Inner { shared, committer: Mutex::new(Some(thread)), held: Mutex::new(held), quarantined };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -389,6 +392,15 @@ fn latest_version(shared: &Shared, row: &[u8]) -> Result<Version, ReadError> {
     let stored = shared.visible_version(row)?;
     shared.unless_failed()?;
     Ok(if in_flight.stamp > stored.stamp { in_flight } else { stored })
+}
+
+/// Moves a replayed log to the engine. An engine too corrupt to take it is found here, where it can be quarantined;
+/// later it would stop the node after every start. On a full disk the rows stay in memory.
+fn apply_log(shared: &Shared) -> Result<(), engine::Error> {
+    match shared.disk.as_ref().map(|disk| disk.wal.flush_all()) {
+        None | Some(Err(engine::Error::Full)) => Ok(()),
+        Some(outcome) => outcome,
+    }
 }
 
 /// Fills the memory side of a store that was just opened.

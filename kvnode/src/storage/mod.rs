@@ -5,6 +5,7 @@
 //! and documents in their stored forms. Three rules, each tested:
 //! an acknowledgement follows the sync that covers it; a read never shows a record that is not yet durable
 //! (else a value that was read could vanish in a crash); bytes whose checksum fails are never served.
+//! An engine on disk sits behind a write-ahead log (`wal`), which is a `Store` too.
 //! It decides nothing about quorums, rings or clocks.
 
 mod acknowledged;
@@ -44,6 +45,7 @@ mod statistics;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod wal;
 
 use std::path::PathBuf;
 use std::sync::Arc;

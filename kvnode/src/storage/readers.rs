@@ -1,7 +1,7 @@
 //! Keeps reads that need the disk off the event loop, and all others on it.
 //!
 //! Neither engine can say whether a row is cached, so this is predicted. While no read needs the disk, all run on the
-//! calling thread. After a start, and once a read has needed the disk, only rows that were read or written recently do.
+//! calling thread. After a start, and once a read has needed the disk, only rows in the log or read recently do.
 //! The others go to reader threads, until [`CALM_AFTER`] of them in a row were served from memory. The kernel's count of
 //! blocks read by a thread distinguishes a miss from a read that was merely preempted.
 
@@ -40,7 +40,7 @@ thread_local! {
 pub(super) struct Readers {
     /// The reads from memory that must still pass on reader threads; 0 while all reads run on their caller's thread.
     wary: AtomicU32,
-    /// Hashes of recently used rows, each in the one slot that it selects.
+    /// Hashes of recently read rows, each in the one slot that it selects.
     recent: Box<[AtomicU32]>,
     queue: Mutex<Queue>,
     ready: Condvar,
@@ -62,10 +62,11 @@ impl Readers {
         Self { wary: AtomicU32::new(0), recent, queue: Mutex::default(), ready: Condvar::new() }
     }
 
-    /// Notes rows that were just read or written, and so are cached.
-    pub(super) fn note_cached<'a>(&self, rows: impl IntoIterator<Item = &'a [u8]>) {
+    /// Notes a row that was just read, and so is cached.
+    fn note_cached(&self, row: &[u8]) {
         if self.is_wary() {
-            rows.into_iter().map(|row| self.slot(row)).for_each(|(slot, hash)| slot.store(hash, Ordering::Relaxed));
+            let (slot, hash) = self.slot(row);
+            slot.store(hash, Ordering::Relaxed);
         }
     }
 
@@ -111,6 +112,7 @@ impl Shared {
         self.readers.is_wary() && {
             let (slot, hash) = self.readers.slot(row);
             slot.load(Ordering::Relaxed) != hash
+                && self.disk.as_ref().is_some_and(|disk| disk.wal.recent(row).is_none())
         }
     }
 
@@ -137,7 +139,7 @@ impl Shared {
                     let _calmer =
                         readers.wary.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
                     let found = readers.watch(|| read(shared, &row));
-                    readers.note_cached([&row[..]]);
+                    readers.note_cached(&row);
                     then(shared, &row, found);
                 }));
                 readers.ready.notify_one();

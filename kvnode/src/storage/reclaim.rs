@@ -1,4 +1,4 @@
-//! Returns disk space: rewrites the engine, on a thread of its own, while the store is in use.
+//! Returns disk space: empties the log and rewrites the engine, on a thread of its own, while the store is in use.
 //!
 //! The thread rests as long as it works, and gives up before the copy would make the node refuse writes. The rewrite
 //! itself is in `on_disk::copy`. Progress is kept in memory only, so a restart forgets it.
@@ -14,6 +14,7 @@ use super::disk_guard::{DiskGuard, DiskSpace};
 use super::engine::Error;
 use super::on_disk::{Copied, Rewrite};
 use super::shared::Shared;
+use super::wal::Wal;
 use crate::runtime::clock;
 use crate::runtime::worker::{self, Worker};
 
@@ -64,8 +65,9 @@ impl Storage {
         let mut state = shared.reclaim.0.lock();
         if !state.progress.running && !state.is_stopped {
             let bytes_before = shared.store.size_on_disk();
-            let outcome = shared.rewrite.clone().map_or(Some(Ok(bytes_before)), |engine| {
-                let job = Job { alarm: Alarm(Arc::clone(shared)), engine, reserve: None };
+            let outcome = shared.disk.as_ref().map_or(Some(Ok(bytes_before)), |disk| {
+                let (wal, engine) = (Arc::clone(&disk.wal), Arc::clone(&disk.engine));
+                let job = Job { alarm: Alarm(Arc::clone(shared)), wal, engine, reserve: None };
                 let spawned = worker::spawn("storage-reclaim", job).map(|thread| state.thread = Some(thread));
                 spawned.err().map(|error| Err(format!("cannot start a thread: {error}")))
             });
@@ -88,6 +90,7 @@ fn reserve(DiskSpace { free_bytes, floor_bytes }: DiskSpace) -> u64 {
 
 struct Job {
     alarm: Alarm,
+    wal: Arc<Wal>,
     engine: Arc<dyn Rewrite>,
     /// `None` before the first step.
     reserve: Option<u64>,
@@ -99,7 +102,11 @@ impl Job {
             return Err(Error::Failed { reason: "the node is stopping".into() });
         }
         let space = || DiskGuard::new(Some(shared.config.directory.clone()), shared.config.free_floor).space();
-        let reserved = *self.reserve.get_or_insert_with(|| space().map_or(0, reserve));
+        let Some(reserved) = self.reserve else {
+            self.wal.empty()?;
+            self.reserve = Some(space().map_or(0, reserve));
+            return Ok(Copied::More(0));
+        };
         let copied = self.engine.rewrite_step()?;
         match copied {
             Copied::More(1..) if space().is_some_and(|space| space.free_bytes < reserved) => return Err(Error::Full),

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use super::acknowledged::Acknowledged;
 use super::directory;
-use super::disk_guard::{DiskGuard, Floor};
+use super::disk_guard::{DiskGuard, Floor, disk_bytes};
 use super::engine::{self, Store};
+use super::engine_folder::OPEN_MARK;
 use super::fjall::Fjall;
 use super::on_disk::{Database, OnDisk, Rewrite};
 use super::sled::Sled;
+use super::wal::{Limits, Wal};
 use super::{Config, Engine, OpenError, Storage, quarantine};
 use crate::runtime::clock;
 
@@ -95,10 +97,15 @@ pub(super) fn engine_in_use(config: &Config) -> Result<Engine, OpenError> {
 
 /// An open engine.
 pub(super) struct Opened {
-    pub(super) store: Arc<dyn Store>,
+    pub(super) store: Box<dyn Store>,
     pub(super) acknowledged: Acknowledged,
-    /// The same engine, if it has files.
-    pub(super) rewrite: Option<Arc<dyn Rewrite>>,
+    pub(super) disk: Option<Disk>,
+}
+
+/// The two parts of a store on disk.
+pub(super) struct Disk {
+    pub(super) wal: Arc<Wal>,
+    pub(super) engine: Arc<dyn Rewrite>,
 }
 
 /// Opens the engine; its data folder, if it has one, is held.
@@ -107,7 +114,7 @@ pub(super) fn open_engine(config: &Config) -> Result<Opened, OpenError> {
         Engine::Sled => open_on_disk::<Sled>(config),
         Engine::Fjall => open_on_disk::<Fjall>(config),
         Engine::Memory(memory) => {
-            Ok(Opened { store: Arc::new(memory.clone()), acknowledged: Acknowledged::default(), rewrite: None })
+            Ok(Opened { store: Box::new(memory.clone()), acknowledged: Acknowledged::default(), disk: None })
         }
     }
 }
@@ -120,10 +127,14 @@ fn open_on_disk<D: Database>(config: &Config) -> Result<Opened, OpenError> {
     if let Some(reason) = quarantine::distrusted(&engine) {
         return Err(open_error(config, &engine::Error::Damaged { reason: reason.into() }));
     }
-    let store = OnDisk::<D>::open(engine.clone(), config.cache_bytes).map_err(|error| open_error(config, &error))?;
+    let limits = Limits::new(config.cache_bytes, disk_bytes(&config.directory));
+    let store = OnDisk::<D>::open(engine.clone(), limits.engine_cache(config.cache_bytes));
+    let store = Arc::new(store.map_err(|error| open_error(config, &error))?);
     let acknowledged = Acknowledged::open(&engine).map_err(io_error)?;
-    let store = Arc::new(store);
-    Ok(Opened { store: store.clone(), acknowledged, rewrite: Some(store) })
+    let guard = DiskGuard::new(Some(config.directory.clone()), config.free_floor);
+    let wal = Wal::open(store.clone(), &engine.join(OPEN_MARK), limits, guard).inspect_err(|_| store.close());
+    let wal = Arc::new(wal.map_err(|error| open_error(config, &error))?);
+    Ok(Opened { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(Disk { wal, engine: store }) })
 }
 
 /// An engine's error for whoever opens a store.

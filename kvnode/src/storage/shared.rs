@@ -24,11 +24,10 @@ use super::engine::{self, Store};
 use super::hint::Ledger;
 use super::in_flight::InFlight;
 use super::index::Index;
-use super::on_disk::Rewrite;
 use super::queue::Queue;
 use super::readers::Readers;
 use super::reclaim::Reclaim;
-use super::recovery::Opened;
+use super::recovery::{Disk, Opened};
 use super::scrub::Applied;
 use super::statistics::Counters;
 use super::tally::Tally;
@@ -41,9 +40,9 @@ const MAX_DAMAGED_HINTS: usize = 1000;
 /// State of one open store.
 pub(super) struct Shared {
     pub(super) config: Config,
-    pub(super) store: Arc<dyn Store>,
-    /// The same engine, if it has files.
-    pub(super) rewrite: Option<Arc<dyn Rewrite>>,
+    pub(super) store: Box<dyn Store>,
+    /// The parts of `store`; none for the memory engine.
+    pub(super) disk: Option<Disk>,
     pub(super) readers: Readers,
     pub(super) reclaim: Reclaim,
     pub(super) in_flight: InFlight,
@@ -80,12 +79,12 @@ pub(super) struct Shared {
 
 impl Shared {
     /// State over an open engine, with what was loaded from it.
-    pub(super) fn new(config: Config, Opened { store, acknowledged, rewrite }: Opened, guard: DiskGuard) -> Self {
+    pub(super) fn new(config: Config, Opened { store, acknowledged, disk }: Opened, guard: DiskGuard) -> Self {
         Self {
             queue: Queue::new(config.queue_writes, config.queue_bytes),
-            readers: Readers::new(rewrite.as_ref().map(|_| config.cache_bytes)),
+            readers: Readers::new(disk.as_ref().map(|_| config.cache_bytes)),
             reclaim: Reclaim::default(),
-            rewrite,
+            disk,
             config,
             store,
             in_flight: InFlight::new(),

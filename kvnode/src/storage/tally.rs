@@ -120,6 +120,18 @@ impl Tally {
     }
 }
 
+/// The number of the batch whose tally this is; `None` for any other row.
+pub(super) fn batch_of(row: &Bytes, stored: &Bytes) -> Option<u64> {
+    (*row == keyspace::tally_row()).then(|| decode(row, stored))?.map(|(tally, _)| tally.batch)
+}
+
+/// The number of the last batch in a store; 0 if it has no tally.
+pub(super) fn last_batch(store: &dyn Store) -> Result<u64, Error> {
+    let row = keyspace::tally_row();
+    let Some(stored) = store.get(&row)? else { return Ok(0) };
+    batch_of(&row, &stored).ok_or_else(|| damaged("the tally of its records is unreadable"))
+}
+
 fn damaged(reason: &str) -> Error {
     Error::Damaged { reason: reason.into() }
 }

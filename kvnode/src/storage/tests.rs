@@ -109,11 +109,6 @@ fn on_disk(engine: &Engine, folder: &Path) -> Config {
     Config { engine: engine.clone(), free_floor: Floor::NONE, ..Config::new(folder) }
 }
 
-/// The file that a young store appends its batches to, within the data folder.
-fn log_of(engine: &Engine) -> &'static str {
-    if matches!(engine, Engine::Sled) { "sled/db" } else { "fjall/db/0.jnl" }
-}
-
 /// A copy of a data folder.
 fn copy_of(original: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().expect("folder");
@@ -132,6 +127,11 @@ fn copy_into(from: &Path, to: &Path) {
             std::fs::copy(entry.path(), to).expect("copy");
         }
     }
+}
+
+/// Moves the log to the engine, and deletes its files.
+fn flush(storage: &Storage) {
+    storage.shared().disk.as_ref().expect("on disk").wal.empty().expect("flushed");
 }
 
 /// Scrubs to the end.

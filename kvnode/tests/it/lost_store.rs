@@ -20,11 +20,11 @@ fn mode(path: &Path) -> u32 {
     path.metadata().expect("there").permissions().mode() & 0o777
 }
 
-/// Flips one bit early in the log of a store that does not run.
+/// Flips one bit early in the write-ahead log of a store that was killed.
 fn flip_a_bit(data: &Path) {
-    let db = data.join("sled/db");
+    let db = data.join("sled/open/0.log");
     let mut bytes = std::fs::read(&db).expect("the log");
-    bytes[1000] ^= 1;
+    bytes[30] ^= 1;
     std::fs::write(db, bytes).expect("the log");
 }
 

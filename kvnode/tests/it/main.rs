@@ -37,6 +37,7 @@ mod repair;
 mod replacement;
 mod reshaping;
 mod roll;
+mod rollback;
 mod sources;
 mod updates;
 mod watch;

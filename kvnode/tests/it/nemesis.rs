@@ -153,7 +153,7 @@ impl Nemesis {
         self.note(&format!("{fault:?}"), &format!("{} {more}", cluster.nodes[victim].name));
     }
 
-    /// Flips a bit of the store's log, or takes everything.
+    /// Flips a bit of the engine's file or of the write-ahead log, or takes everything.
     fn spoil(&mut self, data: &Path, fault: Fault) -> String {
         if fault == Fault::WipedDisk {
             std::fs::remove_dir_all(data).expect("a data folder");
@@ -161,8 +161,10 @@ impl Nemesis {
         }
         // What was put aside before is not needed any more, and would one day keep the node from starting.
         drop(std::fs::remove_dir_all(data.join("put-aside")));
-        let log = data.join("sled/db");
-        let mut bytes = std::fs::read(&log).expect("the log");
+        let logs = ["sled/db", "sled/open/0.log", "sled/open/1.log"].map(|name| data.join(name));
+        let logs: Vec<_> = logs.iter().filter(|log| log.metadata().is_ok_and(|file| file.len() > 0)).collect();
+        let log = logs[self.random.random_range(0..logs.len())];
+        let mut bytes = std::fs::read(log).expect("the log");
         let place = self.random.random_range(0..bytes.len());
         bytes[place] ^= 1 << self.random.random_range(0..8);
         std::fs::write(log, &bytes).expect("the log");

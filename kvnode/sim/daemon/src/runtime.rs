@@ -12,6 +12,8 @@ pub mod memory;
 pub mod safeguard;
 #[path = "../../../src/runtime/tasks.rs"]
 pub mod tasks;
+#[path = "wal_file.rs"]
+pub mod wal_file;
 
 use std::cell::Cell;
 

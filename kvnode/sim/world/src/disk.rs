@@ -1,7 +1,7 @@
 //! Simulated disks: the rows of each store, which of them are not synced yet, and the faults of each disk.
 //!
-//! Only the storage engine's rows live here. The small files beside them (locks, quarantine notes) are real files in a
-//! temporary directory, so a crash never tears those.
+//! Only the storage engine's rows live here. The write-ahead log asks this module for its faults. The small files beside
+//! them (locks, quarantine notes) are real files in a temporary directory, so a crash never tears those.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -54,8 +54,8 @@ struct Disk {
     /// Every store ever created here, quarantined ones included.
     stores: Vec<Rows>,
     open: usize,
-    /// Each unsynced atomic write of the open store, and the changes that undo it.
-    unsynced: Vec<(Changes, Changes)>,
+    /// For each unsynced atomic write of the open store, the changes that undo it.
+    unsynced: Vec<Changes>,
     /// A store, and the rows of it that the engine cannot read.
     bad_block: Option<(usize, RangeInclusive<Bytes>)>,
 }
@@ -128,47 +128,54 @@ pub fn rows<T>(host: Host, access: impl FnOnce(&mut Rows) -> T) -> Option<T> {
     with(host, |disk| disk.stores.get_mut(disk.open).map(access))
 }
 
+/// Fails if the host cannot write now.
+pub fn check_write(host: Host) -> io::Result<()> {
+    match fault(host) {
+        _ if host.is_dying() => Err(io::Error::other("the process was killed")),
+        Fault::Full => Err(ErrorKind::StorageFull.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the host cannot sync now.
+pub fn check_sync(host: Host) -> io::Result<()> {
+    match fault(host) {
+        _ if host.is_dying() => Err(io::Error::other("the process was killed")),
+        Fault::FailingSyncs => Err(io::Error::other("input/output error")),
+        _ => Ok(()),
+    }
+}
+
 /// Applies changes atomically. They are visible at once, and durable after the next [`sync`].
 pub fn write(host: Host, changes: Changes) -> io::Result<()> {
-    if host.is_dying() {
-        return Err(io::Error::other("the process was killed"));
-    }
-    with(host, |disk| {
-        if disk.fault == Fault::Full {
-            return Err(ErrorKind::StorageFull.into());
-        }
-        let undo = apply(&mut disk.stores[disk.open], changes.clone());
-        disk.unsynced.push((changes, undo));
-        Ok(())
-    })
+    check_write(host)?;
+    with(host, |disk| disk.unsynced.push(apply(&mut disk.stores[disk.open], changes)));
+    Ok(())
 }
 
 /// Makes all writes so far durable.
 pub fn sync(host: Host) -> io::Result<()> {
-    match fault(host) {
-        _ if host.is_dying() => return Err(io::Error::other("the process was killed")),
-        Fault::FailingSyncs => return Err(io::Error::other("input/output error")),
-        Fault::IgnoredSyncs => {}
-        _ => make_durable(host),
+    check_sync(host)?;
+    if fault(host) != Fault::IgnoredSyncs {
+        with(host, |disk| disk.unsynced.clear());
     }
     Ok(())
 }
 
-fn make_durable(host: Host) {
-    let (number, writes) = with(host, |disk| (disk.open, std::mem::take(&mut disk.unsynced)));
-    if let Some(observer) = OBSERVER.with_borrow(Clone::clone).filter(|_| !writes.is_empty()) {
-        observer(StoreId { host, number }, &writes.into_iter().flat_map(|(changes, _)| changes).collect());
+/// Tells the observer that a batch has become durable in the log of the open store.
+pub fn report_durable(host: Host, changes: &Changes) {
+    if let Some(observer) = OBSERVER.with_borrow(Clone::clone) {
+        observer(StoreId { host, number: with(host, |disk| disk.open) }, changes);
     }
 }
 
 pub(crate) fn lose_unsynced(host: Host) {
     with(host, |disk| {
         let kept = crate::random(|random| random.random_range(0..=disk.unsynced.len()));
-        for (_, undo) in disk.unsynced.split_off(kept).into_iter().rev() {
+        for undo in std::mem::take(&mut disk.unsynced).into_iter().skip(kept).rev() {
             apply(&mut disk.stores[disk.open], undo);
         }
     });
-    make_durable(host);
 }
 
 /// Returns the changes that undo these.

@@ -1,4 +1,4 @@
-//! The one blocking thread of a process, the committer, run as steps between tasks.
+//! The blocking threads of a process, such as the committer and the flusher, run as steps between tasks.
 //!
 //! Each step is delayed by the latency of the host's disk. Code that would block on the thread, such as a wait on a
 //! channel, runs its steps at once instead ([`block`]).
@@ -19,41 +19,40 @@ pub trait Worker: Send + 'static {
 
 #[derive(Default)]
 struct Slot {
-    /// `None` while it is in a step.
+    /// `None` while it is in a step, and after its end.
     worker: Option<Box<dyn Worker>>,
     is_armed: bool,
 }
 
 thread_local! {
-    static SLOTS: RefCell<BTreeMap<Host, Slot>> = const { RefCell::new(BTreeMap::new()) };
+    static SLOTS: RefCell<BTreeMap<Host, Vec<Slot>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-fn with<T>(host: Host, access: impl FnOnce(&mut Slot) -> T) -> T {
+fn with<T>(host: Host, access: impl FnOnce(&mut Vec<Slot>) -> T) -> T {
     SLOTS.with_borrow_mut(|slots| access(slots.entry(host).or_default()))
 }
 
-/// Starts the worker of the current process.
+/// Starts a worker in the current process.
 pub fn start(worker: Box<dyn Worker>) {
-    let earlier = with(Host::current(), |slot| slot.worker.replace(worker));
-    assert!(earlier.is_none(), "a process has one worker at a time");
+    with(Host::current(), |slots| slots.push(Slot { worker: Some(worker), is_armed: false }));
 }
 
-/// Runs one step of the current process's worker, for a caller that cannot continue without it. Returns false if there
+/// Runs one step of a worker of the current process, for a caller that cannot continue without it. Returns false if there
 /// is no step to run.
 #[must_use]
 pub fn block() -> bool {
     step_if_ready(Host::current())
 }
 
-/// Schedules the next step if the worker has work.
+/// Schedules the next step of each worker that has work.
 pub(crate) fn arm(host: Host) {
-    let has_work = |slot: &mut Slot| slot.worker.as_ref().is_some_and(|worker| worker.is_ready());
-    if with(host, |slot| !slot.is_armed && has_work(slot)) && !host.is_paused() {
-        with(host, |slot| slot.is_armed = true);
+    let is_due = |slot: &Slot| !slot.is_armed && slot.worker.as_ref().is_some_and(|worker| worker.is_ready());
+    while let Some(index) = with(host, |slots| slots.iter().position(is_due)).filter(|_| !host.is_paused()) {
+        with(host, |slots| slots[index].is_armed = true);
         time::schedule(time::now() + disk::latency(host), move || {
-            with(host, |slot| slot.is_armed = false);
+            with(host, |slots| slots[index].is_armed = false);
             if !host.is_paused() {
-                host.enter(|| step_if_ready(host));
+                host.enter(|| step(host, index));
                 arm(host);
             }
         });
@@ -61,17 +60,22 @@ pub(crate) fn arm(host: Host) {
 }
 
 pub(crate) fn step_if_ready(host: Host) -> bool {
-    let Some(mut worker) = with(host, |slot| slot.worker.take_if(|worker| worker.is_ready())) else { return false };
+    (0..with(host, |slots| slots.len())).any(|index| step(host, index))
+}
+
+fn step(host: Host, index: usize) -> bool {
+    let ready = with(host, |slots| slots[index].worker.take_if(|worker| worker.is_ready()));
+    let Some(mut worker) = ready else { return false };
     if worker.step() {
-        with(host, |slot| slot.worker = Some(worker));
+        with(host, |slots| slots[index].worker = Some(worker));
     }
     true
 }
 
 pub(crate) fn remove(host: Host) {
-    drop(with(host, |slot| slot.worker.take()));
+    drop(with(host, |slots| slots.iter_mut().map(|slot| slot.worker.take()).collect::<Vec<_>>()));
 }
 
 pub(crate) fn reset() {
-    SLOTS.take().into_values().for_each(|slot| std::mem::forget(slot.worker));
+    SLOTS.take().into_values().flatten().for_each(|slot| std::mem::forget(slot.worker));
 }

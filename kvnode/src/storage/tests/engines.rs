@@ -53,13 +53,22 @@ fn a_hole_in_the_journal_is_damage_only_in_an_acknowledged_batch() {
     let record = |batch: u8| value(batch.into(), vec![batch; 4 * SECTOR]);
     let numbers = [1, 2].map(|batch| {
         write(&storage, &key("k"), &record(batch)).unwrap();
+        flush(&storage);
         std::fs::read(folder.path().join("fjall/acknowledged")).expect("a number")
     });
+    let journal = std::fs::read(folder.path().join("fjall/db/0.jnl")).expect("the journal");
+    // fjall ends each entry with these bytes; the last entry is the mark.
+    let ends: Vec<usize> = (4..=journal.len()).filter(|end| journal[..*end].ends_with(b"FJL\x03")).collect();
+    let rows_end = ends[ends.len() - 2];
     for (torn, acknowledged, expected) in [(2, 1, Some(record(1))), (2, 2, None), (1, 1, None)] {
         let copy = copy_of(folder.path());
-        let journal = copy.path().join(log_of(&Engine::Fjall));
+        let journal = copy.path().join("fjall/db/0.jnl");
         let mut bytes = std::fs::read(&journal).expect("the journal");
         bytes.chunks_mut(SECTOR).find(|sector| **sector == [torn; SECTOR]).expect("the value").fill(0);
+        if torn == 2 {
+            // The mark is written only after the rows are synced, so it cannot follow a torn entry.
+            bytes.truncate(rows_end);
+        }
         std::fs::write(&journal, &bytes).expect("written");
         std::fs::write(copy.path().join("fjall/acknowledged"), &numbers[acknowledged - 1]).expect("written");
         let found = match Storage::open(on_disk(&Engine::Fjall, copy.path())) {

@@ -38,6 +38,7 @@ fn a_store_that_ends_before_what_it_acknowledged_does_not_open() {
     let db = folder.path().join("sled/db");
     let storage = Storage::open(config(folder.path())).expect("opens");
     write(&storage, &key("a"), &value(1, "old")).unwrap();
+    flush(&storage);
     let older = std::fs::read(&db).expect("db");
     write(&storage, &key("a"), &value(2, "new")).unwrap();
     storage.close();

@@ -1,4 +1,4 @@
-//! Power cuts under an engine: its log as the last sync left it, mixed page by page with what one more batch wrote.
+//! Power cuts under log and engine: a file as its last sync left it, mixed page by page with what was written next.
 //!
 //! Until a sync returns, the kernel may have written any subset of the pages that changed, in any order, and the
 //! new length or not. Each round takes such a subset at random, opens it, and finds every acknowledged record
@@ -32,14 +32,6 @@ fn mix(before: &[u8], after: &[u8], random: &mut Random) -> Vec<u8> {
         page[..old.len()].copy_from_slice(old);
     }
     mixed
-}
-
-/// A copy of the store's folder with this content in its log, and the number that was acknowledged by then.
-fn copy_with(engine: &Engine, folder: &Path, log: &[u8], acknowledged: &[u8]) -> tempfile::TempDir {
-    let copy = copy_of(folder);
-    std::fs::write(copy.path().join(log_of(engine)), log).expect("write");
-    std::fs::write(copy.path().join(engine.name()).join("acknowledged"), acknowledged).expect("write");
-    copy
 }
 
 fn batch(round: u64, random: &mut Random) -> Vec<(PartitionId, Key, Record)> {
@@ -79,14 +71,26 @@ fn cut_power(engine: &Engine) {
         acknowledged.extend(records.iter().map(|(_, key, record)| (key.clone(), record.clone())));
         write_all(&storage, records);
     }
-    let (file, number) = (folder.path().join(log_of(engine)), folder.path().join(engine.name()).join("acknowledged"));
+    let engine_file = if matches!(engine, Engine::Sled) { "sled/db" } else { "fjall/db/0.jnl" };
+    let wal = &storage.shared().disk.as_ref().expect("on disk").wal;
     for round in 0..rounds {
-        let (before, acknowledged_number) =
-            (std::fs::read(&file).expect("db"), std::fs::read(&number).expect("number"));
+        wal.flush_all().expect("flushed");
+        let mut cut = copy_of(folder.path());
         let records = batch(1000 + round, &mut random);
         write_all(&storage, records.clone());
-        let after = std::fs::read(&file).expect("db");
-        let cut = copy_with(engine, folder.path(), &mix(&before, &after, &mut random), &acknowledged_number);
+        let mut files = ["0.log", "1.log"].map(|name| format!("{}/open/{name}", engine.name())).to_vec();
+        // Every other cut comes after the acknowledgement, while the engine takes the rows.
+        if round % 2 == 1 {
+            acknowledged.extend(records.iter().map(|(_, key, record)| (key.clone(), record.clone())));
+            cut = copy_of(folder.path());
+            wal.flush_rows_only();
+            files = vec![engine_file.to_owned()];
+        }
+        for file in files {
+            let [before, after] =
+                [cut.path(), folder.path()].map(|it| std::fs::read(it.join(&file)).unwrap_or_default());
+            std::fs::write(cut.path().join(file), mix(&before, &after, &mut random)).expect("written");
+        }
         let survivor = Storage::open(config(cut.path()))
             .unwrap_or_else(|error| panic!("{}, round {round}: {error}", engine.name()));
         let later: BTreeMap<Key, Record> = records.into_iter().map(|(_, key, record)| (key, record)).collect();

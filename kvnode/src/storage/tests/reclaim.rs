@@ -23,6 +23,7 @@ fn noise(seed: u64) -> Vec<u8> {
 fn mostly_deleted(config: Config) -> Storage {
     let storage = Storage::open(config).expect("opens");
     write_all(&storage, (0..KEYS).map(|it| (P, key(&format!("k{it}")), value(1, noise(it).repeat(80)))).collect());
+    flush(&storage);
     write_all(&storage, (0..KEYS).map(|it| (P, key(&format!("k{it}")), record(it))).collect());
     storage
 }
@@ -46,7 +47,8 @@ fn reclaiming_shrinks_the_store_while_it_serves() {
             assert!(clock::monotonic_now() < deadline);
         }
         let after = storage.reclaimed().outcome.expect("it ended").expect("it succeeded");
-        let most = if matches!(engine, Engine::Sled) { SEGMENT_BYTES } else { 0 } + (2 << 20) + time * 1024;
+        // The writes meanwhile take a page of the log each, and the log is zeroed ahead.
+        let most = if matches!(engine, Engine::Sled) { SEGMENT_BYTES } else { 0 } + (2 << 20) + time * 8192;
         assert!(before > 24_000_000 && after < most, "{}: {before} bytes became {after}", engine.name());
         check(&storage, time);
         storage.close();
@@ -61,10 +63,11 @@ fn a_crash_after_any_step_of_a_rewrite_loses_nothing() {
     for engine in &Engine::ON_DISK {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = mostly_deleted(on_disk(engine, directory.path()));
-        let rewrite = storage.shared().rewrite.as_ref().expect("on disk");
+        let disk = storage.shared().disk.as_ref().expect("on disk");
         for time in 1.. {
             write(&storage, &key("busy"), &value(time, "v")).expect("written");
-            let step = rewrite.rewrite_step().expect("a step");
+            flush(&storage);
+            let step = disk.engine.rewrite_step().expect("a step");
             let crashed = copy_of(directory.path());
             check(&Storage::open(on_disk(engine, crashed.path())).expect("opens"), time);
             if step == Copied::Done {

@@ -1,0 +1,102 @@
+//! The format of the log: an entry is one batch, split into pages of 4 KiB.
+//!
+//! A page is `number 8 | payload length 4 | page index 4 | payload CRC-32 4 | header CRC-32 4 | part of the payload`.
+//! The payload is a list of `row length 4 | value length + 1, or 0 for a removal 4 | row | value`.
+//! Every page has a header, so a user's value can never be mistaken for one, and a single intact page proves that its
+//! entry was written. Entries share no page, so a torn write cannot damage an earlier entry.
+
+use bytes::{Buf, BufMut, Bytes};
+
+pub(super) const PAGE_BYTES: usize = 4096;
+const HEADER_BYTES: usize = 24;
+const PART_BYTES: usize = PAGE_BYTES - HEADER_BYTES;
+
+/// A row and its new value; `None` removes it.
+pub(super) type Change = (Bytes, Option<Bytes>);
+
+/// A complete entry that was read back.
+pub(super) struct Entry {
+    pub(super) number: u64,
+    pub(super) changes: Vec<Change>,
+    /// The offset after its last page.
+    pub(super) end: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Header {
+    number: u64,
+    length: u32,
+    index: u32,
+    checksum: u32,
+}
+
+/// Batches are a few MiB at most.
+fn short(length: usize) -> u32 {
+    u32::try_from(length).unwrap_or(u32::MAX)
+}
+
+/// The pages of an entry.
+pub(super) fn encode(number: u64, changes: &[Change]) -> Vec<u8> {
+    let size = |(row, value): &Change| 8 + row.len() + value.as_ref().map_or(0, Bytes::len);
+    let mut payload = Vec::with_capacity(changes.iter().map(size).sum());
+    for (row, value) in changes {
+        payload.put_u32(short(row.len()));
+        payload.put_u32(value.as_ref().map_or(0, |value| short(value.len() + 1)));
+        payload.put_slice(row);
+        payload.put_slice(value.as_deref().unwrap_or_default());
+    }
+    let checksum = crc32fast::hash(&payload);
+    let mut pages = Vec::with_capacity(payload.len().div_ceil(PART_BYTES) * PAGE_BYTES);
+    for (index, part) in (0..).zip(payload.chunks(PART_BYTES)) {
+        let start = pages.len();
+        pages.put_u64(number);
+        [short(payload.len()), index, checksum].into_iter().for_each(|field| pages.put_u32(field));
+        pages.put_u32(crc32fast::hash(&pages[start..]));
+        pages.put_slice(part);
+        pages.put_bytes(0, PART_BYTES - part.len());
+    }
+    pages
+}
+
+fn header(page: &[u8]) -> Option<Header> {
+    let (mut fields, checksum) = page.get(..HEADER_BYTES)?.split_last_chunk::<4>()?;
+    (crc32fast::hash(fields).to_be_bytes() == *checksum).then(|| Header {
+        number: fields.get_u64(),
+        length: fields.get_u32(),
+        index: fields.get_u32(),
+        checksum: fields.get_u32(),
+    })
+}
+
+/// The entry that starts at this offset, if all of it is intact.
+pub(super) fn decode(file: &[u8], start: usize) -> Option<Entry> {
+    let first = header(file.get(start..)?)?;
+    let length = usize::try_from(first.length).ok().filter(|length| *length > 0)?;
+    let end = start + length.div_ceil(PART_BYTES) * PAGE_BYTES;
+    let pages = file.get(start..end)?;
+    let mut payload = Vec::with_capacity(pages.len());
+    for (index, page) in (0..).zip(pages.chunks(PAGE_BYTES)) {
+        (header(page)? == Header { index, ..first }).then_some(())?;
+        payload.put_slice(&page[HEADER_BYTES..]);
+    }
+    let mut rest = Some(&payload[..length]).filter(|payload| crc32fast::hash(payload) == first.checksum)?;
+    let mut changes = Vec::new();
+    while !rest.is_empty() {
+        let (row, value) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
+        let mut take = |length: u32| rest.split_off(..usize::try_from(length).ok()?).map(Bytes::copy_from_slice);
+        changes.push((take(row)?, if value == 0 { None } else { Some(take(value - 1)?) }));
+    }
+    Some(Entry { number: first.number, changes, end })
+}
+
+/// The consecutive entries at the start of a file. Older ones may follow, from the file's previous use.
+pub(super) fn run(file: &[u8]) -> Vec<Entry> {
+    let next =
+        |before: &Entry| decode(file, before.end).filter(|next| Some(next.number) == before.number.checked_add(1));
+    std::iter::successors(decode(file, 0), next).collect()
+}
+
+/// The highest number on any page; 0 if there is none.
+pub(super) fn highest(file: &[u8]) -> u64 {
+    file.chunks(PAGE_BYTES).filter_map(header).map(|header| header.number).max().unwrap_or(0)
+}

@@ -1,0 +1,150 @@
+//! The two files of the log: replaying them, and appending to one at a time.
+//!
+//! A file is created with its first entry and filled with zeros a step ahead, so that most syncs change no metadata.
+//! An entry is written only after the one before it is synced. So only the last entry can be torn, and any trace of a
+//! later one proves damage. When to change files is decided by the parent module.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::entry::{self, Entry};
+use super::table::Table;
+use crate::runtime::wal_file::WalFile;
+use crate::storage::engine::Error;
+use crate::storage::engine_folder::sync_folder;
+use crate::storage::on_disk::{failed_sync, from_io};
+
+const NAMES: [&str; 2] = ["0.log", "1.log"];
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+/// The most zeros written at once. With entries of one page, one sync in 256 waits for them.
+const MAX_GROWTH_BYTES: u64 = 1 << 20;
+
+pub(super) struct Files {
+    directory: PathBuf,
+    open: [Option<WalFile>; 2],
+    lengths: [u64; 2],
+    /// The half that is appended to.
+    half: usize,
+    /// The offset of the next entry in it.
+    pub(super) position: u64,
+    /// The number of the last entry, or of the engine's last batch.
+    pub(super) number: u64,
+    is_unsynced: bool,
+    #[cfg(test)]
+    pub(super) fail_syncs: bool,
+}
+
+/// Reads the entries after `mark` into two tables, the newer one first. Changes nothing on disk.
+pub(super) fn replay(directory: &Path, mark: u64) -> Result<(Files, [Table; 2]), Error> {
+    let (mut runs, mut lengths, mut highest) = (Vec::new(), [0; 2], 0);
+    for (half, name) in NAMES.iter().enumerate() {
+        let bytes = absent_is_fine(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
+        lengths[half] = bytes.len() as u64;
+        highest = highest.max(entry::highest(&bytes));
+        let run: Vec<Entry> = entry::run(&bytes).into_iter().filter(|entry| entry.number > mark).collect();
+        runs.extend(run.first().map(|first| first.number).map(|first| (first, half, run)));
+    }
+    runs.sort_by_key(|(first, ..)| *first);
+    // A write that failed may be complete in the older half, and its number reused in the newer one.
+    if let [(_, _, older), (first, ..)] = &mut runs[..] {
+        older.retain(|entry| entry.number < *first);
+    }
+    let (mut half, mut position, mut number) = (0, 0, mark);
+    let mut tables = <[Table; 2]>::default();
+    for (first, in_half, run) in runs {
+        if first != number + 1 {
+            return Err(lacks(number + 1, first));
+        }
+        tables.swap(0, 1);
+        for entry in run {
+            (half, position, number) = (in_half, entry.end as u64, entry.number);
+            tables[0].insert(entry.changes);
+        }
+    }
+    if highest > number + 1 {
+        return Err(lacks(number + 1, highest));
+    }
+    let files = Files {
+        directory: directory.to_owned(),
+        open: [None, None],
+        lengths,
+        half,
+        position,
+        number,
+        is_unsynced: false,
+        #[cfg(test)]
+        fail_syncs: false,
+    };
+    Ok((files, tables))
+}
+
+fn lacks(missing: u64, later: u64) -> Error {
+    let reason = format!("batch {missing} is missing or corrupt, but the write-ahead log has the later batch {later}");
+    Error::Damaged { reason: reason.into() }
+}
+
+fn absent_is_fine<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
+}
+
+impl Files {
+    /// Writes the next entry. After an error the next attempt takes the same place and number.
+    pub(super) fn append(&mut self, pages: &[u8], half_bytes: u64) -> Result<(), Error> {
+        self.sync()?;
+        let file = match &mut self.open[self.half] {
+            Some(file) => file,
+            closed => {
+                let file = WalFile::open(&self.directory.join(NAMES[self.half])).map_err(|error| from_io(&error))?;
+                sync_folder(&self.directory).map_err(|error| failed_sync(&error))?;
+                closed.insert(file)
+            }
+        };
+        file.write_at(pages, self.position).map_err(|error| from_io(&error))?;
+        self.position += pages.len() as u64;
+        self.number += 1;
+        self.is_unsynced = true;
+        let length = &mut self.lengths[self.half];
+        if self.position > *length {
+            *length = self.position;
+            let goal = half_bytes.min(self.position + self.position.min(MAX_GROWTH_BYTES));
+            while *length < goal {
+                let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(goal - *length).unwrap_or(usize::MAX))];
+                // The zeros only make later syncs faster, so a disk without room for them is no error.
+                if file.write_at(zeros, *length).is_err() {
+                    break;
+                }
+                *length += zeros.len() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the last entry durable. An error is final, even if its cause is a full disk.
+    pub(super) fn sync(&mut self) -> Result<(), Error> {
+        if let Some(file) = self.open[self.half].as_mut().filter(|_| self.is_unsynced) {
+            #[cfg(test)]
+            if self.fail_syncs {
+                return Err(failed_sync(&"injected"));
+            }
+            file.sync().map_err(|error| failed_sync(&error))?;
+        }
+        self.is_unsynced = false;
+        Ok(())
+    }
+
+    /// Continues at the start of the other half, whose entries must all be durable in the engine.
+    pub(super) fn switch(&mut self) {
+        (self.half, self.position) = (1 - self.half, 0);
+    }
+
+    /// Deletes the other half, on the same condition.
+    pub(super) fn remove_other(&mut self) -> Result<(), Error> {
+        let other = 1 - self.half;
+        (self.open[other], self.lengths[other]) = (None, 0);
+        absent_is_fine(std::fs::remove_file(self.directory.join(NAMES[other]))).map_err(|error| from_io(&error))
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.lengths.iter().sum()
+    }
+}

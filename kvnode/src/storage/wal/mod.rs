@@ -1,0 +1,233 @@
+//! The write-ahead log: a [`Store`] in front of an engine, in which a batch costs one write and one sync.
+//!
+//! A batch is appended to the active half of the log (`entry`, `files`) and to that half's `table` in memory. When the
+//! half or its table is full, the table is frozen and the other half takes over, while `flush` writes the frozen rows to
+//! the engine. Reads look at the active table, then the frozen one, then the engine.
+//!
+//! An entry has the number of its batch, and the engine gets the tally last. So the engine's tally is the *mark*: it
+//! names the last entry that need not be replayed. A write that fails for lack of space leaves nothing visible, and
+//! every other error is final. Locks are taken in the order `files`, `flush`, `signal`, `tables`.
+
+mod entry;
+mod files;
+mod flush;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, RwLock};
+
+use self::files::Files;
+pub(super) use self::flush::Flusher;
+use self::flush::{Progress, Signal};
+use self::table::{Merged, Table};
+use super::disk_guard::DiskGuard;
+use super::engine::{Batch, Error, Rows, Store};
+use super::tally;
+use crate::runtime::wal_file;
+
+const MIN_HALF_BYTES: u64 = 64 << 10;
+const MAX_HALF_BYTES: u64 = 32 << 20;
+/// The smallest cache that an engine is given.
+const MIN_CACHE_BYTES: u64 = 1 << 20;
+
+/// When the halves change. One batch may exceed either limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Limits {
+    half_bytes: u64,
+    table_bytes: u64,
+}
+
+impl Limits {
+    /// Both halves and their rows in the engine fit below the default disk floor, and both tables into a quarter of the
+    /// cache.
+    pub(super) fn new(cache_bytes: u64, disk_bytes: u64) -> Self {
+        let pages = (disk_bytes / 128).clamp(MIN_HALF_BYTES, MAX_HALF_BYTES) / entry::PAGE_BYTES as u64;
+        let half_bytes = wal_file::half_bytes(pages * entry::PAGE_BYTES as u64);
+        Self { half_bytes, table_bytes: (cache_bytes / 8).clamp(MIN_HALF_BYTES, MAX_HALF_BYTES) }
+    }
+
+    /// The cache that is left for the engine. An engine takes up to three times its cache, so this pays for both tables.
+    pub(super) fn engine_cache(self, cache_bytes: u64) -> u64 {
+        cache_bytes.saturating_sub(self.table_bytes).max(cache_bytes.min(MIN_CACHE_BYTES))
+    }
+}
+
+#[derive(Clone)]
+struct Tables {
+    active: Arc<Table>,
+    /// Holds only synced entries. The other half is in use for as long as this is set.
+    frozen: Option<Arc<Table>>,
+}
+
+/// An engine with its log.
+pub(super) struct Wal {
+    engine: Arc<dyn Store>,
+    limits: Limits,
+    guard: DiskGuard,
+    files: Mutex<Files>,
+    flush: Mutex<Progress>,
+    signal: Mutex<Signal>,
+    changed: Condvar,
+    tables: RwLock<Tables>,
+    file_bytes: AtomicU64,
+    /// The first final error, or [`Error::Closed`].
+    ended: OnceLock<Error>,
+}
+
+impl Wal {
+    /// Replays the log in `directory` into memory.
+    pub(super) fn open(
+        engine: Arc<dyn Store>,
+        directory: &Path,
+        limits: Limits,
+        guard: DiskGuard,
+    ) -> Result<Self, Error> {
+        let mark = tally::last_batch(&*engine)?;
+        let (files, [newer, older]) = files::replay(directory, mark)?;
+        let frozen = (older.bytes() > 0).then(|| Arc::new(older));
+        Ok(Self {
+            engine,
+            limits,
+            guard,
+            file_bytes: AtomicU64::new(files.bytes()),
+            files: Mutex::new(files),
+            flush: Mutex::new(Progress::new(mark)),
+            signal: Mutex::default(),
+            changed: Condvar::new(),
+            tables: RwLock::new(Tables { active: Arc::new(newer), frozen }),
+            ended: OnceLock::new(),
+        })
+    }
+
+    /// Changes halves if a batch of this size does not fit, which waits for a flush that lags. [`Store::apply`] does it
+    /// too, but the committer asks first so that it never waits while it holds up readers.
+    pub(super) fn make_room(&self, bytes: usize) -> Result<(), Error> {
+        self.fit(&mut self.files.lock(), bytes)
+    }
+
+    /// Moves all entries so far to the engine. Writes continue meanwhile.
+    pub(super) fn flush_all(&self) -> Result<(), Error> {
+        self.flush_frozen()?;
+        self.turn_over(&mut self.files.lock())?;
+        self.flush_frozen()
+    }
+
+    /// Moves all entries so far to the engine, and deletes the files that hold no later ones.
+    pub(super) fn empty(&self) -> Result<(), Error> {
+        self.signal.lock().stalled_at = None;
+        // Each round frees one half. With no writes in between, the first frees both.
+        for _ in 0..2 {
+            self.flush_all()?;
+            let mut files = self.files.lock();
+            if self.tables.read().frozen.is_none() {
+                files.remove_other()?;
+                if files.position == 0 {
+                    files.switch();
+                    files.remove_other()?;
+                }
+            }
+            self.file_bytes.store(files.bytes(), Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// What the tables hold of a row; `None` if the engine must be asked.
+    pub(super) fn recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
+        let tables = self.tables.read();
+        tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
+    }
+
+    fn fit(&self, files: &mut Files, bytes: usize) -> Result<(), Error> {
+        self.unless_ended()?;
+        let (bytes, table) = (bytes as u64, self.tables.read().active.bytes() as u64);
+        let fits = files.position + bytes <= self.limits.half_bytes && table + bytes <= self.limits.table_bytes;
+        if fits { Ok(()) } else { self.turn_over(files) }
+    }
+
+    fn turn_over(&self, files: &mut Files) -> Result<(), Error> {
+        self.unless_ended()?;
+        if files.position == 0 {
+            return Ok(());
+        }
+        self.noting(files.sync())?;
+        self.flush_frozen()?;
+        files.switch();
+        let _signal = self.signal.lock();
+        let mut tables = self.tables.write();
+        tables.frozen = Some(std::mem::take(&mut tables.active));
+        self.changed.notify_all();
+        Ok(())
+    }
+
+    fn unless_ended(&self) -> Result<(), Error> {
+        self.ended.get().map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    /// Remembers a final error, so that the failed step is never repeated.
+    fn noting(&self, result: Result<(), Error>) -> Result<(), Error> {
+        result.map_err(|error| if error == Error::Full { error } else { self.end(error) })
+    }
+
+    fn end(&self, error: Error) -> Error {
+        let _signal = self.signal.lock();
+        self.changed.notify_all();
+        self.ended.get_or_init(|| error).clone()
+    }
+}
+
+impl Store for Arc<Wal> {
+    fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.unless_ended()?;
+        self.recent(row).map_or_else(|| self.engine.get(row), Ok)
+    }
+
+    /// The batch must begin with the tally of the next batch. It is atomic, whether it is joined or not.
+    fn apply(&self, batch: Batch) -> Result<(), Error> {
+        let mut files = self.files.lock();
+        self.fit(&mut files, batch.bytes())?;
+        let (number, changes) = (files.number + 1, batch.into_changes());
+        if changes.first().and_then(|(row, value)| tally::batch_of(row, value.as_ref()?)) != Some(number) {
+            return Err(self.end(Error::Failed { reason: format!("batch {number} lacks its tally").into() }));
+        }
+        self.noting(files.append(&entry::encode(number, &changes), self.limits.half_bytes))?;
+        self.file_bytes.store(files.bytes(), Ordering::Relaxed);
+        self.tables.read().active.insert(changes);
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<(), Error> {
+        let mut files = self.files.lock();
+        self.unless_ended()?;
+        self.noting(files.sync())
+    }
+
+    fn scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Rows<'a> {
+        if let Err(error) = self.unless_ended() {
+            return Box::new(std::iter::once(Err(error)));
+        }
+        let Tables { active, frozen } = self.tables.read().clone();
+        Box::new(Merged::new(std::iter::once(active).chain(frozen), self.engine.scan(start, end), start, end))
+    }
+
+    fn size_on_disk(&self) -> u64 {
+        self.engine.size_on_disk() + self.file_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Memory never differs from the disk after an error that passes, and the flush reopens the engine by itself.
+    fn reopen(&self) -> Result<(), Error> {
+        self.unless_ended()
+    }
+
+    /// Leaves the log as it is: see [`Wal::empty`].
+    fn close(&self) {
+        self.end(Error::Closed);
+        let _flush = self.flush.lock();
+        self.engine.close();
+    }
+}

@@ -1,0 +1,201 @@
+//! The log over the memory engine, with real log files: crashes, damage, a full disk, failed syncs and bounds.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::storage::Floor;
+use crate::storage::memory::MemoryStore;
+use crate::storage::tally::Tally;
+
+const PAGE: usize = entry::PAGE_BYTES;
+const SMALL: Limits = Limits { half_bytes: 4 * PAGE as u64, table_bytes: 1 << 20 };
+
+impl Wal {
+    /// Gives the values of the active table to the engine, as a flush does before it writes the mark.
+    pub(in crate::storage) fn flush_rows_only(&self) {
+        let table = Arc::clone(&self.tables.read().active);
+        let mut batch = Batch::default();
+        for step in Merged::new(std::iter::once(table), Box::new(std::iter::empty()), b"", b"\xff") {
+            let (row, value) = step.expect("memory");
+            if row != crate::storage::keyspace::tally_row() {
+                batch.put(row, value);
+            }
+        }
+        self.engine.apply(batch).and_then(|()| self.engine.sync()).expect("written");
+    }
+}
+
+struct Rig {
+    engine: MemoryStore,
+    directory: tempfile::TempDir,
+    limits: Limits,
+    wal: Arc<Wal>,
+    model: BTreeMap<Bytes, Bytes>,
+}
+
+fn open(engine: &MemoryStore, directory: &Path, limits: Limits) -> Result<Arc<Wal>, Error> {
+    Wal::open(Arc::new(engine.clone()), directory, limits, DiskGuard::new(None, Floor::NONE)).map(Arc::new)
+}
+
+impl Rig {
+    fn new(limits: Limits) -> Self {
+        let (engine, directory) = (MemoryStore::new(), tempfile::tempdir().expect("a directory"));
+        let wal = open(&engine, directory.path(), limits).expect("opens");
+        Self { engine, directory, limits, wal, model: BTreeMap::new() }
+    }
+
+    /// Commits a value of this length; 0 removes the row.
+    fn commit(&mut self, row: u8, length: usize) -> Result<(), Error> {
+        let tally = Tally::load(&self.wal, None)?;
+        let (row, value) = (Bytes::from(vec![b'x', row]), Bytes::from(vec![tally.batch.to_le_bytes()[0]; length]));
+        let mut batch = Batch::default();
+        if length == 0 {
+            batch.remove(row.clone());
+        } else {
+            batch.put(row.clone(), value.clone());
+        }
+        tally.seal(&mut batch, &[]);
+        self.wal.apply(batch).and_then(|()| self.wal.sync())?;
+        drop(if length == 0 { self.model.remove(&row) } else { self.model.insert(row, value) });
+        Ok(())
+    }
+
+    fn restart(&mut self) -> Result<(), Error> {
+        self.engine.cut_power(0);
+        open(&self.engine, self.directory.path(), self.limits).map(|wal| self.wal = wal)
+    }
+
+    fn check(&self) {
+        assert!(self.wal.scan(b"x", b"y").map(Result::unwrap).eq(self.model.clone()));
+        for row in 0..16 {
+            assert_eq!(self.wal.get(&[b'x', row]), Ok(self.model.get(&[b'x', row][..]).cloned()));
+        }
+    }
+
+    fn flip(&self, file: &str, offset: usize) {
+        let path = self.directory.path().join(file);
+        let mut bytes = std::fs::read(&path).expect("a log");
+        bytes[offset] ^= 4;
+        std::fs::write(path, bytes).expect("written");
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(24))]
+    #[test]
+    fn crashes_at_any_step_of_a_flush_lose_nothing(steps in proptest::collection::vec((0..8u8, 0..16u8, 0..6usize), 1..60)) {
+        let mut rig = Rig::new(SMALL);
+        for (step, row, size) in steps {
+            match step {
+                0 => rig.restart().expect("opens"),
+                1 => rig.wal.flush_step().expect("flushed"),
+                2 => {
+                    // The power fails during the engine's sync, and some of the step's rows survive.
+                    rig.engine.fail_syncs(true);
+                    drop(rig.wal.flush_step());
+                    rig.engine.fail_syncs(false);
+                    rig.engine.cut_power(size);
+                    rig.restart().expect("opens");
+                }
+                _ => rig.commit(row, [0, 0, 10, 10, 5000, 20_000][size]).expect("committed"),
+            }
+            rig.check();
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_is_a_torn_write_only_in_the_last_entry() {
+    // Entries 1 to 4 are in the first half, and 5 and 6 in the second.
+    for (entry, offset) in (0..6).flat_map(|entry| [3, 22, 40].map(|offset| (entry, offset))) {
+        let mut rig = Rig::new(SMALL);
+        (0..6).for_each(|row| rig.commit(row, 10).expect("committed"));
+        rig.flip(["0.log", "1.log"][entry / 4], entry % 4 * PAGE + offset);
+        if entry < 5 {
+            assert!(matches!(rig.restart(), Err(Error::Damaged { .. })), "entry {entry}");
+            continue;
+        }
+        rig.restart().expect("opens");
+        assert!(matches!(Tally::load(&rig.wal, Some(6)), Err(Error::Damaged { .. })), "it was acknowledged");
+        rig.model.pop_last();
+        rig.commit(9, 20).and_then(|()| rig.restart()).expect("its place is reused");
+        rig.check();
+    }
+}
+
+#[test]
+fn an_engine_that_lost_its_mark_is_damaged() {
+    let mut rig = Rig::new(SMALL);
+    (0..10).for_each(|row| rig.commit(row, 10).expect("committed"));
+    assert!(rig.engine.lose(|_| true) > 0);
+    assert!(matches!(rig.restart(), Err(Error::Damaged { .. })));
+}
+
+#[test]
+fn a_scan_misses_no_row_that_moves_to_the_engine() {
+    let mut rig = Rig::new(SMALL);
+    (0..14).for_each(|row| rig.commit(row, 10).expect("committed"));
+    rig.commit(1, 0).expect("removed");
+    let mut scan = rig.wal.scan(b"x", b"y").map(Result::unwrap);
+    let first = scan.next();
+    rig.wal.empty().expect("flushed");
+    assert!(first.into_iter().chain(scan).eq(rig.model.clone()));
+    assert_eq!(rig.directory.path().read_dir().expect("there").count(), 0);
+}
+
+#[test]
+fn a_full_engine_holds_writers_back_and_loses_no_row() {
+    let mut rig = Rig::new(SMALL);
+    rig.engine.fill(true);
+    (0..8).for_each(|row| rig.commit(row, 10).expect("the log has room"));
+    assert_eq!(rig.commit(8, 10), Err(Error::Full));
+    assert_eq!(rig.wal.empty(), Err(Error::Full));
+    rig.check();
+    rig.restart().expect("opens");
+    assert_eq!(rig.commit(8, 10), Err(Error::Full));
+    rig.engine.fill(false);
+    rig.wal.signal.lock().stalled_at = None;
+    rig.commit(8, 10).and_then(|()| rig.restart()).expect("there is room again");
+    rig.check();
+}
+
+#[test]
+fn a_failed_sync_of_log_or_engine_is_final() {
+    for is_log in [true, false] {
+        let mut rig = Rig::new(SMALL);
+        (0..8).for_each(|row| rig.commit(row, 10).expect("committed"));
+        let fail =
+            |rig: &Rig, on| if is_log { rig.wal.files.lock().fail_syncs = on } else { rig.engine.fail_syncs(on) };
+        fail(&rig, true);
+        assert!(matches!(rig.commit(15, 0), Err(Error::Failed { .. })));
+        fail(&rig, false);
+        let syncs = rig.engine.syncs();
+        assert!(rig.wal.sync().is_err() && rig.wal.empty().is_err() && rig.wal.get(b"x").is_err());
+        assert_eq!(rig.engine.syncs(), syncs);
+        rig.restart().expect("opens");
+        rig.check();
+    }
+}
+
+#[test]
+fn tables_are_bounded_and_rewrites_reach_the_engine_once() {
+    let mut rig = Rig::new(Limits { half_bytes: MAX_HALF_BYTES, table_bytes: 20_000 });
+    (0..50).for_each(|_| rig.commit(0, 1000).expect("committed"));
+    assert_eq!((rig.engine.row_count(), rig.engine.syncs()), (0, 0));
+    assert!(rig.wal.size_on_disk() <= 2 * 51 * PAGE as u64, "the log grows in steps");
+    for row in 0..100 {
+        rig.commit(row, 1000).expect("committed");
+        assert!(rig.wal.tables.read().active.bytes() <= 20_000 + 512);
+    }
+    assert!(rig.engine.row_count() > 60);
+    rig.check();
+}
+
+#[test]
+fn the_tables_are_paid_for_by_the_cache() {
+    for cache in [2, 16, 64, 256, 4096].map(|mib: u64| mib << 20) {
+        let limits = Limits::new(cache, u64::MAX);
+        assert!(3 * limits.engine_cache(cache) + 2 * limits.table_bytes <= 3 * cache);
+    }
+    assert_eq!([64 << 20, 1 << 40].map(|disk| Limits::new(0, disk).half_bytes), [512 << 10, MAX_HALF_BYTES]);
+}
