@@ -5,13 +5,15 @@
 //!
 //! - `pool`: memory and requests in flight, which come back soon. A token may hold a multiple of what is still free.
 //! - `seats` and `connections`: watchers and connections, which stay. The token with the most gives one up.
-//! - `pace`: while the small requests of one token are slow, the other tokens run fewer requests at once.
+//! - `pace`: while the small requests of one token are slow, the other tokens run fewer requests at once. `baseline`
+//!   says what is slow.
 //! - `rate`: an operator's explicit limit for a token.
 //! - `transfers`: the part of the memory that pages on their way between nodes take.
 //!
 //! Nothing here knows HTTP, secrets or keys. The API decides what a request needs, and `node::watch` what a watch needs.
 
 mod account;
+mod baseline;
 mod connections;
 mod pace;
 mod pool;

@@ -1,11 +1,13 @@
 //! Decides how many requests a busy token may run at once, from the latency of the tokens that ask for little.
 //!
 //! Limits on counts do not protect latency: a hundred listings in flight make every get wait. So the node learns the 99th
-//! percentile of small requests while it is otherwise idle. When such a request takes twice that long beside another
+//! percentile of small requests while it is otherwise idle. When such a request takes 1.5 times as long beside another
 //! token's work, the window of the busy tokens shrinks; it grows again with every fast request and with time. Below one
 //! request, a token rests after each one. A token is paced only for the sake of another one. Time is an argument.
 
 use std::time::Duration;
+
+use super::baseline::Baseline;
 
 /// What a request costs, as far as that is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,20 +26,26 @@ const OPEN: f64 = 1024.0;
 const SMALLEST: f64 = 1.0 / 32.0;
 /// Small requests still run for a quarter of the time. Even one after another, they can keep two cores busy.
 const SMALLEST_FOR_SMALL: f64 = 0.25;
-/// A slow request shrinks the window to this or less, and a fast one widens it by [`GROWTH`]. They balance at 0.7 % slow ones.
+/// A request is slow if it takes this multiple of the idle p99. The node sees only a part of a client's latency: not the
+/// wait before it reads the request.
+const SLOW: f64 = 1.5;
+/// A slow request shrinks the window to this or less, and a fast one widens it by [`GROWTH`]. They balance at 0.3 % slow ones.
 const CUT: f64 = 0.75;
 /// The slower the request, the deeper the cut, down to this. A starved token gives few samples.
 const DEEPEST_CUT: f64 = 0.25;
-const GROWTH: f64 = 1.0 + 1.0 / 512.0;
+const GROWTH: f64 = 1.0 + 1.0 / 1024.0;
+/// The logarithm of the factor that a usual cut takes away.
+const USUAL_LOSS: f64 = 0.5;
 /// The window also doubles in this time.
-const RECOVERY: Duration = Duration::from_secs(1);
+const RECOVERY: Duration = Duration::from_secs(3);
+/// The longest rest after a request.
+const LONGEST_REST: Duration = Duration::from_secs(1);
 /// It opens if no small request ended for so long: longer than one takes at its default timeout.
 const QUIET: Duration = Duration::from_secs(3);
+/// Another token's work lingers for this long: its responses are being sent, and its writes flushed.
+const SETTLE: Duration = Duration::from_millis(200);
 /// No request counts as slow below this.
 const FAST: Duration = Duration::from_micros(500);
-/// Steps of the estimate of the idle latency. They balance where one sample in a hundred is above it.
-const ABOVE: f64 = 1.25;
-const BELOW: f64 = 1.0 - 1.0 / 444.0;
 
 /// A small request of a token with few in flight.
 #[derive(Debug, Clone, Copy)]
@@ -61,14 +69,16 @@ pub(super) struct Pace {
     sampled: Option<u64>,
     /// The time of the last sample of any other account than that one.
     other_sampled_at: Option<Duration>,
-    /// Idle latency in seconds, of reads and of writes.
-    idle: [Option<f64>; 2],
+    /// Of reads and of writes.
+    idle: [Baseline; 2],
+    /// When a sample last ran beside another token's request.
+    contended_at: Option<Duration>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        let (updated_at, sampled_at) = (Duration::ZERO, Duration::ZERO);
-        Self { window: OPEN, updated_at, sampled_at, sampled: None, other_sampled_at: None, idle: [None; 2] }
+        let (updated_at, sampled_at, sampled, other_sampled_at, idle, contended_at) = Default::default();
+        Self { window: OPEN, updated_at, sampled_at, sampled, other_sampled_at, idle, contended_at }
     }
 }
 
@@ -95,25 +105,20 @@ impl Pace {
             self.other_sampled_at = Some(self.sampled_at);
         }
         self.sampled_at = now;
-        let (took, idle) = (sample.took.as_secs_f64(), &mut self.idle[usize::from(sample.is_write)]);
-        if sample.others == 0 && sample.own <= 2 {
-            *idle = Some(
-                match *idle {
-                    None => took,
-                    Some(idle) if took > idle => idle * ABOVE,
-                    // The first samples after a start can be far too high.
-                    Some(idle) if took < idle / 16.0 => idle * 0.95,
-                    Some(idle) => idle * BELOW,
-                }
-                .max(FAST.as_secs_f64() / 2.0),
-            );
+        let (took, idle) = (sample.took, &mut self.idle[usize::from(sample.is_write)]);
+        if sample.others > 0 {
+            self.contended_at = Some(now);
+        } else if sample.own <= 2 && (idle.get().is_none() || self.contended_at.is_none_or(|at| now >= at + SETTLE)) {
+            idle.add(took);
         }
-        let limit = idle.map_or(f64::INFINITY, |idle| 2.0 * idle);
+        let limit = idle.get().map_or(Duration::MAX, |idle| idle.mul_f64(SLOW).max(FAST));
         if took <= limit {
-            self.window *= GROWTH;
+            // Some requests are slow on an idle node too. No token is to blame for those, so their cuts are made up for.
+            self.window = (self.window * (GROWTH + idle.share_above(limit) * USUAL_LOSS)).min(OPEN);
         } else if sample.others >= sample.own {
             let others = f64::from(u32::try_from(sample.others).unwrap_or(u32::MAX));
-            self.window = (self.window.min(others) * (limit / took).clamp(DEEPEST_CUT, CUT)).max(SMALLEST);
+            self.window =
+                (self.window.min(others) * limit.div_duration_f64(took).clamp(DEEPEST_CUT, CUT)).max(SMALLEST);
         }
     }
 }
@@ -121,7 +126,7 @@ impl Pace {
 /// How long a token rests after a request that took so long.
 pub(super) fn rest(window: f64, work: Work, took: Duration) -> Duration {
     let window = if work == Work::Bulk { window } else { window.max(SMALLEST_FOR_SMALL) };
-    took.mul_f64((1.0 / window - 1.0).max(0.0)).min(RECOVERY)
+    took.mul_f64((1.0 / window - 1.0).max(0.0)).min(LONGEST_REST)
 }
 
 #[cfg(test)]
@@ -151,13 +156,35 @@ mod tests {
     fn a_flood_is_paced_until_the_other_token_is_fast_and_no_longer_than_that_token_asks() {
         let (mut pace, now, slow) = run(500, IDLE / 20);
         assert!(slow <= 10, "{slow} of 1000");
-        assert!(pace.window(now).is_some_and(|window| window > 10.0), "{pace:?}");
+        assert!(pace.window(now).is_some_and(|window| window > 5.0), "{pace:?}");
         assert_eq!(pace.window(now + QUIET), None);
     }
 
     #[test]
+    fn the_gaps_of_a_flood_do_not_count_as_idle() {
+        let (mut pace, mut now, _) = run(0, IDLE);
+        for turn in 1..4000 {
+            now += 5 * IDLE;
+            pace.observe(Sample { account: LIGHT, is_write: false, took: 5 * IDLE, others: turn % 2, own: 1 }, now);
+        }
+        assert_eq!(pace.window(now), Some(SMALLEST));
+    }
+
+    #[test]
+    fn requests_that_are_slow_on_an_idle_node_too_starve_nobody() {
+        let (mut pace, mut now) = (Pace::default(), Duration::ZERO);
+        for turn in 1..20_000 {
+            let took = if turn % 160 == 0 { IDLE.mul_f64(2.5) } else { IDLE };
+            now += took;
+            let others = if turn < 2000 { 0 } else { 64 };
+            pace.observe(Sample { account: LIGHT, is_write: false, took, others, own: 1 }, now);
+        }
+        assert!(pace.window(now).is_none_or(|window| window > 32.0), "{pace:?}");
+    }
+
+    #[test]
     fn load_that_slows_nobody_is_not_paced() {
-        let (mut pace, now, _) = run(500, IDLE / 1000);
+        let (mut pace, now, _) = run(500, IDLE / 1001);
         assert_eq!(pace.window(now), None);
     }
 

@@ -25,9 +25,11 @@ pub mod net {
     }
 }
 
-/// The blocking pool.
+/// The blocking pool, and giving way to other tasks.
 pub mod task {
     use std::time::Duration;
+
+    pub use tokio::task::yield_now;
 
     /// Runs the work in a task, after a delay in which other tasks may run.
     pub fn spawn_blocking(work: impl FnOnce() + 'static) {

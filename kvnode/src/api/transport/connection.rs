@@ -29,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use super::http2::Failure;
 use super::idle::{Activity, Busy, Observed, Verdict, Watch};
 use super::outgoing::Outgoing;
+use super::sliced::Sliced;
 use super::unparsed::Explained;
 use super::{http2, listener};
 use crate::api::body;
@@ -115,7 +116,7 @@ async fn run<S: NodeService>(
     };
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let visit = Arc::new(Visit { api, session, activity: Arc::default(), tasks: tasks.clone(), came_late, is_h2 });
-    let stream = Observed::new(stream, Arc::clone(&visit.activity), !is_h2);
+    let stream = Observed::new(Sliced::new(stream), Arc::clone(&visit.activity), !is_h2);
     if is_h2 {
         let ending = Notify::new();
         let answer = |request| Arc::clone(&visit).answer(request, visit.begin());

@@ -1,0 +1,81 @@
+//! Estimates the 99th percentile of a node's latency while it is idle.
+//!
+//! The slowest of 100 requests is about that percentile. The estimate is the lower quartile of the last 16 such blocks,
+//! so a burst that no token accounts for (handshakes, a compaction) does not raise it, and a lasting change does.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+const BLOCK_SAMPLES: usize = 100;
+const BLOCKS: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct Baseline {
+    /// The slowest and the second slowest request of the current block.
+    slowest: [Duration; 2],
+    samples: usize,
+    /// The slowest request of each earlier block.
+    blocks: VecDeque<Duration>,
+    estimate: Option<Duration>,
+}
+
+impl Baseline {
+    /// `None` before the first sample.
+    pub(super) fn get(&self) -> Option<Duration> {
+        self.estimate
+    }
+
+    /// The share of idle requests that take longer than this. A burst counts as one request of its block.
+    pub(super) fn share_above(&self, limit: Duration) -> f64 {
+        let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
+        let above = self.blocks.iter().filter(|slowest| **slowest > limit).count();
+        count(above) / count(BLOCK_SAMPLES * self.blocks.len().max(1))
+    }
+
+    pub(super) fn add(&mut self, took: Duration) {
+        let [first, second] = self.slowest;
+        self.slowest = [first.max(took), second.max(first.min(took))];
+        self.samples += 1;
+        if self.blocks.is_empty() {
+            // The first request after a start can be far slower than all others.
+            self.estimate = Some(self.slowest[usize::from(self.samples > 1)]);
+        }
+        if self.samples < BLOCK_SAMPLES {
+            return;
+        }
+        if self.blocks.len() == BLOCKS {
+            self.blocks.pop_front();
+        }
+        self.blocks.push_back(self.slowest[usize::from(self.blocks.is_empty())]);
+        let mut sorted = Vec::from(self.blocks.clone());
+        sorted.sort_unstable();
+        (self.slowest, self.samples, self.estimate) = (Default::default(), 0, Some(sorted[sorted.len() / 4]));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adds latencies of 1 to 100 times `micros`, in turn, and returns the estimate in microseconds.
+    fn after(baseline: &mut Baseline, samples: u64, micros: u64) -> u128 {
+        (0..samples).for_each(|number| baseline.add(Duration::from_micros((number % 100 + 1) * micros)));
+        baseline.get().expect("an estimate").as_micros()
+    }
+
+    #[test]
+    fn a_burst_does_not_raise_it_and_a_lasting_change_does() {
+        let mut baseline = Baseline::default();
+        assert_eq!(after(&mut baseline, 2000, 10), 1000);
+        assert_eq!(after(&mut baseline, 1000, 500), 1000);
+        assert_eq!(after(&mut baseline, 600, 500), 50_000);
+        assert_eq!(after(&mut baseline, 500, 10), 1000);
+    }
+
+    #[test]
+    fn one_slow_request_after_a_start_is_ignored() {
+        let mut baseline = Baseline::default();
+        baseline.add(Duration::from_secs(1));
+        assert_eq!(after(&mut baseline, 10, 10), 100);
+    }
+}

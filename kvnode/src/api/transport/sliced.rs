@@ -1,0 +1,123 @@
+//! Makes a connection that moves much data give way to the others.
+//!
+//! A socket can take a megabyte without blocking, and encrypting that much holds the event loop for longer than a small
+//! request takes in all. So after every slice the connection waits until the loop has looked at its other sockets.
+
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// What TLS takes in one write.
+const SLICE_BYTES: usize = 64 << 10;
+
+pub(super) struct Sliced<T> {
+    stream: T,
+    /// Bytes read and written since the stream last had to wait.
+    moved: usize,
+}
+
+impl<T: Unpin> Sliced<T> {
+    pub(super) fn new(stream: T) -> Self {
+        Self { stream, moved: 0 }
+    }
+
+    /// `transfer` returns the number of bytes that it moved.
+    fn poll_slice(
+        &mut self,
+        cx: &mut Context<'_>,
+        transfer: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        // Waking the task directly would run it again before any socket is polled.
+        let gives_way = self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending();
+        let polled = if gives_way { Poll::Pending } else { transfer(Pin::new(&mut self.stream), cx) };
+        self.moved = if let Poll::Ready(Ok(bytes)) = polled { self.moved + bytes } else { 0 };
+        polled
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for Sliced<T> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        self.poll_slice(cx, |stream, cx| stream.poll_read(cx, buffer).map_ok(|()| buffer.filled().len() - before))
+            .map_ok(drop)
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for Sliced<T> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    /// Passes on one slice at most, because TLS would otherwise write for as long as the socket takes it.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut ends = slices.iter().scan(0, |end, slice| {
+            *end += slice.len();
+            Some(*end)
+        });
+        self.poll_slice(cx, |stream, cx| match ends.position(|end| end > SLICE_BYTES) {
+            None => stream.poll_write_vectored(cx, slices),
+            Some(last) => {
+                let mut part = slices[..=last].to_vec();
+                part[last] = io::IoSlice::new(&slices[last][..slices[last].len().min(SLICE_BYTES)]);
+                stream.poll_write_vectored(cx, &part)
+            }
+        })
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// Runs a future to its end, and counts how often it gave way.
+    async fn pauses(future: impl Future<Output = io::Result<()>>) -> usize {
+        let (mut future, mut pauses) = (pin!(future), 0);
+        let counting = |cx: &mut Context<'_>| {
+            let polled = future.as_mut().poll(cx);
+            pauses += usize::from(polled.is_pending());
+            polled
+        };
+        std::future::poll_fn(counting).await.expect("it succeeds");
+        pauses
+    }
+
+    #[tokio::test]
+    async fn a_large_transfer_gives_way_after_each_slice_and_a_small_one_never() {
+        for (length, expected) in [(1000, 0), (SLICE_BYTES, 0), (16 * SLICE_BYTES, 15)] {
+            let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
+            let mut writer = Sliced::new(Vec::new());
+            assert_eq!(pauses(writer.write_all(&bytes)).await, expected);
+            assert_eq!(writer.stream, bytes);
+
+            let (mut reader, mut read) = (Sliced::new(&bytes[..]), vec![0; length]);
+            let in_parts = async {
+                for part in read.chunks_mut(4096) {
+                    reader.read_exact(part).await?;
+                }
+                Ok(())
+            };
+            assert_eq!(pauses(in_parts).await, expected);
+            assert_eq!(read, bytes);
+        }
+    }
+}
