@@ -54,10 +54,17 @@ fn hex_digit(byte: Option<&u8>) -> Option<u8> {
 pub fn encode(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let dots = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
+    let is_plain = |byte: &u8| {
+        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'~') || (!dots && matches!(byte, b'.' | b'/'))
+    };
+    if bytes.iter().all(is_plain)
+        && let Ok(text) = std::str::from_utf8(bytes)
+    {
+        return text.to_owned();
+    }
     let mut text = String::with_capacity(bytes.len());
     for byte in bytes {
-        let plain = byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'~');
-        if plain || (!dots && matches!(byte, b'.' | b'/')) {
+        if is_plain(byte) {
             text.push(char::from(*byte));
         } else {
             text.push('%');

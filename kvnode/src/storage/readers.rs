@@ -62,12 +62,15 @@ impl Readers {
         Self { wary: AtomicU32::new(0), recent, queue: Mutex::default(), ready: Condvar::new() }
     }
 
-    /// Notes a row that was just read, and so is cached.
-    fn note_cached(&self, row: &[u8]) {
+    /// Runs the read of a row on a thread that may wait for the disk, and notes that the row is cached now.
+    pub(super) fn read_aside<T>(&self, row: &[u8], read: impl FnOnce() -> T) -> T {
+        let _calmer = self.wary.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |wary| wary.checked_sub(1));
+        let found = self.watch(read);
         if self.is_wary() {
             let (slot, hash) = self.slot(row);
             slot.store(hash, Ordering::Relaxed);
         }
+        found
     }
 
     fn is_wary(&self) -> bool {
@@ -93,7 +96,8 @@ impl Readers {
         (&self.recent[hash as usize % self.recent.len()], hash)
     }
 
-    fn watch<T>(&self, read: impl FnOnce() -> T) -> T {
+    /// Runs a read, and notes whether it needed the disk.
+    pub(super) fn watch<T>(&self, read: impl FnOnce() -> T) -> T {
         let began = clock::monotonic_now();
         let found = read();
         if began.elapsed() >= SLOW
@@ -135,11 +139,7 @@ impl Shared {
             Queue { is_closed: true, .. } => ReadError::Closed,
             Queue { threads: 1.., waiting, .. } if waiting.len() < MAX_WAITING => {
                 queue.waiting.push_back(Box::new(move |shared| {
-                    let readers = &shared.readers;
-                    let _calmer =
-                        readers.wary.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| it.checked_sub(1));
-                    let found = readers.watch(|| read(shared, &row));
-                    readers.note_cached(&row);
+                    let found = shared.readers.read_aside(&row, || read(shared, &row));
                     then(shared, &row, found);
                 }));
                 readers.ready.notify_one();

@@ -32,7 +32,16 @@ pub(super) fn failed_as<S: NodeService>(api: &Api<S>, operation: Operation, fail
 
 /// `"time-writer-rmw"` with its quotes.
 pub(super) fn etag_of(stamp: Stamp) -> String {
-    format!("\"{stamp}\"")
+    // `format!` would take a tenth of the time of a listing.
+    let mut etag = String::with_capacity(48);
+    for (separator, number) in [('"', stamp.time), ('-', stamp.writer), ('-', stamp.rmw.into())] {
+        etag.push(separator);
+        let digits = (number.max(1).ilog2() / 4 + 1) as usize;
+        let digit = |place: usize| char::from(b"0123456789abcdef"[(number >> (4 * place) & 15) as usize]);
+        etag.extend((0..digits).rev().map(digit));
+    }
+    etag.push('"');
+    etag
 }
 
 /// Whether a list of ETags has a weak one.
@@ -74,4 +83,17 @@ pub(super) fn judge(Verdict { ending, stamp, step, .. }: Verdict, headers: &Head
                 )
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn an_etag_is_its_stamp_in_quotes(time: u64, writer: u64, rmw: u32, shift in 0..=32u32) {
+            let stamp = Stamp { time: time >> shift >> shift, writer, rmw: rmw.checked_shr(shift).unwrap_or(0) };
+            assert_eq!(etag_of(stamp), format!("\"{stamp}\""));
+        }
+    }
 }

@@ -22,20 +22,24 @@ use crate::storage::Origin;
 impl Replica {
     /// Whether this node answers for a partition under this epoch.
     pub(in crate::node) fn holds(&self, epoch: EpochNumber, partition: PartitionId) -> Result<(), Refusal> {
-        let ring = self.epoch.load();
-        let rebuilt = self.rebuilt.load();
-        let epoch = if Safeguard::Fence.is_on() { epoch } else { self.epoch_number() };
-        match admits(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, partition) {
-            Err(Refusal::Rebuilding) if !Safeguard::MergeBeforeVote.is_on() => {}
-            verdict => verdict?,
-        }
-        if self.stale.load().contains(&partition) { Err(Refusal::Rebuilding) } else { Ok(()) }
+        self.holds_each(epoch, &[partition])
     }
 
     /// Whether this node answers for all partitions of a page.
     pub(in crate::node) fn holds_all(&self, request: &ScanRequest) -> Result<(), Refusal> {
-        let mut partitions = request.partitions.iter();
-        partitions.try_for_each(|partition| self.holds(request.epoch, *partition))
+        self.holds_each(request.epoch, &request.partitions)
+    }
+
+    fn holds_each(&self, epoch: EpochNumber, partitions: &[PartitionId]) -> Result<(), Refusal> {
+        let (ring, rebuilt, stale) = (self.epoch.load(), self.rebuilt.load(), self.stale.load());
+        let epoch = if Safeguard::Fence.is_on() { epoch } else { self.epoch_number() };
+        partitions.iter().try_for_each(|partition| {
+            match admits(ring.as_deref(), rebuilt.as_deref(), self.id, epoch, *partition) {
+                Err(Refusal::Rebuilding) if !Safeguard::MergeBeforeVote.is_on() => {}
+                verdict => verdict?,
+            }
+            if stale.contains(partition) { Err(Refusal::Rebuilding) } else { Ok(()) }
+        })
     }
 }
 

@@ -43,7 +43,7 @@ impl Storage {
         Walk::new(partitions, start, end, options, false).page(self.shared())
     }
 
-    /// The same if it takes little work and no wait for a sync.
+    /// The same if it takes little work, and no wait for a sync or for the disk.
     pub(crate) fn short_indexed_page(
         &self,
         partitions: &[PartitionId],
@@ -164,7 +164,12 @@ impl<'a> Walk<'a> {
             let key = Key::parse(keys.slice(range)).ok()?;
             let record = if self.options.with_values && version.is_value {
                 let row = keyspace::record_row(partition, &key);
-                let record = read_record(shared, &row, self.is_short)?;
+                let read = || read_record(shared, &row, self.is_short);
+                let record = match self.is_short {
+                    true if shared.may_miss(&row) => return None,
+                    true => shared.readers.watch(read)?,
+                    false => shared.readers.read_aside(&row, read)?,
+                };
                 if record.stamp != version.stamp && shared.in_flight.contains(&row, record.stamp) {
                     in_flight.push((row, record.stamp));
                 }
