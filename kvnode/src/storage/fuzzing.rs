@@ -1,11 +1,11 @@
-//! Gives arbitrary bytes to the parsers of stored rows; see `crate::fuzzing`.
+//! Gives arbitrary bytes to the parsers of stored rows and of the log; see `crate::fuzzing`.
 //!
 //! The checksum is corrected first. Otherwise a fuzzer would never reach the code behind it.
 
 use bytes::Bytes;
 use protocol::record::Content;
 
-use super::{counter, keyspace, proposal, record, tally};
+use super::{counter, keyspace, proposal, record, tally, wal};
 
 const ROW: &[u8] = b"row";
 
@@ -24,6 +24,7 @@ pub(crate) fn rows(data: &[u8]) -> bool {
     }
     votes.is_some()
         | head(&stored)
+        | wal::fuzz(data)
         | tally::decode(ROW, &stored).is_some()
         | counter::decode::<2>(ROW, &stored).is_some()
 }

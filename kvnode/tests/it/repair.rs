@@ -66,7 +66,11 @@ async fn damaged(nodes: &[usize]) -> Cluster {
     }
     for &node in nodes {
         cluster.kill(node);
-        let config = sled::Config::new().path(cluster.nodes[node].directory.join("data/sled"));
+        let data = cluster.nodes[node].directory.join("data");
+        // Moves the write-ahead log into the engine.
+        kvnode::storage::Storage::open(kvnode::storage::Config::new(&data)).expect("it opens").close();
+        kvnode::runtime::clock::sleep(Duration::from_millis(500)).await;
+        let config = sled::Config::new().path(data.join("sled"));
         let engine = config.segment_size(16 << 20).flush_every_ms(None).open().expect("it opens");
         let mut rows = engine.scan_prefix("r").flatten();
         let (row, mut stored) = rows.find(|(row, _)| row.ends_with(bulk::key(node).as_bytes())).expect("stored");

@@ -79,14 +79,19 @@ pub(super) fn decode(file: &[u8], start: usize) -> Option<Entry> {
         (header(page)? == Header { index, ..first }).then_some(())?;
         payload.put_slice(&page[HEADER_BYTES..]);
     }
-    let mut rest = Some(&payload[..length]).filter(|payload| crc32fast::hash(payload) == first.checksum)?;
+    let payload = Some(&payload[..length]).filter(|payload| crc32fast::hash(payload) == first.checksum)?;
+    Some(Entry { number: first.number, changes: changes(payload)?, end })
+}
+
+/// The changes in an intact payload.
+pub(super) fn changes(mut rest: &[u8]) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     while !rest.is_empty() {
         let (row, value) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
         let mut take = |length: u32| rest.split_off(..usize::try_from(length).ok()?).map(Bytes::copy_from_slice);
         changes.push((take(row)?, if value == 0 { None } else { Some(take(value - 1)?) }));
     }
-    Some(Entry { number: first.number, changes, end })
+    Some(changes)
 }
 
 /// The consecutive entries at the start of a file. Older ones may follow, from the file's previous use.

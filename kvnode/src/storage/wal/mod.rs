@@ -231,3 +231,12 @@ impl Store for Arc<Wal> {
         self.engine.close();
     }
 }
+
+/// Reads arbitrary bytes as a file of the log and as the payload of an entry; true if they are a payload.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) fn fuzz(data: &[u8]) -> bool {
+    std::hint::black_box((entry::run(data), entry::highest(data)));
+    let Some(changes) = entry::changes(data).filter(|changes| !changes.is_empty()) else { return false };
+    assert_eq!(entry::decode(&entry::encode(1, &changes), 0).map(|entry| entry.changes), Some(changes));
+    true
+}
