@@ -62,6 +62,8 @@ pub enum Safeguard {
     SyncBeforeAck,
     /// Replicas compare their digests every few seconds.
     AntiEntropy,
+    /// A half of the write-ahead log is reused only after the engine has synced its rows.
+    SyncBeforeReuse,
 }
 
 impl Safeguard {

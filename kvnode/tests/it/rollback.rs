@@ -32,7 +32,7 @@ async fn the_previous_release_opens_only_a_store_whose_log_is_applied() {
         let holds = async |cluster: &Cluster, value: &str| {
             let expected = [("k".to_owned(), Some(value.to_owned()))];
             eventually("the value", PATIENCE, async || {
-                cluster.client(0).get(b"k", &super::failover::one()).await.map(drop).map_err(|error| error.to_string())
+                cluster.client(0).get(b"k", super::failover::one()).await.map(drop).map_err(|error| error.to_string())
             })
             .await;
             assert!(verify(&cluster.client(0), &expected, super::failover::one()).await.is_empty());

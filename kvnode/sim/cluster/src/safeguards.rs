@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, Detail, Violation};
 
-const ALL: [Safeguard; 28] = [
+const ALL: [Safeguard; 29] = [
     Safeguard::FencedHints,
     Safeguard::CopyPastCorrupt,
     Safeguard::ConfirmedClocks,
@@ -36,6 +36,7 @@ const ALL: [Safeguard; 28] = [
     Safeguard::RingVotes,
     Safeguard::SyncBeforeAck,
     Safeguard::AntiEntropy,
+    Safeguard::SyncBeforeReuse,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

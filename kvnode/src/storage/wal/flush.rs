@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::Wal;
 use super::table::Table;
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::runtime::worker::Worker;
 use crate::storage::commit::{Alarm, fail};
 use crate::storage::engine::{Batch, Error};
@@ -101,7 +102,9 @@ impl Wal {
             batch.put(mark_row, mark);
         }
         self.engine.apply(batch)?;
-        self.engine.sync()?;
+        if Safeguard::SyncBeforeReuse.is_on() {
+            self.engine.sync()?;
+        }
         if is_last {
             *progress = Progress::new(tally::last_batch(&*self.engine)?);
             self.tables.write().frozen = None;

@@ -13,10 +13,11 @@ const SECOND: Step = WaitMillis(1000);
 
 #[track_caller]
 fn check_refuted(safeguard: Safeguard, rule: Rule, plan: &Plan) {
-    let found = refute(safeguard, (0..SEEDS).map(|seed| Plan { seed, ..plan.clone() }));
-    let (seed, violations) = found.unwrap_or_else(|| panic!("no seed fails only without {safeguard:?}"));
-    println!("{safeguard:?}: seed {seed}: {violations:?}");
-    assert!(violations.iter().any(|violation| violation.rule == rule), "seed {seed}: {violations:?}");
+    // A seed may break another rule first.
+    let mut plans = (0..SEEDS).map(|seed| Plan { seed, ..plan.clone() });
+    let mut found = std::iter::from_fn(|| refute(safeguard, &mut plans)).inspect(|found| println!("{found:?}"));
+    let breaks_rule = found.any(|(_, violations)| violations.iter().any(|violation| violation.rule == rule));
+    assert!(breaks_rule, "no seed breaks {rule:?} only without {safeguard:?}");
 }
 
 /// c2 holds hints for b1 when it is removed. Their keys are deleted, and the tombstones dropped.
@@ -211,4 +212,11 @@ fn refuted_voters_without_memory() {
 fn refuted_acknowledged_before_the_sync() {
     let steps = [Disk(A1, Fault::Slow), Disk(B1, Fault::Slow), Disk(C1, Fault::Slow), PutCold(A1)];
     check_refuted(Safeguard::SyncBeforeAck, Rule::Durable, &scripted(IDLE, &steps));
+}
+
+/// Every store notices the gap and is quarantined, so the cluster is lost.
+#[test]
+fn refuted_a_log_that_is_reused_before_the_engine_has_synced() {
+    let steps = [&[PutCold(A1), SECOND].repeat(4)[..], &[KillAll]].concat();
+    check_refuted(Safeguard::SyncBeforeReuse, Rule::Liveness, &scripted(IDLE, &steps));
 }
