@@ -292,7 +292,7 @@ impl Committer {
     /// Ends a batch that is not durable.
     fn give_up(&mut self, error: &engine::Error, mut answers: Answers) {
         let outcome = if *error == engine::Error::Full {
-            // Before anyone is told: what the engine shows of this batch must be gone first. A log shows none of it.
+            // The rows of this batch must be gone from the engine before any response. A log shows none of them.
             if self.shared.disk.is_none() {
                 self.reopen();
                 self.shared.generation.fetch_add(1, Ordering::SeqCst);

@@ -1,11 +1,12 @@
-//! The folder of an engine's files around their use: closed to others, free of leftovers, read from the disk itself.
+//! Prepares an engine's directory: restricts its permissions, removes leftovers, and distrusts the page cache.
 //!
 //! After a failed write-back the kernel marks the lost pages clean, and shows them to the next process as if they were
-//! on the disk (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). So a mark stands
-//! in the folder while a store is open, and only a clean close removes it. Where it is found, everything is written
-//! out, then dropped from the cache, before the engine reads a byte. The mark is a directory, and holds the write-ahead
-//! log. Release 0.2.0 creates a file of that name before it opens the engine, so it fails on a store whose log may not be
-//! applied, and changes nothing. This module knows no engine but by the names of the files that a start may leave.
+//! on the disk (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). So a marker exists
+//! while a store is open, and only a clean close removes it. If a start finds it, all files are synced and dropped from
+//! the cache before the engine reads them.
+//!
+//! The marker is a directory, and holds the write-ahead log. Release 0.2.0 creates a file of that name before it opens
+//! the engine, so it fails on a store whose log may not be applied, and changes nothing.
 
 use std::fs::{DirBuilder, File, Metadata, Permissions};
 use std::io;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-/// Stands while a store is open, and after it did not close cleanly.
+/// Exists while a store is open, and after it did not close cleanly.
 pub(super) const OPEN_MARK: &str = "open";
 
 /// Makes the folder ready for the engine.

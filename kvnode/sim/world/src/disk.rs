@@ -162,7 +162,7 @@ pub fn sync(host: Host) -> io::Result<()> {
     Ok(())
 }
 
-/// Tells the observer that a batch has become durable in the log of the open store.
+/// Reports to the observer that a batch has become durable in the log of the open store.
 pub fn report_durable(host: Host, changes: &Changes) {
     if let Some(observer) = OBSERVER.with_borrow(Clone::clone) {
         observer(StoreId { host, number: with(host, |disk| disk.open) }, changes);
