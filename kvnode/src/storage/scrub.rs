@@ -126,6 +126,7 @@ impl Scrub {
     }
 
     fn compare(&self) -> Result<Scrubbed, ReadError> {
+        let lookup_fails = self.shared.disk.as_ref().is_some_and(|disk| disk.wal.lookup_still_fails());
         let _gate = self.shared.apply_gate.read();
         let mut applied = self.shared.applied.lock();
         let sums = self.mine(&mut applied)?.sums;
@@ -133,7 +134,7 @@ impl Scrub {
         // The first count of a store that an earlier release wrote: from now on it is known what there must be.
         let expected = *applied.tally.sums.get_or_insert(sums);
         let lost = sums.heads != expected.heads || (sums.xor != expected.xor && self.found.damaged == 0);
-        Ok(Scrubbed { lost, ..self.found })
+        Ok(Scrubbed { lost, damaged: self.found.damaged.max(lookup_fails.into()), ..self.found })
     }
 
     fn mine<'a>(&self, applied: &'a mut Applied) -> Result<&'a mut Passed, ReadError> {

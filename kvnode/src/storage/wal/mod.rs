@@ -78,6 +78,8 @@ pub(super) struct Wal {
     file_bytes: AtomicU64,
     /// The first final error, or [`Error::Closed`].
     ended: OnceLock<Error>,
+    /// The last row that the engine could not look up.
+    unreadable: Mutex<Option<Bytes>>,
 }
 
 impl Wal {
@@ -102,6 +104,7 @@ impl Wal {
             changed: Condvar::new(),
             tables: RwLock::new(Tables { active: Arc::new(newer), frozen }),
             ended: OnceLock::new(),
+            unreadable: Mutex::default(),
         })
     }
 
@@ -141,6 +144,13 @@ impl Wal {
     pub(super) fn recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
         let tables = self.tables.read();
         tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
+    }
+
+    /// Whether the last lookup that met corruption in the engine meets it again. A scan can miss that corruption: it
+    /// reads no filters, and passes no row that has been removed.
+    pub(super) fn lookup_still_fails(&self) -> bool {
+        let row = self.unreadable.lock().clone();
+        row.is_some_and(|row| matches!(self.engine.get(&row), Err(Error::Damaged { .. })))
     }
 
     fn fit(&self, files: &mut Files, bytes: usize) -> Result<(), Error> {
@@ -184,7 +194,11 @@ impl Wal {
 impl Store for Arc<Wal> {
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
         self.unless_ended()?;
-        self.recent(row).map_or_else(|| self.engine.get(row), Ok)
+        self.recent(row).map_or_else(|| self.engine.get(row), Ok).inspect_err(|error| {
+            if matches!(error, Error::Damaged { .. }) {
+                *self.unreadable.lock() = Some(Bytes::copy_from_slice(row));
+            }
+        })
     }
 
     /// The batch must begin with the tally of the next batch. It is atomic, whether it is joined or not.

@@ -31,6 +31,15 @@ fn a_move_finishes_when_the_stale_partition_of_its_receiver_is_corrupt() {
     }
 }
 
+/// The rows of the block are removed when the log is replayed, so a scan passes it and only lookups fail.
+#[test]
+fn a_move_finishes_when_its_receiver_cannot_look_up_keys_that_it_does_not_hold() {
+    let leaves = [Drain(C2), AwaitStableRing, WaitMillis(3000), BreakBlock(C2), Kill(C2), Start(C2)];
+    let steps = [&leaves[..], &[WaitMillis(2000), Add(C2), AwaitStableRing]].concat();
+    let expected = ["unreadable", "[c2] INFO scrubbed: all", "Add(3)", "[c2] ERROR the store can no longer be trusted"];
+    assert!((1..20).any(|seed| has_in_order(&trace_of(seed, &steps), &expected)));
+}
+
 /// GC waits until every node has deleted the partitions that moved away.
 #[test]
 fn tombstone_gc_finishes_when_a_partition_that_moved_away_is_corrupt() {
