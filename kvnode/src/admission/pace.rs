@@ -39,7 +39,9 @@ const USUAL_LOSS: f64 = 0.5;
 /// The window also doubles in this time.
 const RECOVERY: Duration = Duration::from_secs(3);
 /// The longest rest after a request.
-const LONGEST_REST: Duration = Duration::from_secs(1);
+const LONGEST_REST: Duration = Duration::from_secs(2);
+/// The time to encrypt and send a KiB of a response, which happens after the request's turn has ended.
+const SENDING_A_KIB: Duration = Duration::from_micros(3);
 /// It opens if no small request ended for so long: longer than one takes at its default timeout.
 const QUIET: Duration = Duration::from_secs(3);
 /// Another token's work lingers for this long: its responses are being sent, and its writes flushed.
@@ -123,8 +125,9 @@ impl Pace {
     }
 }
 
-/// How long a token rests after a request that took so long.
-pub(super) fn rest(window: f64, work: Work, took: Duration) -> Duration {
+/// How long a token rests after a request that took so long, and has a response of this size.
+pub(super) fn rest(window: f64, work: Work, took: Duration, response_bytes: usize) -> Duration {
+    let took = took + SENDING_A_KIB * u32::try_from(response_bytes >> 10).unwrap_or(u32::MAX);
     let window = if work == Work::Bulk { window } else { window.max(SMALLEST_FOR_SMALL) };
     took.mul_f64((1.0 / window - 1.0).max(0.0)).min(LONGEST_REST)
 }
@@ -209,8 +212,9 @@ mod tests {
     #[test]
     fn a_paced_token_keeps_a_share_of_the_time() {
         let (mut pace, now, _) = run(500, 10 * IDLE);
-        assert_eq!(pace.window(now).map(|window| rest(window, Work::Bulk, IDLE)), Some(31 * IDLE));
-        assert_eq!(rest(SMALLEST, Work::Write, IDLE), 3 * IDLE);
-        assert_eq!(rest(1.5, Work::Bulk, IDLE), Duration::ZERO);
+        assert_eq!(pace.window(now).map(|window| rest(window, Work::Bulk, IDLE, 0)), Some(31 * IDLE));
+        assert_eq!(rest(SMALLEST, Work::Write, IDLE, 0), 3 * IDLE);
+        assert_eq!(rest(1.5, Work::Bulk, IDLE, 0), Duration::ZERO);
+        assert_eq!(rest(0.5, Work::Bulk, IDLE, 1000 << 10), 4 * IDLE, "sending counts too");
     }
 }

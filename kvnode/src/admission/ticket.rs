@@ -38,6 +38,7 @@ pub struct Ticket {
 struct Turn {
     work: Work,
     began: Instant,
+    response_bytes: usize,
     /// For a small request of a token with few: the requests of other tokens and its own at the start.
     beside: Option<(usize, usize)>,
 }
@@ -181,7 +182,8 @@ impl Ticket {
         let is_light = work != Work::Bulk && own <= FEW && !state.was_bulk.load(Ordering::Relaxed);
         if is_light || self.account.window().is_none() {
             let (others, is_protected) = (self.run(), is_light && !state.is_unpaced.load(Ordering::Relaxed));
-            self.turn = Some(Turn { work, began: now, beside: is_protected.then_some((others, own)) });
+            self.turn =
+                Some(Turn { work, began: now, response_bytes: 0, beside: is_protected.then_some((others, own)) });
             return Ok(());
         }
         clock::until(deadline, Box::pin(self.wait_for_turn(work))).await.ok_or(Refusal::Paced)
@@ -203,7 +205,7 @@ impl Ticket {
             clock::until(rests_until.unwrap_or(now + RECHECK), finished).await;
         }
         self.run();
-        self.turn = Some(Turn { work, began: clock::monotonic_now(), beside: None });
+        self.turn = Some(Turn { work, began: clock::monotonic_now(), response_bytes: 0, beside: None });
     }
 
     /// Counts this request as running, and returns how many of other tokens are.
@@ -224,6 +226,11 @@ impl Ticket {
         self.turn.iter_mut().for_each(|turn| turn.work = Work::Bulk);
     }
 
+    /// Notes the size of the response, whose sending a paced token pays for with a longer rest.
+    pub fn note_response(&mut self, bytes: usize) {
+        self.turn.iter_mut().for_each(|turn| turn.response_bytes = bytes);
+    }
+
     /// Gives back the place and the turn, and keeps the memory.
     pub fn finish(&mut self) {
         if let Some(turn) = self.turn.take() {
@@ -241,7 +248,7 @@ impl Ticket {
             && let Some(window) = self.account.window()
         {
             let now = clock::monotonic_now();
-            let rest = pace::rest(window, turn.work, now.saturating_duration_since(turn.began));
+            let rest = pace::rest(window, turn.work, now.saturating_duration_since(turn.began), turn.response_bytes);
             *state.rests_until.lock() = Some(now + rest);
         }
         let own = state.running.fetch_sub(1, Ordering::SeqCst);

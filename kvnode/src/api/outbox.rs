@@ -110,6 +110,7 @@ impl Outbox {
         if length == 0 {
             return answer;
         }
+        ticket.note_response(length);
         let payer = self.free.enter(length.max(LEAST_BYTES)).map_or_else(
             || {
                 ticket.finish();
