@@ -7,11 +7,9 @@
 use super::list::{List, public_subnet, vpc};
 use crate::network::Group;
 use crate::resource::{
-    Direction, InterfaceEndpoint, Key, Kind, Peer, PortRange, SecurityGroup, SecurityGroupRule, Spec,
+    Direction, ENDPOINTS_ROLE, InterfaceEndpoint, Key, Kind, Peer, PortRange, SecurityGroup, SecurityGroupRule, Spec,
 };
 
-/// Role of the endpoints' security group.
-pub(crate) const GROUP: &str = "endpoints";
 /// Parameters, commands and sessions, and the data volume's history. SSM agents since 3.3.40 need no `ec2messages`.
 const SERVICES: [&str; 3] = ["ssm", "ssmmessages", "ec2"];
 
@@ -25,7 +23,7 @@ pub(super) fn add(list: &mut List<'_>) {
         description: format!("{}: the VPC endpoints", network.cluster()),
         default: false,
     };
-    let group = list.add(GROUP, network.name("sg-endpoints"), Spec::SecurityGroup(spec), Vec::new());
+    let group = list.add(ENDPOINTS_ROLE, network.name("sg-endpoints"), Spec::SecurityGroup(spec), Vec::new());
     let rule = SecurityGroupRule {
         group: group.clone().into(),
         direction: Direction::In,

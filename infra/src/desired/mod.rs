@@ -4,7 +4,7 @@
 //! resources has its own file. Comparing and ordering are left to the planner.
 
 mod balancer;
-pub(crate) mod endpoints;
+mod endpoints;
 mod filters;
 mod instances;
 mod list;

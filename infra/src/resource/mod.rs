@@ -34,7 +34,10 @@ pub use network::*;
 pub use optional::{group_names, optional};
 pub use services::*;
 pub use started_with::StartedWith;
-pub use tags::{ADDRESS_TAG, ALIAS_TAG, Alias, CLUSTER_TAG, FORMAT_PENDING, FORMAT_TAG, MANAGED_BY, ROLE_TAG, Tags};
+pub use tags::{
+    ADDRESS_TAG, ALIAS_TAG, Alias, CLUSTER_TAG, ENDPOINTS_ROLE, FORMAT_PENDING, FORMAT_TAG, MANAGED_BY, ROLE_TAG,
+    SHARED_TAG, Tags,
+};
 
 /// Which resource of a cluster: its kind and the role it plays, for example `subnet/private-us-east-1a`.
 ///

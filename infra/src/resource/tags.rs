@@ -12,6 +12,10 @@ use serde::{Deserialize, Serialize};
 pub const CLUSTER_TAG: &str = "kvstore:cluster";
 /// Names the role it plays in it; with the kind this is its [`Key`](super::Key).
 pub const ROLE_TAG: &str = "kvstore:role";
+/// The role of the security group of the interface endpoints.
+pub const ENDPOINTS_ROLE: &str = "endpoints";
+/// Added to the description of an existing VPC if another account owns it. It is never sent to AWS.
+pub const SHARED_TAG: &str = "kvstore:shared";
 /// On the key of a node: the private address of the instance that alone may read it.
 pub const ADDRESS_TAG: &str = "kvstore:address";
 /// On the load balancer: where its [`Alias`] is. Records take no tags, so this is how one is found again.

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::desired::endpoints::GROUP;
 use crate::observed::Found;
 use crate::plan::Comparison;
-use crate::resource::{Direction, Key, Resource, Spec};
+use crate::resource::{Direction, ENDPOINTS_ROLE, Key, Resource, Spec};
 
 /// Settings of a bucket that are resources of their own.
 const BUCKET_SETTINGS: [&str; 3] = [
@@ -139,8 +138,8 @@ fn place(role: &str, spec: &Spec) -> (String, Import) {
         Spec::InterfaceEndpoint(_) => keyed("module.endpoints.aws_vpc_endpoint.main", role),
         Spec::ElasticIp(_) => keyed("module.nat.aws_eip.main", role),
         Spec::NatGateway(_) => keyed("module.nat.aws_nat_gateway.main", role),
-        Spec::SecurityGroup(_) if role == GROUP => "module.endpoints.aws_security_group.main[0]".to_owned(),
-        Spec::SecurityGroupRule(_) if part(role, 0) == GROUP => {
+        Spec::SecurityGroup(_) if role == ENDPOINTS_ROLE => "module.endpoints.aws_security_group.main[0]".to_owned(),
+        Spec::SecurityGroupRule(_) if part(role, 0) == ENDPOINTS_ROLE => {
             "module.endpoints.aws_vpc_security_group_ingress_rule.https[0]".to_owned()
         }
         Spec::SecurityGroup(group) if group.default => groups("aws_default_security_group.main[0]"),

@@ -18,10 +18,8 @@ use super::layers::subnet_acls::SOMEBODY;
 use super::snapshot::ListEntry;
 use crate::network::{EPHEMERAL, Network};
 use crate::observed::Found;
-use crate::resource::{Direction, Spec};
+use crate::resource::{Direction, SHARED_TAG, Spec};
 
-/// On the VPC, if another account owns it.
-pub const SHARED_TAG: &str = "kvstore:shared";
 /// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
 const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
 

@@ -21,6 +21,14 @@ pub enum Command {
     Policy(Policy),
 }
 
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Role {
+    /// The role in `instance_profile`
+    Nodes,
+    /// The role in `flow_log_role`
+    FlowLogs,
+}
+
 /// Print the policy that an operator of the cluster needs, ready to be attached.
 #[derive(Debug, clap::Args)]
 pub struct Policy {
@@ -35,7 +43,7 @@ pub struct Policy {
     pub shared: bool,
     /// Print the policy that an existing role needs instead
     #[arg(long, value_enum, conflicts_with = "shared")]
-    role: Option<network::IamRole>,
+    role: Option<Role>,
     /// Print the role's trust policy instead of its permissions
     #[arg(long, requires = "role")]
     trust: bool,
@@ -49,7 +57,8 @@ pub fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     let Command::Policy(asked) = command;
     let target = network::resolve(session, asked.name.as_deref(), &Layout::of(asked.file.as_deref(), None))?;
     let policy = match asked.role {
-        Some(role) => target.role_policy(role, asked.trust)?,
+        Some(Role::Nodes) => target.role_policy(network::IamRole::Nodes, asked.trust)?,
+        Some(Role::FlowLogs) => target.role_policy(network::IamRole::FlowLogs, asked.trust)?,
         None => target.operator_policy(asked.shared),
     };
     match session.settings.output {

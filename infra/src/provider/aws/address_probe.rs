@@ -13,24 +13,28 @@ use super::identity::{ec2_tags, filter, incomplete};
 use super::pace::pause;
 use super::verbs::if_there;
 use super::{owner, security_group};
-use crate::network::Network;
 use crate::provider::{Class, Failure};
-use crate::resource::CLUSTER_TAG;
+use crate::resource::{CLUSTER_TAG, Tags};
 
 const CREATE: &str = "ec2:CreateNetworkInterface";
 /// Attempts, a second apart, while EC2 does not yet know a new group or still counts a deleted interface.
 const ATTEMPTS: u32 = 20;
 
-/// One free address in each of `subnets`, all different.
+/// One free address in each of `subnets`, all different. `name` is that of the temporary security group.
 ///
 /// # Errors
 /// A call failed. Calling again cleans up.
-pub async fn probe_addresses(clients: &Clients, network: &Network, subnets: &[&str]) -> Result<Vec<Ipv4Addr>, Failure> {
-    let (vpc, name) = (network.vpc_id().unwrap_or_default(), network.name("sg-address-probe"));
-    let mut tags = network.draft().tags.clone();
-    tags.insert(CLUSTER_TAG.to_owned(), network.cluster().to_owned());
+pub async fn probe_addresses(
+    clients: &Clients,
+    cluster: &str,
+    vpc: &str,
+    name: &str,
+    mut tags: Tags,
+    subnets: &[&str],
+) -> Result<Vec<Ipv4Addr>, Failure> {
+    tags.insert(CLUSTER_TAG.to_owned(), cluster.to_owned());
     let tagged = |kind| TagSpecification::builder().resource_type(kind).set_tags(Some(ec2_tags(&tags))).build();
-    let filters = [filter("vpc-id", vpc), filter("group-name", &name), super::identity::of_cluster(network.cluster())];
+    let filters = [filter("vpc-id", vpc), filter("group-name", name), super::identity::of_cluster(cluster)];
     let group = match security_group::describe(clients, &filters).await?.pop() {
         Some(left) => left.group_id,
         None => {
@@ -38,7 +42,7 @@ pub async fn probe_addresses(clients: &Clients, network: &Network, subnets: &[&s
                 .ec2
                 .create_security_group()
                 .vpc_id(vpc)
-                .group_name(&name)
+                .group_name(name)
                 .description("temporary; kvctl looks for free addresses");
             let call = call.tag_specifications(tagged(ResourceType::SecurityGroup)).send();
             clients.call("ec2:CreateSecurityGroup", Effect::Create, call).await?.group_id

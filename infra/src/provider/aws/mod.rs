@@ -81,7 +81,7 @@ pub use material::{
 };
 pub use objects::{Objects, StoredObject};
 pub use owner::vpc_layout;
-pub use preflight::{Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
+pub use preflight::{Named, Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
 pub use script::{MAX_OUTPUT, Script, ScriptError};
 pub use session::{Session, SessionOptions, is_not_connected};
 pub use shared::Shared;

@@ -21,9 +21,8 @@ use crate::observed::{Condition, Found, Observed};
 use crate::provider::Failure;
 use crate::resource::{
     ADDRESS_TAG, CLUSTER_TAG, GatewayEndpoint, Kind, NetworkAclAssociation, Reference, Resource, Route,
-    RouteTableAssociation, RouteTarget, Spec,
+    RouteTableAssociation, RouteTarget, SHARED_TAG, Spec,
 };
-use crate::verify::owner::SHARED_TAG;
 
 /// The id of the existing VPC that desired resources are in.
 pub(super) fn vpc_of(desired: &[Resource]) -> Option<&str> {

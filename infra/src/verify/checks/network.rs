@@ -4,11 +4,10 @@
 //! `routes`.
 
 use super::routes::{self, ROUTING};
-use crate::desired::endpoints::GROUP;
 use crate::network::Zone;
 use crate::observed::{Condition, Found};
 use crate::plan::Action;
-use crate::resource::{Key, Kind, Reference, Resource, Spec};
+use crate::resource::{ENDPOINTS_ROLE, Key, Kind, Reference, Resource, Spec};
 use crate::verify::check::{Check, Context, Topic};
 use crate::verify::defects::NetworkDefect;
 use crate::verify::finding::{Finding, Severity, Subject};
@@ -409,11 +408,13 @@ fn endpoint(check: &Check, context: &Context<'_>) -> Vec<Finding> {
 fn interface_endpoints(check: &Check, context: &Context<'_>) -> Vec<Finding> {
     let mut findings = super::drift::judge(check, context);
     let lookup = Lookup::of(context);
-    let Some(group) = lookup.role(Kind::SecurityGroup, GROUP) else { return findings };
+    let Some(group) = lookup.role(Kind::SecurityGroup, ENDPOINTS_ROLE) else { return findings };
     // The checks of security groups know only the three groups that rules can name.
     for step in context.drift.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule) {
         let (because, desired) = match &step.action {
-            Action::Create { resource } if resource.spec.parent().is_some_and(|parent| id_of(parent) == GROUP) => {
+            Action::Create { resource }
+                if resource.spec.parent().is_some_and(|parent| id_of(parent) == ENDPOINTS_ROLE) =>
+            {
                 (Vec::new(), vec![step.key.clone()])
             }
             Action::Delete { found } if found.spec.parent().is_some_and(|parent| id_of(parent) == group.id) => {

@@ -5,12 +5,13 @@
 use std::collections::BTreeSet;
 
 use infra::network::Network;
-use infra::observed::Observed;
+use infra::observed::{Found, Observed};
 use infra::plan::{Action, Opening, Outage, Plan, Step, written_by};
 use infra::pricing::{self, Estimate};
 use infra::provider::Cloud;
-use infra::provider::aws::{Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
+use infra::provider::aws::{Clients, Named, Preflight, Problem, Topic, needs_preflight, preflight, preflight_existing};
 use infra::resource::MANAGED_BY;
+use infra::verify::owner;
 use kvnode::runtime::clock;
 use serde::Serialize;
 use time::OffsetDateTime;
@@ -127,7 +128,7 @@ pub(super) async fn check(target: &Target, connected: &Connected, plan: &Plan, s
     }
     let clients = connected.cloud.clients();
     let mut checked = preflight(clients, plan, target.network.draft().account.as_deref()).await;
-    checked.add(preflight_existing(clients, &target.network).await);
+    checked.add(check_named(clients, &target.network).await);
     Some(checked)
 }
 
@@ -138,6 +139,23 @@ fn needs_checks(plan: &Plan) -> bool {
         _ => false,
     };
     needs_preflight(plan) || plan.steps.iter().any(changes_profile)
+}
+
+async fn check_named(clients: &Clients, network: &Network) -> Preflight {
+    let obstacles = |owners: &[Found]| {
+        owner::obstacles(network, owners).iter().map(|obstacle| (obstacle.is_blocked, obstacle.to_string())).collect()
+    };
+    let named = Named {
+        instance_profile: network.existing().instance_profile.as_deref(),
+        flow_log_role: network.existing().flow_log_role.as_deref(),
+        vpc: network.vpc_id(),
+        has_flow_log: network.has_flow_log(),
+        image: &network.draft().image,
+        instance_type: &network.draft().instance_type,
+        is_arm: network.has_arm_processors(),
+        obstacles: &obstacles,
+    };
+    preflight_existing(clients, &named).await
 }
 
 /// The part of the preflight that also applies to Terraform.
@@ -153,7 +171,7 @@ pub(super) async fn check_existing(
     if !needs_checks(plan) {
         return Ok(());
     }
-    let Preflight { problems, warnings, .. } = preflight_existing(connected.cloud.clients(), &target.network).await;
+    let Preflight { problems, warnings, .. } = check_named(connected.cloud.clients(), &target.network).await;
     for warning in warnings {
         session.ui.warn(warning);
     }

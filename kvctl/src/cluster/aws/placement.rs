@@ -105,7 +105,9 @@ pub(super) async fn place(session: &Session, target: Target, purpose: Purpose) -
                 &format!("To find free addresses, this creates and deletes network interfaces in {id}"),
                 target.name.as_str(),
             )?;
-            let free = Box::pin(probe_addresses(connected.cloud.clients(), asked, &subnets)).await;
+            let (name, tags) = (asked.name("sg-address-probe"), asked.draft().tags.clone());
+            let free =
+                Box::pin(probe_addresses(connected.cloud.clients(), asked.cluster(), id, &name, tags, &subnets)).await;
             vpc.nodes.extend(
                 names.into_iter().zip(
                     free.map_err(|failure| failure::of_call(&failure, asked, Stage::Changed("kvctl cluster up")))?,

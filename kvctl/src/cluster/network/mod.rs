@@ -20,7 +20,7 @@ use crate::session::Session;
 use crate::state::Folder;
 
 /// An IAM role that a cluster uses.
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum IamRole {
     /// The role in `instance_profile`
     Nodes,

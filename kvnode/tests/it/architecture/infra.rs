@@ -21,6 +21,9 @@ const INFRA: MayImport = &[
         "provider",
         &[
             "apply::Clock",
+            // Like the snapshot and the inventory, these only describe what was read.
+            "network::SubnetLayout",
+            "network::VpcLayout",
             "observed",
             "plan",
             "resource",

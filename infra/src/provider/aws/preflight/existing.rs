@@ -8,49 +8,72 @@ use aws_sdk_iam::types::Role;
 use super::super::clients::Clients;
 use super::super::verbs::if_there;
 use super::{Preflight, Topic, places};
-use crate::network::Network;
+use crate::observed::Found;
 use crate::provider::Failure;
-use crate::verify::owner;
+use crate::resource::SHARED_TAG;
+
+/// What `cluster.yaml` names and kvctl does not create.
+pub struct Named<'a> {
+    /// The nodes' instance profile.
+    pub instance_profile: Option<&'a str>,
+    /// The role of the flow log.
+    pub flow_log_role: Option<&'a str>,
+    /// The VPC.
+    pub vpc: Option<&'a str>,
+    /// Whether the cluster has a flow log.
+    pub has_flow_log: bool,
+    /// An image's id, or the name of a parameter that holds one.
+    pub image: &'a str,
+    /// The nodes' instance type.
+    pub instance_type: &'a str,
+    /// Whether that type has arm64 processors.
+    pub is_arm: bool,
+    /// Finds the obstacles to the cluster's traffic among the resources of the VPC's owner.
+    pub obstacles: &'a (dyn Fn(&[Found]) -> Vec<Obstacle> + Sync),
+}
+
+/// Whether an obstacle certainly blocks traffic, and its description.
+type Obstacle = (bool, String);
 
 /// Runs the checks. It never fails: a check that cannot be completed is a warning.
-pub async fn preflight_existing(clients: &Clients, network: &Network) -> Preflight {
+pub async fn preflight_existing(clients: &Clients, named: &Named<'_>) -> Preflight {
     let mut found = Preflight::default();
     let mut add = |what: &str, result: Result<Preflight, Failure>| {
         found.add(result.unwrap_or_else(|failure| Preflight::untold(&format!("whether {what} can be used"), &failure)));
     };
-    if let Some(name) = &network.existing().instance_profile {
+    if let Some(name) = named.instance_profile {
         add(name, profile(clients, name).await);
     }
-    if let Some(name) = &network.existing().flow_log_role {
+    if let Some(name) = named.flow_log_role {
         add(name, flow_log_role(clients, name).await);
     }
-    if let Some(id) = network.vpc_id() {
-        add(id, vpc(clients, network, id).await);
+    if let Some(id) = named.vpc {
+        add(id, vpc(clients, named, id).await);
     }
     // The name of a parameter was checked with the specification.
-    if network.draft().image.starts_with("ami-") {
-        add(&network.draft().image, architecture(clients, network).await);
+    if named.image.starts_with("ami-") {
+        add(named.image, architecture(clients, named).await);
     }
     found
 }
 
-async fn vpc(clients: &Clients, network: &Network, id: &str) -> Result<Preflight, Failure> {
+async fn vpc(clients: &Clients, named: &Named<'_>, id: &str) -> Result<Preflight, Failure> {
     let owners = super::super::owner::resources(clients, id).await?;
-    let (mut found, obstacles) = (Preflight::default(), owner::obstacles(network, &owners));
+    let (mut found, obstacles) = (Preflight::default(), (named.obstacles)(&owners));
     if obstacles.is_empty() {
         found.add(Preflight::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }
-    for obstacle in obstacles {
-        found.add(match obstacle.is_blocked {
+    for (is_blocked, obstacle) in obstacles {
+        found.add(match is_blocked {
             true => Preflight::problem(
                 Topic::Missing,
-                obstacle.to_string(),
+                obstacle,
                 "ask the VPC's owner to allow this traffic, or use other subnets",
             ),
             false => Preflight::warning(format!("not proven: {obstacle}")),
         });
     }
-    if network.has_flow_log() && owners.iter().any(|one| one.tags.contains_key(owner::SHARED_TAG)) {
+    if named.has_flow_log && owners.iter().any(|one| one.tags.contains_key(SHARED_TAG)) {
         found.add(Preflight::problem(
             Topic::Missing,
             format!("only the owner of {id} can create its flow log"),
@@ -90,18 +113,17 @@ fn evaluate(what: &str, role: Option<&Role>, service: &str, purpose: &str) -> Pr
     Preflight::problem(Topic::Missing, problem, fix)
 }
 
-async fn architecture(clients: &Clients, network: &Network) -> Result<Preflight, Failure> {
-    let draft = network.draft();
-    let needed = if network.has_arm_processors() { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
-    let image = places::look_up_image(clients, &draft.image).await?;
+async fn architecture(clients: &Clients, named: &Named<'_>) -> Result<Preflight, Failure> {
+    let needed = if named.is_arm { ArchitectureValues::Arm64 } else { ArchitectureValues::X8664 };
+    let image = places::look_up_image(clients, named.image).await?;
     Ok(match image.and_then(|image| image.architecture).filter(|has| *has != needed) {
         Some(has) => Preflight::problem(
             Topic::Missing,
             format!(
                 "image {} is for {}, but {} needs {}",
-                draft.image,
+                named.image,
                 has.as_str(),
-                draft.instance_type,
+                named.instance_type,
                 needed.as_str()
             ),
             "set another image in cluster.yaml, or remove `image` to use the default",

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::clients::Clients;
 use crate::plan::{Action, Plan};
 use crate::provider::{Class, Failure};
-pub use existing::preflight_existing;
+pub use existing::{Named, preflight_existing};
 use needs::Needs;
 
 /// Something that would fail.
