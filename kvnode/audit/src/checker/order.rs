@@ -3,13 +3,19 @@
 //! The history is swept once, keeping every state that explains it so far (Wing and Gong, Testing and verifying
 //! concurrent objects, JPDC 1993). A call takes effect only when some response forces it to, and orders that reach the
 //! same state are merged (Lowe, Testing for linearizability, 2017). The search is exact, and exponential in the number
-//! of concurrent calls.
+//! of concurrent calls. Writes of unknown outcome stay concurrent for ever, and often any of them explains a read. So the
+//! first sweeps keep only a few of those choices: an order that they find is a proof, and their failure proves nothing.
 //!
 //! [`super::check`] uses it for keys that write a value twice. The simulator and the register's model tests use it with
 //! their own rules for conditions, versions and expiry. A write that is retried with an idempotency key is one call,
 //! from the first request to the last response, so it can take effect only once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// How many choices of unknown writes each sweep keeps for otherwise equal states. The last sweep is exhaustive.
+const WIDTHS: [usize; 4] = [2, 16, 256, usize::MAX];
+/// Comparisons between states that take about as long as visiting one, and count as such against the limit.
+const COMPARISONS_PER_VISIT: usize = 256;
 
 /// When an operation ran. Equal times count as concurrent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +39,7 @@ pub enum Verdict {
     Undecided,
 }
 
-/// Searches for an order of `calls` on a register that starts at `initial`, visiting at most `limit` states.
+/// Searches for an order of `calls` on a register that starts at `initial`, visiting at most `limit` states a sweep.
 ///
 /// `apply(index, value)` returns the register's value after that call, or `None` if the call cannot have had its
 /// outcome while the register held `value`.
@@ -44,20 +50,14 @@ pub fn find<V: Copy + Ord>(calls: &[Call], initial: V, limit: usize, apply: impl
         events.extend(call.to.map(|to| (to, true, index)));
     }
     events.sort_unstable();
-    let mut search = Search { calls, apply, slots: Vec::new(), budget: limit };
-    let mut states = vec![State { value: initial, answered: Slots::default(), unknown: Slots::default() }];
-    for (_, is_response, index) in events {
-        if !is_response {
-            search.open(index);
-            continue;
-        }
-        match search.force(index, states) {
-            None => return Verdict::Undecided,
-            Some(next) if next.is_empty() => return Verdict::Violated(index),
-            Some(next) => states = next,
+    for width in WIDTHS {
+        let mut search = Search { calls, apply: &apply, slots: Vec::new(), budget: limit, width, is_exhaustive: true };
+        match search.sweep(&events, initial) {
+            Verdict::Violated(_) if !search.is_exhaustive => {}
+            verdict => return verdict,
         }
     }
-    Verdict::Linearizable
+    Verdict::Undecided
 }
 
 /// A set of slot numbers. The first 128 need no allocation.
@@ -75,6 +75,10 @@ impl Slots {
         } else if !self.1.remove(&slot) {
             self.1.insert(slot);
         }
+    }
+
+    fn len(&self) -> usize {
+        self.0.count_ones() as usize + self.1.len()
     }
 
     fn is_subset(&self, other: &Self) -> bool {
@@ -96,14 +100,26 @@ struct Frontier<V>(BTreeMap<(V, Slots), Vec<Slots>>);
 
 impl<V: Copy + Ord> Frontier<V> {
     /// Adds a state unless it is dominated, and returns whether it did.
-    fn insert(&mut self, state: &State<V>) -> bool {
+    fn insert(&mut self, state: &State<V>, budget: &mut usize) -> bool {
         let alike = self.0.entry((state.value, state.answered.clone())).or_default();
+        *budget = budget.saturating_sub(alike.len() / COMPARISONS_PER_VISIT);
         if alike.iter().any(|unknown| unknown.is_subset(&state.unknown)) {
             return false;
         }
         alike.retain(|unknown| !state.unknown.is_subset(unknown));
         alike.push(state.unknown.clone());
         true
+    }
+
+    /// Of otherwise equal states, keeps the `width` that used the fewest unknown writes. Returns whether it dropped any.
+    fn narrow(&mut self, width: usize) -> bool {
+        let mut has_dropped = false;
+        for alike in self.0.values_mut().filter(|alike| alike.len() > width) {
+            alike.sort_by_key(Slots::len);
+            alike.truncate(width);
+            has_dropped = true;
+        }
+        has_dropped
     }
 
     fn into_states(self) -> Vec<State<V>> {
@@ -120,9 +136,32 @@ struct Search<'a, F> {
     /// The index of the open call in each slot. A call of unknown outcome keeps its slot to the end.
     slots: Vec<Option<usize>>,
     budget: usize,
+    width: usize,
+    /// False once a state was dropped for the width.
+    is_exhaustive: bool,
 }
 
 impl<F> Search<'_, F> {
+    /// Takes the events in order. Each is a time, whether it is a response, and the index of its call.
+    fn sweep<V: Copy + Ord>(&mut self, events: &[(u64, bool, usize)], initial: V) -> Verdict
+    where
+        F: Fn(usize, V) -> Option<V>,
+    {
+        let mut states = vec![State { value: initial, answered: Slots::default(), unknown: Slots::default() }];
+        for &(_, is_response, index) in events {
+            if !is_response {
+                self.open(index);
+                continue;
+            }
+            match self.force(index, states) {
+                None => return Verdict::Undecided,
+                Some(next) if next.is_empty() => return Verdict::Violated(index),
+                Some(next) => states = next,
+            }
+        }
+        Verdict::Linearizable
+    }
+
     fn open(&mut self, index: usize) {
         match self.slots.iter_mut().find(|slot| slot.is_none()) {
             Some(free) => *free = Some(index),
@@ -144,18 +183,19 @@ impl<F> Search<'_, F> {
             let writes = self.apply_reads(&mut state);
             if state.answered.contains(forced) {
                 state.answered.toggle(forced);
-                reached.insert(&state);
+                reached.insert(&state, &mut self.budget);
                 continue;
             }
             for (slot, is_answered, value) in writes {
                 let mut next = State { value, ..state.clone() };
                 if is_answered { &mut next.answered } else { &mut next.unknown }.toggle(slot);
-                if seen.insert(&next) {
+                if seen.insert(&next, &mut self.budget) {
                     queue.push_back(next);
                 }
             }
         }
         self.slots[forced] = None;
+        self.is_exhaustive &= !reached.narrow(self.width);
         Some(reached.into_states())
     }
 
@@ -199,6 +239,40 @@ mod tests {
         };
         check(&[199, 3, 150], Verdict::Linearizable);
         check(&[199, 3, 199], Verdict::Violated(202));
+    }
+
+    /// Unknown deletes, and then rounds of a put and a read that finds nothing. Any unused delete explains each read.
+    fn deletes_explain_reads(deletes: usize, rounds: u64) -> Verdict {
+        let mut calls = vec![Call { from: 0, to: None, is_read: false }; deletes];
+        calls.extend((1..=2 * rounds).map(|at| Call { from: at, to: Some(at), is_read: at % 2 == 0 }));
+        find(&calls, false, 100_000, |index, is_present| match calls[index] {
+            Call { is_read: true, .. } => (!is_present).then_some(false),
+            Call { to, .. } => Some(to.is_some()),
+        })
+    }
+
+    #[test]
+    fn interchangeable_unknown_writes_do_not_stall_the_search() {
+        assert_eq!(deletes_explain_reads(60, 60), Verdict::Linearizable);
+        assert_eq!(deletes_explain_reads(8, 9), Verdict::Violated(25));
+        assert_eq!(deletes_explain_reads(60, 61), Verdict::Undecided);
+    }
+
+    #[test]
+    fn order_that_a_narrow_sweep_drops_is_still_found() {
+        // Any of 20 unknown writes explains the first read. After a put, later reads need all of them but one.
+        for spare in 0..20 {
+            let needed: Vec<usize> = (0..20).filter(|write| *write != spare).collect();
+            let mut calls = vec![Call { from: 0, to: None, is_read: false }; 20];
+            calls.extend((1..=21).map(|at| Call { from: at, to: Some(at), is_read: at != 2 }));
+            let apply = |index: usize, value: Option<usize>| match index {
+                0..20 => Some(Some(index)),
+                20 => value.map(Some),
+                21 => Some(None),
+                _ => (value == Some(needed[index - 22])).then_some(value),
+            };
+            assert_eq!(find(&calls, None, 100_000, apply), Verdict::Linearizable, "{spare}");
+        }
     }
 
     #[test]
