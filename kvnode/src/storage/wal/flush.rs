@@ -3,9 +3,12 @@
 //! A thread of its own does this. A writer that needs the frozen half runs the same steps, which holds it back while the
 //! flush lags. On a full disk the table stays in memory and its entries in the log; the engine is reopened, and the
 //! flush starts again when a write arrives a second or more later.
+//!
+//! Each step competes with requests for the disk, so the thread rests between steps while the active half fills slowly.
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -23,17 +26,24 @@ use crate::storage::{keyspace, tally};
 /// Bytes between two syncs of the engine. sled does not survive a power cut with several unsynced segments.
 const STEP_BYTES: usize = 2 << 20;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
+/// A table takes about 16 steps at most, so at this pace its flush ends when the active half is half full.
+const STEPS_PER_HALF: u64 = 32;
+/// An idle node finishes its flush too, which frees the table and shortens a replay.
+pub(super) const LONGEST_REST: Duration = Duration::from_secs(1);
+const RECHECK_EVERY: Duration = Duration::from_millis(10);
 
 pub(super) struct Progress {
     /// The last row of the frozen table that the engine has.
     after: Option<Bytes>,
     /// The last entry that is durable in the engine.
     mark: u64,
+    /// The steps of [`STEP_BYTES`] that this flush has taken.
+    full_steps: u64,
 }
 
 impl Progress {
     pub(super) fn new(mark: u64) -> Self {
-        Self { after: None, mark }
+        Self { after: None, mark, full_steps: 0 }
     }
 }
 
@@ -79,7 +89,7 @@ impl Wal {
             }
         };
         if outcome == Err(Error::Full) {
-            progress.after = None;
+            *progress = Progress::new(progress.mark);
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
         self.noting(outcome)
@@ -97,6 +107,7 @@ impl Wal {
                 None => batch.remove(row),
             }
         }
+        progress.full_steps += u64::from(batch.bytes() >= STEP_BYTES);
         let is_last = batch.is_empty();
         if is_last && let Some(Some(mark)) = table.get(&mark_row) {
             batch.put(mark_row, mark);
@@ -130,6 +141,17 @@ impl Wal {
         }
     }
 
+    /// Whether the flush is far enough ahead of the writers to delay its next step.
+    pub(super) fn may_rest(&self, rested: Duration) -> bool {
+        let steps = self.flush.lock().full_steps;
+        let is_ahead = |used: u64, limit: u64| used * STEPS_PER_HALF < limit * steps;
+        let (position, table) = (self.position.load(Ordering::Relaxed), self.tables.read().active.bytes() as u64);
+        rested < LONGEST_REST
+            && self.ended.get().is_none()
+            && is_ahead(position, self.limits.half_bytes)
+            && is_ahead(table, self.limits.table_bytes)
+    }
+
     fn has_work(&self, signal: &Signal) -> bool {
         self.ended.get().is_some() || (signal.stalled_at.is_none() && self.tables.read().frozen.is_some())
     }
@@ -139,11 +161,13 @@ impl Wal {
 pub(in crate::storage) struct Flusher {
     wal: Arc<Wal>,
     alarm: Alarm,
+    /// Since the last step.
+    rested: Duration,
 }
 
 impl Flusher {
     pub(in crate::storage) fn new(wal: Arc<Wal>, shared: Arc<Shared>) -> Self {
-        Self { wal, alarm: Alarm(shared) }
+        Self { wal, alarm: Alarm(shared), rested: Duration::ZERO }
     }
 }
 
@@ -155,6 +179,12 @@ impl Worker for Flusher {
     fn step(&mut self) -> bool {
         let wal = &self.wal;
         wal.changed.wait_while(&mut wal.signal.lock(), |signal| !wal.has_work(signal));
+        if wal.may_rest(self.rested) {
+            clock::pause_thread(RECHECK_EVERY);
+            self.rested += RECHECK_EVERY;
+            return true;
+        }
+        self.rested = Duration::ZERO;
         match wal.flush_step() {
             Ok(()) | Err(Error::Full) => true,
             Err(Error::Closed) => false,

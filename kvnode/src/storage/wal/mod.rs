@@ -76,6 +76,8 @@ pub(super) struct Wal {
     changed: Condvar,
     tables: RwLock<Tables>,
     file_bytes: AtomicU64,
+    /// The end of the last entry, for the flusher: `files` is locked during every sync.
+    position: AtomicU64,
     /// The first final error, or [`Error::Closed`].
     ended: OnceLock<Error>,
     /// The last row that the engine could not look up.
@@ -98,6 +100,7 @@ impl Wal {
             limits,
             guard,
             file_bytes: AtomicU64::new(files.bytes()),
+            position: AtomicU64::new(files.position),
             files: Mutex::new(files),
             flush: Mutex::new(Progress::new(mark)),
             signal: Mutex::default(),
@@ -211,6 +214,7 @@ impl Store for Arc<Wal> {
         }
         self.noting(files.append(&entry::encode(number, &changes), self.limits.half_bytes))?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
+        self.position.store(files.position, Ordering::Relaxed);
         self.tables.read().active.insert(changes);
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The log over the memory engine, with real log files: crashes, damage, a full disk, failed syncs and bounds.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::*;
 use crate::storage::Floor;
@@ -198,4 +199,24 @@ fn the_tables_are_paid_for_by_the_cache() {
         assert!(3 * limits.engine_cache(cache) + 2 * limits.table_bytes <= 3 * cache);
     }
     assert_eq!([64 << 20, 1 << 40].map(|disk| Limits::new(0, disk).half_bytes), [512 << 10, MAX_HALF_BYTES]);
+}
+
+#[test]
+fn a_flush_rests_only_while_it_is_ahead_of_the_writers() {
+    for (half_bytes, table_bytes) in [(16 << 20, 1 << 30), (1 << 30, 16 << 20)] {
+        let mut rig = Rig::new(Limits { half_bytes, table_bytes });
+        (0..6).for_each(|row| rig.commit(row, 1 << 20).expect("committed"));
+        rig.wal.turn_over(&mut rig.wal.files.lock()).expect("frozen");
+        rig.commit(6, 1).expect("committed");
+        assert!(!rig.wal.may_rest(Duration::ZERO), "the first step is due at once");
+        rig.wal.flush_step().expect("a step");
+        assert!(rig.wal.may_rest(Duration::ZERO) && !rig.wal.may_rest(flush::LONGEST_REST));
+        rig.commit(7, 512 << 10).expect("committed");
+        assert!(!rig.wal.may_rest(Duration::ZERO), "the writers have caught up");
+        rig.wal.flush_step().expect("a step");
+        assert!(rig.wal.may_rest(Duration::ZERO));
+        rig.check();
+        rig.wal.close();
+        assert!(!rig.wal.may_rest(Duration::ZERO), "a rest must not delay a shutdown");
+    }
 }
