@@ -168,6 +168,8 @@ pub(super) struct State {
     pub(super) turn_queue: tokio::sync::Mutex<()>,
     pub(super) finished: Notify,
     pub(super) rests_until: Mutex<Option<Instant>>,
+    /// When its next large body may be read while it is paced.
+    pub(super) next_upload: Mutex<Option<Instant>>,
     watchers: AtomicUsize,
     rate: Rate,
     requests: AtomicU64,

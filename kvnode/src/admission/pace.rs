@@ -29,11 +29,11 @@ const SMALLEST_FOR_SMALL: f64 = 0.25;
 /// A request is slow if it takes this multiple of the idle p99. The node sees only a part of a client's latency: not the
 /// wait before it reads the request.
 const SLOW: f64 = 1.5;
-/// A slow request shrinks the window to this or less, and a fast one widens it by [`GROWTH`]. They balance at 0.3 % slow ones.
+/// A slow request shrinks the window to this or less, and a fast one widens it by [`GROWTH`]. They balance at 0.1 % slow ones.
 const CUT: f64 = 0.75;
 /// The slower the request, the deeper the cut, down to this. A starved token gives few samples.
 const DEEPEST_CUT: f64 = 0.25;
-const GROWTH: f64 = 1.0 + 1.0 / 1024.0;
+const GROWTH: f64 = 1.0 + 1.0 / 4096.0;
 /// The logarithm of the factor that a usual cut takes away.
 const USUAL_LOSS: f64 = 0.5;
 /// The window also doubles in this time.
@@ -42,6 +42,8 @@ const RECOVERY: Duration = Duration::from_secs(3);
 const LONGEST_REST: Duration = Duration::from_secs(2);
 /// The time to encrypt and send a KiB of a response, which happens after the request's turn has ended.
 const SENDING_A_KIB: Duration = Duration::from_micros(3);
+/// An upload delays the next one by at most the time that it could still have waited, divided by this.
+const UPLOADS_PER_WAIT: u32 = 32;
 /// It opens if no small request ended for so long: longer than one takes at its default timeout.
 const QUIET: Duration = Duration::from_secs(3);
 /// Another token's work lingers for this long: its responses are being sent, and its writes flushed.
@@ -132,6 +134,12 @@ pub(super) fn rest(window: f64, work: Work, took: Duration, response_bytes: usiz
     took.mul_f64((1.0 / window - 1.0).max(0.0)).min(LONGEST_REST)
 }
 
+/// The time from the start of a paced token's upload to the start of its next one. `slack` is how much longer this one
+/// could have waited. The gaps shrink with it, so a long queue stays spread out instead of reaching its deadline at once.
+pub(super) fn upload_gap(window: f64, bytes: usize, slack: Duration) -> Duration {
+    rest(window, Work::Bulk, Duration::ZERO, bytes).min(slack / UPLOADS_PER_WAIT)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -207,6 +215,17 @@ mod tests {
         pace.observe(own, now + QUIET / 2);
         assert!(pace.window_of(BUSY, now + QUIET / 2).is_some());
         assert!(pace.window(now + QUIET).is_some() && pace.window_of(BUSY, now + QUIET).is_none());
+    }
+
+    #[test]
+    fn a_burst_of_uploads_is_spread_over_the_time_that_they_may_wait() {
+        let mut slack = Duration::from_secs(1);
+        for _ in 0..64 {
+            let gap = upload_gap(SMALLEST, 1 << 20, slack);
+            assert!(gap > SENDING_A_KIB * 1024 && gap < slack, "{gap:?} of {slack:?}");
+            slack -= gap;
+        }
+        assert_eq!(upload_gap(1.0, 1 << 20, slack), Duration::ZERO);
     }
 
     #[test]

@@ -63,6 +63,11 @@ async fn a_paced_token_runs_one_large_request_at_a_time_and_a_light_one_never_wa
     assert_eq!(start(&busy, Work::Bulk, now).await.err(), Some(Refusal::Paced));
     let own = [start(&light, Work::Bulk, now).await, start(&light, Work::Bulk, now).await];
     assert!(own.iter().all(Result::is_ok), "the protected token is not paced for its own sake");
+    let upload = |ticket: &Ticket, deadline| ticket.schedule_upload(1 << 20, now, deadline);
+    let starts = [(); 3].map(|()| upload(&first, now + LONG));
+    assert!(starts[0].is_none() && starts.is_sorted_by(|one, next| one < next), "{starts:?}");
+    assert_eq!(upload(&first, now), None, "no upload waits past its deadline");
+    assert!(own.iter().flatten().all(|ticket| upload(ticket, now + LONG).is_none()));
     drop((first, own));
     assert!(start(&busy, Work::Bulk, now).await.is_ok());
     assert_eq!(capacity.requests(), 0);

@@ -174,6 +174,17 @@ impl Ticket {
         }
     }
 
+    /// When a large body may be read, at the deadline at the latest; none if at once.
+    ///
+    /// A body is read before its request takes a turn, and also if it then gets none. Refusing it earlier would save
+    /// nothing, because its client sends it anyway.
+    pub(crate) fn schedule_upload(&self, bytes: usize, now: Instant, deadline: Instant) -> Option<Instant> {
+        let (window, mut next) = (self.account.window()?, self.account.state.next_upload.lock());
+        let at = next.map_or(now, |next| next.max(now));
+        *next = Some(at + pace::upload_gap(window, bytes, deadline.saturating_duration_since(at)));
+        Some(at.min(deadline)).filter(|at| *at > now)
+    }
+
     /// Takes a place, and waits until the deadline for a turn if the token is paced.
     pub async fn start(&mut self, work: Work, now: Instant, deadline: Instant) -> Result<(), Refusal> {
         self.take_place()?;

@@ -4,7 +4,7 @@
 //! once and read on aside, so that clients which look at the answer only after their last byte see it too.
 
 use std::borrow::Cow;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -59,6 +59,15 @@ pub(super) fn expected(body: Upload<'_>, max: usize) -> Result<usize, Refused> {
         return Err(too_large(max, &format!("{} bytes are announced", hint.lower())));
     }
     Ok(usize::try_from(hint.upper().unwrap_or(max as u64)).unwrap_or(max).min(max))
+}
+
+/// Waits until a body of this size may be read. Only the large bodies of a paced token have to.
+pub(super) async fn pace(ticket: &Ticket, bytes: usize, deadline: Instant) {
+    if bytes > SMALL_BYTES
+        && let Some(at) = ticket.schedule_upload(bytes, clock::monotonic_now(), deadline)
+    {
+        Box::pin(clock::sleep_until(at)).await;
+    }
 }
 
 /// Reads a body of at most `max` bytes.

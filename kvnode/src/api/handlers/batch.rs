@@ -60,6 +60,7 @@ pub(super) async fn batch<S: NodeService>(
     if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
         return Err(conditional::shed(named::may_be_named(body).await, refused));
     }
+    body::pace(&ticket, expected, deadline).await;
     let held = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&held)?, BODY_COPIES * held.len());
     drop(held);

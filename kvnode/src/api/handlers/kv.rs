@@ -154,7 +154,9 @@ pub(super) async fn put<S: NodeService>(
     let content_type = media::of_headers(&parts.headers)?;
     let shed = |refused| conditional::shed(parts.headers.contains_key(conditional::KV_OPERATION), refused);
     let max = api.shared.limits.max_value_bytes;
-    api.shared.reserve(ticket, body::expected(body, max)?, query.admitted_by(started)).await.map_err(shed)?;
+    let expected = body::expected(body, max)?;
+    api.shared.reserve(ticket, expected, query.admitted_by(started)).await.map_err(shed)?;
+    body::pace(ticket, expected, query.admitted_by(started)).await;
     let bytes = body::tie(body::read(body, max).await?, ticket, &api.shared.bodies);
     // The time of the operation begins with the last byte: a slow client must not use up that of the replicas.
     let (now, work) = (clock::monotonic_now(), if bytes.len() > SMALL_BYTES { Work::Bulk } else { Work::Write });

@@ -130,6 +130,7 @@ async fn write<S: NodeService>(
     ticket: &mut Ticket,
 ) -> Result<Answer, Refused> {
     let room = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
+    body::pace(ticket, body::expected(body, stored::MAX_STATE_BYTES).unwrap_or(0), soon()).await;
     let written = async {
         let state = upload::receive(body, &parts.headers, room).await?;
         apply(api, key, Change::Write { id, state }, ticket).await
