@@ -17,12 +17,13 @@ import os
 import resource
 import socket
 import ssl
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from multiprocessing.sharedctypes import SynchronizedArray
 from pathlib import Path
 
@@ -124,14 +125,17 @@ def cluster(kvnode: str, directory: Path, cgroup: Path | None) -> Iterator[tuple
 
 
 def send_flood(flood: Flood, directory: Path, token: str, counts: "SynchronizedArray[int]") -> None:
-    """Runs in a process of its own until it is killed. Counts served requests, refused ones and connections."""
+    """Runs in a process of its own until it is killed. Counts served and refused requests, connections, and clients
+    that are past their first request."""
     # Real clients run on other machines. This one must not take the CPU from the nodes and the quiet client.
-    os.nice(19)
+    # A nice value is not enough, because the kernel lets even the nicest process finish its time slice.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     context = ssl.create_default_context(cafile=directory / "authority/ca.pem")
     head = f"{flood.target} HTTP/1.1\r\nhost: node\r\nauthorization: Bearer {token}\r\n"
     request = f"{head}content-length: {len(flood.body)}\r\n\r\n".encode() + flood.body
 
     async def repeat(all_connected: asyncio.Event) -> None:
+        is_first = True
         while True:
             with contextlib.suppress(OSError, EOFError):
                 reader, writer = await asyncio.open_connection(HOST, PORT, ssl=context)
@@ -144,6 +148,8 @@ def send_flood(flood: Flood, directory: Path, token: str, counts: "SynchronizedA
                     answer = (await reader.readuntil(b"\r\n\r\n")).lower()
                     await reader.readexactly(int(answer.partition(b"content-length: ")[2].partition(b"\r")[0] or 0))
                     counts[0 if answer.startswith(b"http/1.1 2") else 1] += 1
+                    counts[3] += is_first
+                    is_first = False
             await asyncio.sleep(0.01)
 
     async def repeat_all() -> None:
@@ -161,56 +167,82 @@ def send_flood(flood: Flood, directory: Path, token: str, counts: "SynchronizedA
         held[-1].sendall(request)
         counts[0] += 1
         counts[2] += 1
+        counts[3] += 1
     time.sleep(3600)
 
 
-def latencies(client: Client, seconds: float) -> tuple[float, float, int]:
-    """The p99 of gets and of puts in seconds, and the failures."""
-    took: dict[str, list[float]] = {"GET": [], "PUT": []}
-    failed, end = 0, time.monotonic() + seconds
-    while time.monotonic() < end:
-        for method, body in [("GET", None), ("PUT", bytes(1024))]:
-            began = time.monotonic()
-            failed += not 200 <= client.ask(method, "/v1/kv/quiet", body)[0] < 300
-            took[method].append(time.monotonic() - began)
-    get, put = (sorted(times)[len(times) * 99 // 100] for times in took.values())
-    return get, put, failed
+@dataclass
+class Samples:
+    """The quiet token's latencies in seconds, and what became of both tokens' requests."""
+
+    took: dict[str, list[float]] = field(default_factory=lambda: {"GET": [], "PUT": []})
+    failed: int = 0
+    served: int = 0
+    refused: int = 0
+
+    def measure(self, client: Client, seconds: float) -> "Samples":
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            for method, body in [("GET", None), ("PUT", bytes(1024))]:
+                began = time.monotonic()
+                self.failed += not 200 <= client.ask(method, "/v1/kv/quiet", body)[0] < 300
+                self.took[method].append(time.monotonic() - began)
+        return self
+
+    def warm_up(self, client: Client, seconds: float) -> None:
+        """Counts failures, but no latencies."""
+        self.failed += Samples().measure(client, seconds).failed
+
+    def p99(self, method: str) -> float:
+        return sorted(self.took[method])[len(self.took[method]) * 99 // 100]
 
 
 def peak_mib(pid: int) -> int:
     return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10
 
 
+def measure_flood(flood: Flood, directory: Path, token: str, quiet: Client, seconds: float, samples: Samples) -> None:
+    counts = multiprocessing.Array("q", 4)
+    process = multiprocessing.Process(target=send_flood, args=(flood, directory, token, counts))
+    process.start()
+    try:
+        # Handshakes and the first wave of requests, which starts the pacing, count for failures only.
+        deadline = time.monotonic() + 120
+        while counts[3] < flood.connections:
+            if not process.is_alive() or time.monotonic() > deadline:
+                sys.exit(f"{flood.target}: only {counts[2]} connections and {counts[3]} first responses")
+            samples.warm_up(quiet, 0.2)
+        samples.warm_up(quiet, seconds / 2)
+        samples.measure(quiet, seconds)
+        samples.served += counts[0]
+        samples.refused += counts[1]
+    finally:
+        process.kill()
+        process.join()
+    samples.warm_up(quiet, 1)
+
+
 def run_floods(directory: Path, pid: int, tokens: dict[str, str], seconds: float, names: list[str]) -> bool:
-    quiet, is_good = Client(directory, tokens["quiet"]), True
+    """A name may be repeated. Its p99 is then that of all its turns together."""
+    quiet = Client(directory, tokens["quiet"])
     for first in range(0, 1000, 100):
         quiet.must("POST", "/v1/batch?timeout=30s", puts("small/", range(first, first + 100), 1024))
     for number in range(16):
         quiet.must("PUT", f"/v1/kv/large/{number:07}?timeout=30s", os.urandom(1_000_000))
-    idle_get, idle_put, _ = latencies(quiet, seconds)
-    print(f"idle: p99 of gets {idle_get * 1e3:.2f} ms, of puts {idle_put * 1e3:.2f} ms, {peak_mib(pid)} MiB")
-    print(f"{'flood':16} get p99  put p99  failed  served  refused  peak MiB")
+    idle, floods = [], {name: Samples() for name in names}
     for name in names:
-        counts = multiprocessing.Array("q", 3)
-        process = multiprocessing.Process(target=send_flood, args=(FLOODS[name], directory, tokens["greedy"], counts))
-        process.start()
-        try:
-            # Handshakes and the first steps of the pacing count for failures, and not for latency.
-            early, deadline = 0, time.monotonic() + 120
-            while counts[2] < FLOODS[name].connections:
-                if not process.is_alive() or time.monotonic() > deadline:
-                    sys.exit(f"{name}: only {counts[2]} connections were made")
-                early += latencies(quiet, 0.2)[2]
-            early += latencies(quiet, seconds / 2)[2]
-            get, put, failed = latencies(quiet, seconds)
-            served, refused = counts[0], counts[1]
-        finally:
-            process.kill()
-            process.join()
-        get, put, failed = get / idle_get, put / idle_put, failed + early
-        print(f"{name:16} {get:5.1f} x {put:6.1f} x {failed:7} {served:7} {refused:8} {peak_mib(pid):9}", flush=True)
-        is_good &= failed == 0 and max(get, put) <= 3 and served > 0
-        latencies(quiet, 1)
+        idle.append(Samples().measure(quiet, seconds / 2))
+        measure_flood(FLOODS[name], directory, tokens["greedy"], quiet, seconds, floods[name])
+    # The machine's speed drifts. The median also keeps the aftermath of one flood from raising the idle level.
+    idle_get, idle_put = (statistics.median(turn.p99(method) for turn in idle) for method in ("GET", "PUT"))
+    print(f"idle: p99 of gets {idle_get * 1e3:.2f} ms, of puts {idle_put * 1e3:.2f} ms")
+    print(f"{'flood':16} get p99  put p99  failed  served  refused")
+    is_good = not any(turn.failed for turn in idle)
+    for name, samples in floods.items():
+        get, put = samples.p99("GET") / idle_get, samples.p99("PUT") / idle_put
+        print(f"{name:16} {get:5.1f} x {put:6.1f} x {samples.failed:7} {samples.served:7} {samples.refused:8}")
+        is_good &= samples.failed == 0 and max(get, put) <= 3 and samples.served > 0
+    print(f"failed while idle: {sum(turn.failed for turn in idle)}; peak memory: {peak_mib(pid)} MiB")
     return is_good
 
 
@@ -244,6 +276,7 @@ def main() -> None:
     parser.add_argument("part", choices=["flood", "queue"])
     parser.add_argument("--kvnode", type=Path, default=Path("target/release/kvnode"))
     parser.add_argument("--seconds", type=float, default=4, help="of each measurement of flood")
+    parser.add_argument("--rounds", type=int, default=2, help="how often each flood is measured")
     parser.add_argument("--only", action="append", choices=FLOODS, help="one kind of flood; may be repeated")
     parser.add_argument("--deleted", type=int, nargs="+", default=[10_000, 100_000], help="the sizes of queue")
     parser.add_argument("--cgroup", type=Path, help="an existing control group for the node under load")
@@ -253,7 +286,8 @@ def main() -> None:
         directory = Path(name)
         with cluster(str(options.kvnode.resolve()), directory, options.cgroup) as (pid, tokens):
             if options.part == "flood":
-                is_good = run_floods(directory, pid, tokens, options.seconds, options.only or list(FLOODS))
+                names = (options.only or list(FLOODS)) * options.rounds
+                is_good = run_floods(directory, pid, tokens, options.seconds, names)
             else:
                 is_good = run_queue(directory, tokens["quiet"], options.deleted)
     sys.exit(0 if is_good else 1)
