@@ -74,7 +74,9 @@ run() {
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
     kvsim)
         cargo test --locked --profile simulation -p kvsim-cluster --lib -- --ignored
-        cargo run --locked --profile simulation -p kvsim-cluster -- run --seeds 10000
+        cargo build --locked --profile simulation -p kvsim-cluster
+        # A run uses one thread. xargs fails if any range does.
+        seq 0 500 9500 | xargs -n 1 -P "$(nproc)" target/simulation/kvsim-cluster run --seeds 500 --from
         ;;
     ring) KVSTORE_RING_KEYS=${KVSTORE_RING_KEYS:-1000000} listed ring it optimised --test-threads=1 ;;
     faults)
