@@ -65,6 +65,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: Step) {
         Step::AwaitStableRing => await_stable_ring(sim).await,
         Step::Repair => drop(operator::post(sim, "repair", None).await),
         Step::Compact => drop(operator::post(sim, "compact", None).await),
+        Step::Reclaim(index) => drop(operator::post_to(sim, index, "reclaim", None).await),
         Step::PutCold(index) => clients::put_batch(sim, index, &COLD_KEYS, Some(Duration::from_secs(1800))).await,
         Step::SwapCold(index) => clients::swap(sim, index, &COLD_KEYS).await,
         Step::DeleteMany(index) => clients::delete_many(sim, index).await,

@@ -46,7 +46,7 @@ pub(crate) async fn post(sim: &Sim, route: &str, body: Option<&Value>) -> Option
     post_to(sim, latest_ring(sim).await?.0, route, body).await
 }
 
-async fn post_to(sim: &Sim, node: usize, route: &str, body: Option<&Value>) -> Option<Response> {
+pub(crate) async fn post_to(sim: &Sim, node: usize, route: &str, body: Option<&Value>) -> Option<Response> {
     let request = Request::new(format!("POST /v1/admin/{route}"));
     let response = body.into_iter().fold(request, Request::json).send(sim, node).await;
     let shown = response.as_ref().map(|response| (response.status, &response.body));

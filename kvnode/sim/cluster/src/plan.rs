@@ -63,6 +63,8 @@ pub(crate) enum Step {
     AwaitStableRing,
     Repair,
     Compact,
+    /// Has a node rewrite its store, which takes a few milliseconds on a healthy disk.
+    Reclaim(usize),
     /// Writes all cold keys through a node. Other clients only read those, so their state lasts.
     PutCold(usize),
     /// Writes each cold key on the condition that it has not changed.
@@ -172,7 +174,10 @@ impl Plan {
         if theme.random_ratio(1, 10) {
             lock_theme(&mut theme, &mut workload, &mut kinds);
         }
-        let steps = Drawing::new(random, hosts, kinds).steps();
+        let mut steps = Drawing::new(random, hosts, kinds).steps();
+        if theme.random_ratio(1, 4) {
+            steps = with_reclaims(&mut theme, hosts, steps);
+        }
         Self {
             seed,
             members,
@@ -198,6 +203,21 @@ fn lock_theme(random: &mut StdRng, workload: &mut Workload, kinds: &mut Vec<Kind
     workload.most_pause_millis = 400;
     kinds.truncate(1);
     kinds.extend([Kind::CrashInWrite; 3]);
+}
+
+/// Starts rewrites of stores, most of them just before a fault of their node.
+fn with_reclaims(random: &mut StdRng, hosts: usize, steps: Vec<Step>) -> Vec<Step> {
+    use Step::*;
+    let mut all = Vec::new();
+    for step in steps {
+        let node = match step {
+            Kill(node) | PowerCut(node) | Stop(node) | Disk(node, _) | Corrupt(node) | BreakBlock(node) => Some(node),
+            _ => (step == KillAll || random.random_ratio(1, 10)).then(|| random.random_range(0..hosts)),
+        };
+        all.extend(node.into_iter().flat_map(|node| [Reclaim(node), WaitMillis(random.random_range(0..8))]));
+        all.push(step);
+    }
+    all
 }
 
 pub(crate) fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {

@@ -208,6 +208,7 @@ async fn scenario(sim: Rc<Sim>) {
     }
     // The nodes are killed next, which is no part of the run.
     disk::observe(|_, _| {});
+    sim.count("rewritten stores", (0..sim.plan.hosts).map(|node| disk::switches(sim.nodes.get(node).host)).sum());
     sim.count("simulated seconds", time::age().as_secs());
     sim.trace(format_args!("fingerprint {:016x}", kvsim_world::fingerprint()));
 }

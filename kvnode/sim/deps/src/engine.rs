@@ -1,8 +1,10 @@
 //! `sled`: its interface over the rows of the simulated disk.
 //!
 //! The real file `db` in the engine's directory holds only the number of the simulated store. So moving the directory
-//! into quarantine, or deleting it, has the same effect as with the real engine.
+//! into quarantine, or deleting it, has the same effect as with the real engine. The file is padded as the store is used,
+//! so that a fresh copy is smaller.
 
+use std::io::Write as _;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
@@ -82,10 +84,14 @@ impl Config {
 
     /// Opens the store in that directory, or creates one.
     pub fn open(&self) -> Result<Db, Error> {
-        let (host, file) = (Host::current(), self.0.join("db"));
-        let store = disk::open(host, fs::read_to_string(&file).ok().and_then(|text| text.parse().ok()));
-        fs::write(file, store.to_string()).map_err(Error::Io)?;
-        Ok(Db(host))
+        let file = self.0.join("db");
+        let number = fs::read_to_string(&file).ok().and_then(|text| text.trim_end().parse().ok());
+        let is_copy = self.0.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"copy-"));
+        let engine = disk::Engine::open(Host::current(), number, is_copy);
+        if number.is_none() {
+            fs::write(&file, engine.number.to_string()).map_err(Error::Io)?;
+        }
+        Ok(Db { engine, file, marker: is_copy.then(|| self.0.with_extension("complete")) })
     }
 }
 
@@ -106,15 +112,33 @@ impl Batch {
 }
 
 /// An open store.
-pub struct Db(Host);
+pub struct Db {
+    engine: disk::Engine,
+    file: PathBuf,
+    /// For a copy, the file with which the daemon makes it the store.
+    marker: Option<PathBuf>,
+}
+
+impl Drop for Db {
+    fn drop(&mut self) {
+        self.notice_marker();
+    }
+}
 
 impl Db {
+    /// Directs later faults at this copy once it is the store.
+    fn notice_marker(&self) {
+        if self.marker.as_ref().is_some_and(|marker| marker.exists()) {
+            self.engine.promote();
+        }
+    }
+
     /// Reads a row.
     pub fn get(&self, row: &[u8]) -> Result<Option<IVec>, Error> {
-        if disk::is_unreadable(self.0, row) {
+        if self.engine.is_unreadable(row) {
             return Err(Error::Corruption {});
         }
-        Ok(disk::rows(self.0, |rows| rows.get(row).cloned()).flatten().map(IVec))
+        Ok(self.engine.read(|rows| rows.get(row).cloned()).map(IVec))
     }
 
     /// Sets a row.
@@ -129,12 +153,17 @@ impl Db {
 
     /// Applies a batch.
     pub fn apply_batch(&self, batch: Batch) -> Result<(), Error> {
-        disk::write(self.0, batch.0).map_err(Error::Io)
+        self.engine.write(batch.0).map_err(Error::Io)
     }
 
     /// Syncs.
     pub fn flush(&self) -> Result<(), Error> {
-        disk::sync(self.0).map_err(Error::Io)
+        self.notice_marker();
+        if self.engine.sync().map_err(Error::Io)?.is_power_of_two() {
+            let file = fs::OpenOptions::new().append(true).open(&self.file);
+            file.and_then(|mut file| file.write_all(&[b' '; 4096])).map_err(Error::Io)?;
+        }
+        Ok(())
     }
 
     /// The rows in a range. Like sled's iterator it is no snapshot.
@@ -142,16 +171,16 @@ impl Db {
         &self,
         (start, end): (Bound<IVec>, Bound<IVec>),
     ) -> impl Iterator<Item = Result<(IVec, IVec), Error>> + use<> {
-        let (host, mut start, end) = (self.0, start.map(|row| row.0), end.map(|row| row.0));
+        let (engine, mut start, end) = (self.engine, start.map(|row| row.0), end.map(|row| row.0));
         std::iter::from_fn(move || {
-            let first = |rows: &mut disk::Rows| {
+            let first = |rows: &disk::Rows| {
                 let (row, value) = rows.range((start.clone(), Bound::Unbounded)).next()?;
                 Some((row.clone(), value.clone()))
             };
-            let (row, value) = disk::rows(host, first)??;
+            let (row, value) = engine.read(first)?;
             std::ops::RangeBounds::<Bytes>::contains(&(Bound::Unbounded, end.as_ref()), &row).then_some(())?;
             start = Bound::Excluded(row.clone());
-            if disk::is_unreadable(host, &row) {
+            if engine.is_unreadable(&row) {
                 return Some(Err(Error::Corruption {}));
             }
             Some(Ok((IVec(row), IVec(value))))

@@ -26,7 +26,8 @@ pub mod sys {
         pub fn statvfs(_path: &std::path::Path) -> nix::Result<Statvfs> {
             Ok(Statvfs(match disk::fault(Host::current()) {
                 Fault::Full => 0,
-                Fault::NearlyFull => 1 << 15,
+                // 32 MiB: below the floor, and too little for a second store.
+                Fault::NearlyFull => 1 << 13,
                 _ => BLOCKS / 2,
             }))
         }

@@ -51,13 +51,93 @@ pub enum Fault {
 #[derive(Default)]
 struct Disk {
     fault: Fault,
-    /// Every store ever created here, quarantined ones included.
-    stores: Vec<Rows>,
+    /// Every set of engine files ever created here, quarantined ones and copies included.
+    engines: Vec<Files>,
+    /// The one that holds the open store.
     open: usize,
-    /// For each unsynced atomic write of the open store, the changes that undo it.
+    /// How often a copy has replaced it.
+    switches: u64,
+}
+
+#[derive(Default)]
+struct Files {
+    /// The number of the store, which a copy keeps.
+    store: usize,
+    rows: Rows,
+    /// For each unsynced atomic write, the changes that undo it.
     unsynced: Vec<Changes>,
-    /// A store, and the rows of it that the engine cannot read.
-    bad_block: Option<(usize, RangeInclusive<Bytes>)>,
+    syncs: u64,
+    /// The rows that the engine cannot read.
+    bad_block: Option<RangeInclusive<Bytes>>,
+}
+
+/// One set of engine files. A node has two while it reclaims disk space.
+#[derive(Clone, Copy)]
+pub struct Engine {
+    host: Host,
+    /// Identifies the files on their host.
+    pub number: usize,
+}
+
+impl Engine {
+    /// Opens the files with this number, or creates them. Unless they are a copy, they hold the open store from now on.
+    #[must_use]
+    pub fn open(host: Host, number: Option<usize>, is_copy: bool) -> Self {
+        with(host, |disk| {
+            let number = number.unwrap_or(disk.engines.len());
+            if number == disk.engines.len() {
+                let store = if is_copy { disk.engines[disk.open].store } else { number };
+                disk.engines.push(Files { store, ..Files::default() });
+            }
+            if !is_copy {
+                disk.open = number;
+            }
+            Self { host, number }
+        })
+    }
+
+    /// Notes that this copy has replaced all older files.
+    pub fn promote(self) {
+        with(self.host, |disk| {
+            disk.switches += u64::from(self.number > disk.open);
+            disk.open = disk.open.max(self.number);
+        });
+    }
+
+    fn with<T>(self, access: impl FnOnce(&mut Files) -> T) -> T {
+        with(self.host, |disk| access(&mut disk.engines[self.number]))
+    }
+
+    /// Reads its rows, synced or not.
+    pub fn read<T>(self, access: impl FnOnce(&Rows) -> T) -> T {
+        self.with(|files| access(&files.rows))
+    }
+
+    /// Whether a row is in its unreadable block.
+    #[must_use]
+    pub fn is_unreadable(self, row: &[u8]) -> bool {
+        self.with(|files| files.bad_block.as_ref().is_some_and(|it| (&it.start()[..]..=&it.end()[..]).contains(&row)))
+    }
+
+    /// Applies changes atomically. They are visible at once, and durable after the next [`Engine::sync`].
+    pub fn write(self, changes: Changes) -> io::Result<()> {
+        check_write(self.host)?;
+        self.with(|files| files.unsynced.push(apply(&mut files.rows, changes)));
+        Ok(())
+    }
+
+    /// Makes all writes so far durable. Returns the number of syncs since the files were created.
+    pub fn sync(self) -> io::Result<u64> {
+        check_sync(self.host)?;
+        let is_ignored = fault(self.host) == Fault::IgnoredSyncs;
+        Ok(self.with(|files| {
+            if !is_ignored {
+                files.unsynced.clear();
+            }
+            files.syncs += 1;
+            files.syncs
+        }))
+    }
 }
 
 thread_local! {
@@ -81,16 +161,13 @@ pub fn observe(observer: impl Fn(StoreId, &Changes) + 'static) {
 
 /// Makes a range of rows of the open store unreadable, as a bad byte does to a block of a real engine.
 pub fn break_block(host: Host, rows: RangeInclusive<Bytes>) {
-    with(host, |disk| disk.bad_block = Some((disk.open, rows)));
+    with(host, |disk| disk.engines[disk.open].bad_block = Some(rows));
 }
 
-/// Whether a row of the open store is in its unreadable block.
+/// How often a host's store has been replaced by a copy.
 #[must_use]
-pub fn is_unreadable(host: Host, row: &[u8]) -> bool {
-    with(host, |disk| {
-        let block = disk.bad_block.as_ref().filter(|(store, _)| *store == disk.open);
-        block.is_some_and(|(_, rows)| (&rows.start()[..]..=&rows.end()[..]).contains(&row))
-    })
+pub fn switches(host: Host) -> u64 {
+    with(host, |disk| disk.switches)
 }
 
 /// Replaces the fault of a host's disk.
@@ -109,23 +186,9 @@ pub(crate) fn latency(host: Host) -> Duration {
     Duration::from_micros(crate::random(|random| random.random_range(50..most)))
 }
 
-/// Opens the store with this number, or creates one. Returns its number.
-#[must_use]
-pub fn open(host: Host, store: Option<usize>) -> usize {
-    with(host, |disk| {
-        let store = store.unwrap_or_else(|| {
-            disk.stores.push(Rows::new());
-            disk.unsynced.clear();
-            disk.stores.len() - 1
-        });
-        disk.open = store;
-        store
-    })
-}
-
 /// Accesses the rows of the store that was opened last, synced or not. `None` if the host never had one.
 pub fn rows<T>(host: Host, access: impl FnOnce(&mut Rows) -> T) -> Option<T> {
-    with(host, |disk| disk.stores.get_mut(disk.open).map(access))
+    with(host, |disk| disk.engines.get_mut(disk.open).map(|files| access(&mut files.rows)))
 }
 
 /// Fails if the host cannot write now.
@@ -146,34 +209,20 @@ pub fn check_sync(host: Host) -> io::Result<()> {
     }
 }
 
-/// Applies changes atomically. They are visible at once, and durable after the next [`sync`].
-pub fn write(host: Host, changes: Changes) -> io::Result<()> {
-    check_write(host)?;
-    with(host, |disk| disk.unsynced.push(apply(&mut disk.stores[disk.open], changes)));
-    Ok(())
-}
-
-/// Makes all writes so far durable.
-pub fn sync(host: Host) -> io::Result<()> {
-    check_sync(host)?;
-    if fault(host) != Fault::IgnoredSyncs {
-        with(host, |disk| disk.unsynced.clear());
-    }
-    Ok(())
-}
-
 /// Reports to the observer that a batch has become durable in the log of the open store.
 pub fn report_durable(host: Host, changes: &Changes) {
     if let Some(observer) = OBSERVER.with_borrow(Clone::clone) {
-        observer(StoreId { host, number: with(host, |disk| disk.open) }, changes);
+        observer(StoreId { host, number: with(host, |disk| disk.engines[disk.open].store) }, changes);
     }
 }
 
 pub(crate) fn lose_unsynced(host: Host) {
     with(host, |disk| {
-        let kept = crate::random(|random| random.random_range(0..=disk.unsynced.len()));
-        for undo in std::mem::take(&mut disk.unsynced).into_iter().skip(kept).rev() {
-            apply(&mut disk.stores[disk.open], undo);
+        for Files { rows, unsynced, .. } in &mut disk.engines {
+            let kept = crate::random(|random| random.random_range(0..=unsynced.len()));
+            for undo in std::mem::take(unsynced).into_iter().skip(kept).rev() {
+                apply(rows, undo);
+            }
         }
     });
 }

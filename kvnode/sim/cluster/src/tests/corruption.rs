@@ -55,9 +55,10 @@ fn tombstone_gc_finishes_when_a_partition_that_moved_away_is_corrupt() {
 fn tombstone_gc_finishes_on_a_store_that_is_kept_with_a_corrupt_vote() {
     let steps =
         [DeleteCold(A1), Disk(A1, Fault::NearlyFull), WaitMillis(2000), Corrupt(A1), Compact, WaitMillis(25_000)];
-    let trace = (1..20).map(|seed| trace_of(seed, &steps)).find(|trace| has_in_order(trace, &["corrupted row p"]));
-    let expected = ["[a1] WARN tombstone GC skips", "[a1] INFO tombstone GC finished", FAULTS_END];
-    assert!(has_in_order(&trace.expect("a seed corrupts a vote"), &expected));
+    let expected = ["corrupted row p", "[a1] WARN tombstone GC skips", "[a1] INFO tombstone GC finished", FAULTS_END];
+    let traces = (1..20).map(|seed| trace_of(seed, &steps)).filter(|trace| has_in_order(trace, &expected[..1]));
+    let mut finished = traces.inspect(|trace| assert!(has_in_order(trace, &expected[2..]), "{}", trace.join("\n")));
+    assert!(finished.any(|trace| has_in_order(&trace, &expected)), "no seed corrupts a vote that GC reads");
 }
 
 #[test]

@@ -97,6 +97,17 @@ fn a_sample_of_seeds_passes() {
     }
 }
 
+#[test]
+fn a_crash_at_any_step_of_a_rewrite_loses_nothing() {
+    let round = |millis| {
+        let crash = [WaitMillis(3000), Reclaim(A1), Reclaim(B1), WaitMillis(millis), KillAll];
+        crash.into_iter().chain([A1, B1, C1].map(Start))
+    };
+    let steps: Vec<_> = [0, 1, 2, 3, 4, 6, 2000].into_iter().flat_map(round).collect();
+    let counts = assert_passes(scripted(Workload { clients: 3, hot_keys: 8, ..IDLE }, &steps));
+    assert!((2..14).contains(&counts["rewritten stores"]), "some rewrites finish, and some do not: {counts:?}");
+}
+
 /// Nobody asks for any job. After the first day each node repairs and scrubs, and after the second GC has run too.
 fn check_daily_jobs(day: &[Step]) {
     let start = [PutCold(A1), DeleteMany(A1), WaitMillis(2000)];
