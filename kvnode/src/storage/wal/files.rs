@@ -58,7 +58,7 @@ pub(super) fn replay(directory: &Path, mark: u64) -> Result<(Files, [Table; 2]),
         tables.swap(0, 1);
         for entry in run {
             (half, position, number) = (in_half, entry.end as u64, entry.number);
-            tables[0].insert(entry.changes);
+            tables[0].insert(number, entry.changes);
         }
     }
     if highest > number + 1 {

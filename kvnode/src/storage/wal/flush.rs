@@ -1,10 +1,11 @@
-//! Moves the frozen table to the engine, in order and in synced steps, and then writes the mark.
+//! Moves the frozen table to the engine, in order and in small steps, and then writes the mark.
 //!
 //! A thread of its own does this. A writer that needs the frozen half runs the same steps, which holds it back while the
 //! flush lags. On a full disk the table stays in memory and its entries in the log; the engine is reopened, and the
 //! flush starts again when a write arrives a second or more later.
 //!
-//! Each step competes with requests for the disk, so the thread rests between steps while the active half fills slowly.
+//! The thread works as late as it can, and in step with the writers. It then never holds a core for long, and it can skip
+//! the rows that have been rewritten in the active half meanwhile, because a replay restores those.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::Wal;
-use super::table::Table;
+use super::table::{self, Table};
+use super::{Limits, Tables, Wal};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 use crate::runtime::worker::Worker;
@@ -24,26 +25,36 @@ use crate::storage::shared::Shared;
 use crate::storage::{keyspace, tally};
 
 /// Bytes between two syncs of the engine. sled does not survive a power cut with several unsynced segments.
-const STEP_BYTES: usize = 2 << 20;
+const SYNC_BYTES: usize = 2 << 20;
+/// Bytes of the table in one step, which takes a fraction of a millisecond.
+const STEP_BYTES: u64 = 8 << 10;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
-/// A table takes about 16 steps at most, so at this pace its flush ends when the active half is half full.
-const STEPS_PER_HALF: u64 = 32;
-/// An idle node finishes its flush too, which frees the table and shortens a replay.
-pub(super) const LONGEST_REST: Duration = Duration::from_secs(1);
-const RECHECK_EVERY: Duration = Duration::from_millis(10);
+/// The fill level of a full half.
+const FULL: u64 = 1_000_000;
+/// The level of the active half at which the flush should end. The remainder absorbs a slow sync.
+const DUE_AT: u64 = FULL * 75 / 100;
+/// How much of the active half may fill during the flush of a full table.
+const SPREAD_OVER: u64 = FULL * 70 / 100;
+const REST: Duration = Duration::from_millis(5);
+/// A rest counts as writing so many bytes, so that an idle node finishes its flush too: in about 15 s at most.
+const BYTES_PER_REST: u64 = 8 << 10;
 
+#[derive(Default)]
 pub(super) struct Progress {
-    /// The last row of the frozen table that the engine has.
+    /// The last row of the frozen table that was written or skipped.
     after: Option<Bytes>,
+    /// The bytes of the table up to that row.
+    passed_bytes: u64,
+    /// The bytes that the engine has not synced yet.
+    unsynced_bytes: usize,
     /// The last entry that is durable in the engine.
     mark: u64,
-    /// The steps of [`STEP_BYTES`] that this flush has taken.
-    full_steps: u64,
+    rests: u64,
 }
 
 impl Progress {
     pub(super) fn new(mark: u64) -> Self {
-        Self { after: None, mark, full_steps: 0 }
+        Self { mark, ..Self::default() }
     }
 }
 
@@ -89,30 +100,26 @@ impl Wal {
             }
         };
         if outcome == Err(Error::Full) {
-            *progress = Progress::new(progress.mark);
+            *progress = Progress { rests: progress.rests, ..Progress::new(progress.mark) };
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
         self.noting(outcome)
     }
 
+    /// Writes the next rows, syncs them, or writes the mark.
     fn write_step(&self, progress: &mut Progress, table: &Table) -> Result<(), Error> {
-        let (mut batch, mark_row) = (Batch::default(), keyspace::tally_row());
-        while batch.bytes() < STEP_BYTES {
-            let from = progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let Some((row, value)) = table.first(from) else { break };
-            progress.after = Some(row.clone());
-            match value {
-                _ if row == mark_row => {}
-                Some(value) => batch.put(row, value),
-                None => batch.remove(row),
-            }
+        if progress.unsynced_bytes < SYNC_BYTES
+            && let Some(batch) = self.next_rows(progress, table)
+        {
+            progress.unsynced_bytes += batch.bytes();
+            return if batch.is_empty() { Ok(()) } else { self.engine.apply(batch) };
         }
-        progress.full_steps += u64::from(batch.bytes() >= STEP_BYTES);
-        let is_last = batch.is_empty();
+        let (is_last, mark_row) = (std::mem::take(&mut progress.unsynced_bytes) == 0, keyspace::tally_row());
         if is_last && let Some(Some(mark)) = table.get(&mark_row) {
+            let mut batch = Batch::default();
             batch.put(mark_row, mark);
+            self.engine.apply(batch)?;
         }
-        self.engine.apply(batch)?;
         if Safeguard::SyncBeforeReuse.is_on() {
             self.engine.sync()?;
         }
@@ -121,6 +128,25 @@ impl Wal {
             self.tables.write().frozen = None;
         }
         Ok(())
+    }
+
+    /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.
+    fn next_rows(&self, progress: &mut Progress, table: &Table) -> Option<Batch> {
+        let (mut batch, mark_row, start) = (Batch::default(), keyspace::tally_row(), progress.passed_bytes);
+        // A crash can lose an unsynced entry, and then the frozen row is the newest again.
+        let (active, synced) = (Arc::clone(&self.tables.read().active), self.synced.load(Ordering::Acquire));
+        while progress.passed_bytes < start + STEP_BYTES {
+            let from = progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let Some((row, value)) = table.first(from) else { break };
+            progress.after = Some(row.clone());
+            progress.passed_bytes += table::weight(&row, value.as_ref()) as u64;
+            match value {
+                _ if row == mark_row || active.is_changed_by(&row, synced) => {}
+                Some(value) => batch.put(row, value),
+                None => batch.remove(row),
+            }
+        }
+        (progress.passed_bytes > start).then_some(batch)
     }
 
     /// [`Error::Full`] stands for every reason that passes with time.
@@ -141,15 +167,17 @@ impl Wal {
         }
     }
 
-    /// Whether the flush is far enough ahead of the writers to delay its next step.
-    pub(super) fn may_rest(&self, rested: Duration) -> bool {
-        let steps = self.flush.lock().full_steps;
-        let is_ahead = |used: u64, limit: u64| used * STEPS_PER_HALF < limit * steps;
-        let (position, table) = (self.position.load(Ordering::Relaxed), self.tables.read().active.bytes() as u64);
-        rested < LONGEST_REST
-            && self.ended.get().is_none()
-            && is_ahead(position, self.limits.half_bytes)
-            && is_ahead(table, self.limits.table_bytes)
+    /// Counts a rest and returns true if the flush is far enough ahead of the writers to delay its next step.
+    pub(super) fn take_rest(&self) -> bool {
+        let mut progress = self.flush.lock();
+        let Tables { active, frozen: Some(frozen) } = self.tables.read().clone() else { return false };
+        let Limits { half_bytes, table_bytes } = self.limits;
+        let position = self.position.load(Ordering::Relaxed).max(progress.rests * BYTES_PER_REST);
+        let filled = (FULL * position / half_bytes).max(FULL * active.bytes() as u64 / table_bytes);
+        let needed = SPREAD_OVER * (frozen.bytes() as u64).saturating_sub(progress.passed_bytes) / table_bytes;
+        let may_rest = filled + needed < DUE_AT && self.ended.get().is_none() && !self.signal.lock().is_down;
+        progress.rests += u64::from(may_rest);
+        may_rest
     }
 
     fn has_work(&self, signal: &Signal) -> bool {
@@ -161,13 +189,11 @@ impl Wal {
 pub(in crate::storage) struct Flusher {
     wal: Arc<Wal>,
     alarm: Alarm,
-    /// Since the last step.
-    rested: Duration,
 }
 
 impl Flusher {
     pub(in crate::storage) fn new(wal: Arc<Wal>, shared: Arc<Shared>) -> Self {
-        Self { wal, alarm: Alarm(shared), rested: Duration::ZERO }
+        Self { wal, alarm: Alarm(shared) }
     }
 }
 
@@ -179,12 +205,10 @@ impl Worker for Flusher {
     fn step(&mut self) -> bool {
         let wal = &self.wal;
         wal.changed.wait_while(&mut wal.signal.lock(), |signal| !wal.has_work(signal));
-        if wal.may_rest(self.rested) {
-            clock::pause_thread(RECHECK_EVERY);
-            self.rested += RECHECK_EVERY;
+        if wal.take_rest() {
+            clock::pause_thread(REST);
             return true;
         }
-        self.rested = Duration::ZERO;
         match wal.flush_step() {
             Ok(()) | Err(Error::Full) => true,
             Err(Error::Closed) => false,

@@ -78,6 +78,8 @@ pub(super) struct Wal {
     file_bytes: AtomicU64,
     /// The end of the last entry, for the flusher: `files` is locked during every sync.
     position: AtomicU64,
+    /// The number of the last entry that this process has synced, for the flusher too.
+    synced: AtomicU64,
     /// The first final error, or [`Error::Closed`].
     ended: OnceLock<Error>,
     /// The last row that the engine could not look up.
@@ -101,6 +103,7 @@ impl Wal {
             guard,
             file_bytes: AtomicU64::new(files.bytes()),
             position: AtomicU64::new(files.position),
+            synced: AtomicU64::new(0),
             files: Mutex::new(files),
             flush: Mutex::new(Progress::new(mark)),
             signal: Mutex::default(),
@@ -117,7 +120,7 @@ impl Wal {
         self.fit(&mut self.files.lock(), bytes)
     }
 
-    /// Moves all entries so far to the engine. Writes continue meanwhile.
+    /// Moves the mark past all entries so far. Writes continue meanwhile.
     pub(super) fn flush_all(&self) -> Result<(), Error> {
         self.flush_frozen()?;
         self.turn_over(&mut self.files.lock())?;
@@ -171,6 +174,7 @@ impl Wal {
         self.noting(files.sync())?;
         self.flush_frozen()?;
         files.switch();
+        self.position.store(0, Ordering::Relaxed);
         let _signal = self.signal.lock();
         let mut tables = self.tables.write();
         tables.frozen = Some(std::mem::take(&mut tables.active));
@@ -215,14 +219,16 @@ impl Store for Arc<Wal> {
         self.noting(files.append(&entry::encode(number, &changes), self.limits.half_bytes))?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
-        self.tables.read().active.insert(changes);
+        self.tables.read().active.insert(number, changes);
         Ok(())
     }
 
     fn sync(&self) -> Result<(), Error> {
         let mut files = self.files.lock();
         self.unless_ended()?;
-        self.noting(files.sync())
+        self.noting(files.sync())?;
+        self.synced.store(files.number, Ordering::Release);
+        Ok(())
     }
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Rows<'a> {

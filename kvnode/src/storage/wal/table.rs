@@ -21,37 +21,47 @@ pub(super) struct Table(RwLock<Contents>);
 
 #[derive(Default)]
 struct Contents {
-    values: HashMap<Bytes, Option<Bytes>>,
+    /// Each row's newest value, and the number of the first entry that changed it.
+    values: HashMap<Bytes, (Option<Bytes>, u64)>,
     order: BTreeSet<Bytes>,
     bytes: usize,
 }
 
+/// A row's part of [`Table::bytes`].
+pub(super) fn weight(row: &[u8], value: Option<&Bytes>) -> usize {
+    row.len() + value.map_or(0, Bytes::len) + ROW_OVERHEAD_BYTES
+}
+
 impl Table {
-    pub(super) fn insert(&self, changes: Vec<Change>) {
-        let length = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
+    /// Adds the changes of the entry with this number.
+    pub(super) fn insert(&self, number: u64, changes: Vec<Change>) {
         let contents = &mut *self.0.write();
         for (row, value) in changes {
-            contents.bytes += length(&value);
-            if let Some(known) = contents.values.get_mut(&row) {
-                contents.bytes -= length(&std::mem::replace(known, value));
+            contents.bytes += weight(&row, value.as_ref());
+            if let Some((known, _)) = contents.values.get_mut(&row) {
+                contents.bytes -= weight(&row, std::mem::replace(known, value).as_ref());
             } else {
-                contents.bytes += row.len() + ROW_OVERHEAD_BYTES;
                 contents.order.insert(row.clone());
-                contents.values.insert(row, value);
+                contents.values.insert(row, (value, number));
             }
         }
     }
 
     /// `None` if the table has no change of the row, and `Some(None)` if it removes it.
     pub(super) fn get(&self, row: &[u8]) -> Option<Option<Bytes>> {
-        self.0.read().values.get(row).cloned()
+        self.0.read().values.get(row).map(|(value, _)| value.clone())
+    }
+
+    /// Whether an entry up to this number changes the row.
+    pub(super) fn is_changed_by(&self, row: &[u8], number: u64) -> bool {
+        self.0.read().values.get(row).is_some_and(|(_, first)| *first <= number)
     }
 
     /// The first change within a lower bound.
     pub(super) fn first(&self, from: Bound<&[u8]>) -> Option<Change> {
         let contents = self.0.read();
         let row = contents.order.range::<[u8], _>((from, Bound::Unbounded)).next()?;
-        Some((row.clone(), contents.values.get(row)?.clone()))
+        Some((row.clone(), contents.values.get(row)?.0.clone()))
     }
 
     /// An estimate of its memory; 0 only if it is empty.

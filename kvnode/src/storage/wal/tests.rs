@@ -1,7 +1,6 @@
 //! The log over the memory engine, with real log files: crashes, damage, a full disk, failed syncs and bounds.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::*;
 use crate::storage::Floor;
@@ -47,6 +46,14 @@ impl Rig {
 
     /// Commits a value of this length; 0 removes the row.
     fn commit(&mut self, row: u8, length: usize) -> Result<(), Error> {
+        let (row, value) = self.append(row, length)?;
+        self.wal.sync()?;
+        drop(if length == 0 { self.model.remove(&row) } else { self.model.insert(row, value) });
+        Ok(())
+    }
+
+    /// The same without the sync.
+    fn append(&self, row: u8, length: usize) -> Result<(Bytes, Bytes), Error> {
         let tally = Tally::load(&self.wal, None)?;
         let (row, value) = (Bytes::from(vec![b'x', row]), Bytes::from(vec![tally.batch.to_le_bytes()[0]; length]));
         let mut batch = Batch::default();
@@ -56,9 +63,11 @@ impl Rig {
             batch.put(row.clone(), value.clone());
         }
         tally.seal(&mut batch, &[]);
-        self.wal.apply(batch).and_then(|()| self.wal.sync())?;
-        drop(if length == 0 { self.model.remove(&row) } else { self.model.insert(row, value) });
-        Ok(())
+        self.wal.apply(batch).map(|()| (row, value))
+    }
+
+    fn freeze(&self) {
+        self.wal.turn_over(&mut self.wal.files.lock()).expect("frozen");
     }
 
     fn restart(&mut self) -> Result<(), Error> {
@@ -89,11 +98,11 @@ proptest::proptest! {
         for (step, row, size) in steps {
             match step {
                 0 => rig.restart().expect("opens"),
-                1 => rig.wal.flush_step().expect("flushed"),
+                1 => (0..=size).for_each(|_| rig.wal.flush_step().expect("flushed")),
                 2 => {
-                    // The power fails during the engine's sync, and some of the step's rows survive.
+                    // The power fails during the engine's sync, and some of the unsynced rows survive.
                     rig.engine.fail_syncs(true);
-                    drop(rig.wal.flush_step());
+                    drop(rig.wal.flush_frozen());
                     rig.engine.fail_syncs(false);
                     rig.engine.cut_power(size);
                     rig.restart().expect("opens");
@@ -203,20 +212,55 @@ fn the_tables_are_paid_for_by_the_cache() {
 
 #[test]
 fn a_flush_rests_only_while_it_is_ahead_of_the_writers() {
-    for (half_bytes, table_bytes) in [(16 << 20, 1 << 30), (1 << 30, 16 << 20)] {
-        let mut rig = Rig::new(Limits { half_bytes, table_bytes });
+    for half_bytes in [16 << 20, 1 << 30] {
+        let mut rig = Rig::new(Limits { half_bytes, table_bytes: 16 << 20 });
         (0..6).for_each(|row| rig.commit(row, 1 << 20).expect("committed"));
-        rig.wal.turn_over(&mut rig.wal.files.lock()).expect("frozen");
-        rig.commit(6, 1).expect("committed");
-        assert!(!rig.wal.may_rest(Duration::ZERO), "the first step is due at once");
+        rig.freeze();
+        // Rewrites fill only the log, and new rows the table too.
+        for row in 6..14 {
+            assert!(rig.wal.take_rest());
+            rig.commit(if half_bytes == 16 << 20 { 6 } else { row }, 1 << 20).expect("committed");
+        }
+        assert!(!rig.wal.take_rest(), "the writers have caught up");
         rig.wal.flush_step().expect("a step");
-        assert!(rig.wal.may_rest(Duration::ZERO) && !rig.wal.may_rest(flush::LONGEST_REST));
-        rig.commit(7, 512 << 10).expect("committed");
-        assert!(!rig.wal.may_rest(Duration::ZERO), "the writers have caught up");
-        rig.wal.flush_step().expect("a step");
-        assert!(rig.wal.may_rest(Duration::ZERO));
+        assert!(rig.wal.take_rest());
         rig.check();
         rig.wal.close();
-        assert!(!rig.wal.may_rest(Duration::ZERO), "a rest must not delay a shutdown");
+        assert!(!rig.wal.take_rest(), "a rest must not delay a shutdown");
     }
+}
+
+#[test]
+fn an_idle_flush_ends_and_never_takes_many_steps_without_a_rest() {
+    let mut rig = Rig::new(Limits::new(1 << 30, u64::MAX));
+    (0..200).for_each(|row| rig.commit(row, 4000).expect("committed"));
+    rig.freeze();
+    let (mut rests, mut steps_in_a_row) = (0, 0);
+    while rig.wal.tables.read().frozen.is_some() {
+        if rig.wal.take_rest() {
+            (rests, steps_in_a_row) = (rests + 1, 0);
+        } else {
+            rig.wal.flush_step().expect("a step");
+            steps_in_a_row += 1;
+        }
+        assert!(rests <= 3072 && steps_in_a_row <= 4, "{rests} rests, then {steps_in_a_row} steps");
+    }
+    assert_eq!((rig.engine.row_count(), rig.engine.syncs()), (201, 2));
+}
+
+#[test]
+fn a_flush_skips_a_rewritten_row_only_if_the_rewrite_is_synced() {
+    let mut rig = Rig::new(SMALL);
+    (0..3).for_each(|row| rig.commit(row, 10).expect("committed"));
+    rig.freeze();
+    rig.commit(0, 20).expect("committed");
+    rig.append(1, 20).expect("visible");
+    rig.wal.flush_frozen().expect("flushed");
+    assert_eq!([0, 1, 2].map(|row| rig.engine.get(&[b'x', row]).expect("memory").is_some()), [false, true, true]);
+    // The power fails and tears the unsynced entry.
+    rig.flip("1.log", PAGE + 40);
+    rig.restart().expect("opens");
+    rig.check();
+    rig.wal.empty().expect("flushed");
+    assert!(rig.engine.scan(b"x", b"y").map(Result::unwrap).eq(rig.model.clone()));
 }
