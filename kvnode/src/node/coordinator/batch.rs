@@ -8,13 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::id::{EpochNumber, NodeId};
-use protocol::quorum::Consistency;
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::flight::Target;
 use super::outbox::{Outbox, Sharing};
 use super::request::{self, Found};
-use super::route::Route;
 use super::state::Coordinator;
 use super::write::{self, Writing};
 use super::{failure, forward};
@@ -49,7 +47,8 @@ pub(in crate::node) async fn run(
             BatchItem::Get(key) => (key, None),
             BatchItem::Write(key, value) => (key, Some(value)),
         };
-        let route = coordinator.route(&key).ok().filter(|route| can_coordinate(coordinator, route, options))?;
+        let route =
+            coordinator.route(&key).ok().filter(|route| forward::can_coordinate(coordinator, route, options))?;
         let (coordinator, batch) = (Arc::clone(coordinator), Some(Arc::clone(&batch)));
         let target = Target { coordinator, route, key, options, started_at, batch };
         let Some(value) = value else {
@@ -76,13 +75,6 @@ pub(in crate::node) async fn run(
         Some(outcomes) => outcomes,
         None => outcomes.await,
     }
-}
-
-/// A node coordinates a key that it does not hold only while it reaches all replicas, so that hints are rarely left on
-/// it. A write without a version round needs the clock of a replica, which has seen the key's earlier stamps.
-fn can_coordinate(coordinator: &Coordinator, route: &Route, options: Options) -> bool {
-    let reaches_all = || route.preference().iter().all(|replica| coordinator.can_send_to(route, *replica));
-    route.includes_self() || (options.consistency != Consistency::One && reaches_all())
 }
 
 async fn outcome(coordinator: &Coordinator, started: Option<Started>, options: Options) -> Option<BatchOutcome> {

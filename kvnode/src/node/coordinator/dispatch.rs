@@ -1,5 +1,5 @@
 //! The coordinator's entry points: runs an operation here if this node is a replica of the key, and forwards it
-//! otherwise.
+//! otherwise. A read asks the replicas directly if it can, which saves a round trip.
 //!
 //! An operation that reached too few replicas and certainly changed nothing is retried briefly, so that clients do not
 //! see a reconnect or an epoch change. An operation forwarded by a peer is neither forwarded again nor retried.
@@ -86,14 +86,19 @@ pub(in crate::node) async fn read_once(
     key: Key,
     options: Options,
 ) -> Result<(EpochNumber, Option<Record>), Failed> {
-    let (epoch, reading) = {
+    let (epoch, is_replica, reading) = {
         let route = coordinator.route(&key)?;
-        (route.epoch_number(), route.includes_self().then(|| request::read(coordinator, route, key.clone(), options)))
+        let (epoch, is_replica) = (route.epoch_number(), route.includes_self());
+        let is_direct = forward::can_coordinate(coordinator, &route, options);
+        (epoch, is_replica, is_direct.then(|| request::read(coordinator, route, key.clone(), options)))
     };
     if let Some(reading) = reading {
-        let (record, version) = reading.await?;
-        if !request::needs_settling(coordinator, version, options) {
-            return Ok((epoch, record));
+        match reading.await {
+            Ok((record, version)) if !request::needs_settling(coordinator, version, options) => {
+                return Ok((epoch, record));
+            }
+            Err(failed) if is_replica || !forward::another_may_reach_more(&failed.failure) => return Err(failed),
+            _ => {}
         }
     }
     // Boxed, so that the future of an ordinary read stays small.

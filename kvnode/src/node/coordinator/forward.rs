@@ -10,6 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use protocol::id::NodeId;
 use protocol::key::Key;
+use protocol::quorum::Consistency;
 use protocol::record::Record;
 
 use super::failure::{too_late, unreachable_replicas, with_context};
@@ -20,6 +21,15 @@ use crate::node::operation::{Failed, Options, Wrote};
 use crate::peer::wire::FORWARD_UNTIL;
 use crate::peer::{CallError, Class, FailureKind, ForwardReply, Operation, OperationFailure, PeerReply, PeerRequest};
 use crate::runtime::clock;
+
+/// Whether a read, or an operation of a batch, needs no forwarding.
+///
+/// A node coordinates a key that it does not hold only while it reaches all replicas, so that hints are rarely left on
+/// it. A write without a version round needs the clock of a replica, which has seen the key's earlier stamps.
+pub(super) fn can_coordinate(coordinator: &Coordinator, route: &Route, options: Options) -> bool {
+    let reaches_all = || route.preference().iter().all(|replica| coordinator.can_send_to(route, *replica));
+    route.includes_self() || (options.consistency != Consistency::One && reaches_all())
+}
 
 /// Reads through a replica.
 pub(super) async fn read(

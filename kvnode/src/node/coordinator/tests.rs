@@ -30,6 +30,7 @@ use crate::runtime::clock;
 struct Observed {
     node: Node,
     messages: Arc<AtomicUsize>,
+    forwarded: Arc<AtomicUsize>,
     is_paused: Arc<AtomicBool>,
 }
 
@@ -38,6 +39,7 @@ impl PeerService for Observed {
         if matches!(request, PeerRequest::Register { .. } | PeerRequest::Many(_) | PeerRequest::ForwardUntil { .. }) {
             self.messages.fetch_add(1, Ordering::Relaxed);
         }
+        self.forwarded.fetch_add(matches!(request, PeerRequest::ForwardUntil { .. }).into(), Ordering::Relaxed);
         if !self.is_paused.load(Ordering::Relaxed) {
             self.node.handle(from, request, deadline, respond);
         }
@@ -53,7 +55,8 @@ async fn cluster(count: u32) -> Vec<Observed> {
         members.push(RingNode { peer, ..samples::node(number, zone) });
         let (tls, local, tasks) = (authority.tls(parts.name.as_str()), Arc::clone(&parts.local), parts.tasks.clone());
         let node = Node::start(parts).expect("an empty store");
-        let observed = Observed { node, messages: Arc::default(), is_paused: Arc::default() };
+        let observed =
+            Observed { node, messages: Arc::default(), forwarded: Arc::default(), is_paused: Arc::default() };
         tasks.spawn("peer accept", PeerServer::new(tls, local, observed.clone(), tasks.clone()).serve(listener));
         nodes.push(observed);
     }
@@ -121,6 +124,20 @@ async fn a_batch_shares_its_messages() {
         println!("{count} nodes: {messages:?}");
         assert!(messages.iter().all(|found| (1..=most).contains(found)), "{count} nodes: {messages:?}");
         assert_eq!(read_all(&nodes[0].node).await, [Some(None); 100]);
+    }
+}
+
+#[tokio::test]
+async fn a_quorum_read_is_not_forwarded() {
+    let nodes = cluster(6).await;
+    write_all(&nodes[0].node, |number| Some(value(number)), Options { consistency: Consistency::All, ..options() })
+        .await;
+    for (consistency, is_forwarded) in [(Consistency::Quorum, false), (Consistency::One, true)] {
+        for number in 0..100 {
+            let got = nodes[1].node.get(key(number), Options { consistency, ..options() }).await.expect("read");
+            assert_eq!(got.value.map(|(_, value)| value.bytes.len()), Some(number));
+        }
+        assert_eq!(nodes.iter().any(|node| node.forwarded.load(Ordering::Relaxed) > 0), is_forwarded);
     }
 }
 
