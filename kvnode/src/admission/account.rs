@@ -210,6 +210,11 @@ impl Account {
         window.filter(|_| !self.state.is_unpaced.load(Ordering::Relaxed))
     }
 
+    /// Whether it is paced so hard that it rests between its requests.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.window().is_some_and(|window| window < 1.0)
+    }
+
     /// Counts a request.
     pub fn count_request(&self) {
         self.state.requests.fetch_add(1, Ordering::Relaxed);

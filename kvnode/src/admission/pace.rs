@@ -34,8 +34,8 @@ const CUT: f64 = 0.75;
 /// The slower the request, the deeper the cut, down to this. A starved token gives few samples.
 const DEEPEST_CUT: f64 = 0.25;
 const GROWTH: f64 = 1.0 + 1.0 / 4096.0;
-/// The logarithm of the factor that a usual cut takes away.
-const USUAL_LOSS: f64 = 0.5;
+/// The most slow requests in a row that are put down to the machine and not to another token.
+const MOST_EXCUSES: f64 = 3.0;
 /// The window also doubles in this time.
 const RECOVERY: Duration = Duration::from_secs(3);
 /// The longest rest after a request.
@@ -75,14 +75,16 @@ pub(super) struct Pace {
     other_sampled_at: Option<Duration>,
     /// Of reads and of writes.
     idle: [Baseline; 2],
+    /// For each of them, the slow requests that an idle node would have had by now, and that have not occurred yet.
+    excuses: [f64; 2],
     /// When a sample last ran beside another token's request.
     contended_at: Option<Duration>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        let (updated_at, sampled_at, sampled, other_sampled_at, idle, contended_at) = Default::default();
-        Self { window: OPEN, updated_at, sampled_at, sampled, other_sampled_at, idle, contended_at }
+        let (updated_at, sampled_at, sampled, other_sampled_at, idle, excuses, contended_at) = Default::default();
+        Self { window: OPEN, updated_at, sampled_at, sampled, other_sampled_at, idle, excuses, contended_at }
     }
 }
 
@@ -116,9 +118,13 @@ impl Pace {
             idle.add(took);
         }
         let limit = idle.get().map_or(Duration::MAX, |idle| idle.mul_f64(SLOW).max(FAST));
+        // Some requests are slow on an idle node too, and no token is to blame for those.
+        let excuses = &mut self.excuses[usize::from(sample.is_write)];
+        *excuses = (*excuses + idle.share_above(limit)).min(MOST_EXCUSES);
         if took <= limit {
-            // Some requests are slow on an idle node too. No token is to blame for those, so their cuts are made up for.
-            self.window = (self.window * (GROWTH + idle.share_above(limit) * USUAL_LOSS)).min(OPEN);
+            self.window = (self.window * GROWTH).min(OPEN);
+        } else if *excuses >= 1.0 {
+            *excuses -= 1.0;
         } else if sample.others >= sample.own {
             let others = f64::from(u32::try_from(sample.others).unwrap_or(u32::MAX));
             self.window =
@@ -191,6 +197,19 @@ mod tests {
             pace.observe(Sample { account: LIGHT, is_write: false, took, others, own: 1 }, now);
         }
         assert!(pace.window(now).is_none_or(|window| window > 32.0), "{pace:?}");
+    }
+
+    #[test]
+    fn a_noisy_disk_does_not_excuse_slow_reads() {
+        let (mut pace, mut now) = (Pace::default(), Duration::ZERO);
+        for turn in 1..20_000 {
+            let (is_write, is_flooded) = (turn % 2 == 0, turn > 4000);
+            // On the idle node some writes are slow, and during the flood as many reads.
+            let took = if turn % 320 == u32::from(is_flooded) { IDLE.mul_f64(2.5) } else { IDLE };
+            now += took;
+            pace.observe(Sample { account: LIGHT, is_write, took, others: 64 * usize::from(is_flooded), own: 1 }, now);
+        }
+        assert!(pace.window(now).is_some_and(|window| window < 1.0), "{pace:?}");
     }
 
     #[test]

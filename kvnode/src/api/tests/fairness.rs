@@ -1,12 +1,18 @@
 //! One token against the others, in process: shares, rates, expiry, and what a stored value may do in a browser.
 
 use std::num::NonZeroU32;
+use std::task::Poll;
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, stream};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 
 use super::fake::FakeNode;
 use super::*;
+use crate::admission::{Ticket, Work};
 use crate::api::tokens::Terms;
+use crate::runtime::clock;
 
 fn bearer(role: Role) -> String {
     format!("Bearer {}", token(role))
@@ -111,5 +117,36 @@ async fn a_weak_etag_is_named_as_the_cause() {
     for operation in [r#""op":"renew","ttl":"1h""#, r#""op":"delete""#] {
         let batch = format!(r#"{{"operations":[{{{operation},"key":"a","if_match":"W/\"1-a-0\""}}]}}"#);
         assert!(ask(&api, "POST /v1/batch", &[], batch).await.text().contains(cause), "{operation}");
+    }
+}
+
+/// Starts an upload that never sends a byte, and returns whether the node asks for one at once.
+fn is_read_at_once(api: &Api<FakeNode>, method: &str, path: &str) -> bool {
+    let mut is_read = false;
+    let body = StreamBody::new(stream::poll_fn(|_| {
+        is_read = true;
+        Poll::<Option<Result<Frame<Bytes>, String>>>::Pending
+    }));
+    let request = Request::builder().method(method).uri(path).header("host", "node");
+    let request = request.header("authorization", bearer(Role::Write)).body(body).expect("a request");
+    assert!(api.respond(request, &session(api)).now_or_never().is_none(), "{path}");
+    is_read
+}
+
+#[tokio::test]
+async fn every_kind_of_upload_is_staggered_while_its_token_is_paced() {
+    for (method, path) in [("PUT", "/v1/kv/k"), ("POST", "/v1/batch"), ("POST", "/v1/terraform/shop?ID=1")] {
+        let api = api(&FakeNode::default(), Limits::default());
+        assert!((0..20).all(|_| is_read_at_once(&api, method, path)), "{path}");
+
+        // A light token has one fast read on the idle node, and slow ones beside a busy token.
+        let ([light, busy], now) = ([(); 2].map(|()| api.shared.capacity.open_account()), clock::monotonic_now());
+        let (mut bulk, long) = (Ticket::new(busy), Duration::from_secs(10));
+        Ticket::new(Arc::clone(&light)).start(Work::Read, now + long, now).await.expect("room");
+        bulk.start(Work::Bulk, now, now).await.expect("room");
+        for _ in 0..8 {
+            Ticket::new(Arc::clone(&light)).start(Work::Read, now - long, now).await.expect("room");
+        }
+        assert!(!(0..20).all(|_| is_read_at_once(&api, method, path)), "{path}");
     }
 }

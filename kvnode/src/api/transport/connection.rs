@@ -116,7 +116,9 @@ async fn run<S: NodeService>(
     };
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let visit = Arc::new(Visit { api, session, activity: Arc::default(), tasks: tasks.clone(), came_late, is_h2 });
-    let stream = Observed::new(Sliced::new(stream), Arc::clone(&visit.activity), !is_h2);
+    let session = Arc::clone(&visit.session);
+    let stream = Sliced::new(stream, move || session.account().is_throttled());
+    let stream = Observed::new(stream, Arc::clone(&visit.activity), !is_h2);
     if is_h2 {
         let ending = Notify::new();
         let answer = |request| Arc::clone(&visit).answer(request, visit.begin());

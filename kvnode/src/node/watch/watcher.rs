@@ -37,6 +37,8 @@ const ENDS_WITHIN: u64 = 120;
 
 /// Memory reserved while a page or a key is read: the largest value from each replica, its copy and its text.
 const READ_BYTES: usize = 6 << 20;
+/// Encoding a value as base64 and JSON and sending it costs as much as sending so many times its bytes.
+const ENCODING_COST: usize = 4;
 /// Memory reserved while the keys that changed since a cursor are collected.
 const RESUME_BYTES: usize = 16 << 20;
 
@@ -194,8 +196,10 @@ impl Watcher {
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
+        let bytes: usize = changes.iter().map(Change::footprint).sum();
+        ticket.note_response(ENCODING_COST * bytes);
         ticket.finish();
-        ticket.hold(changes.iter().map(Change::footprint).sum());
+        ticket.hold(bytes);
         let ticket = Arc::new(ticket);
         let page = changes.iter().map(|change| reported(&change.paid_by(&ticket)));
         let follower = self.hub.follower.lock();
