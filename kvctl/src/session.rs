@@ -84,7 +84,7 @@ impl Interruption {
     /// How to go on with a command that was ended at once.
     #[must_use]
     pub fn advice(&self) -> &'static str {
-        self.advice.get().copied().unwrap_or("calling the same command again continues it")
+        self.advice.get().copied().unwrap_or("run the same command again to continue")
     }
 
     /// Whether somebody asked to end.
@@ -156,7 +156,7 @@ impl Session {
         let reach = &self.settings.reach;
         match named {
             Some(name) if reach.typed => {
-                let message = format!("--endpoint says which cluster is meant, and so does {name}");
+                let message = format!("both --endpoint and {name} select a cluster");
                 return Err(CommandError::usage(message).hint("leave one of them out"));
             }
             None if !reach.endpoints.is_empty() => return self.context().map(Some),
@@ -179,10 +179,10 @@ impl Session {
     pub fn refuse_api_only(&self, named: Option<&str>) -> Result<(), CommandError> {
         let Some((name, _)) = self.api_only(named)? else { return Ok(()) };
         Err(CommandError::usage(format!(
-            "this machine knows {name} by its API only; this needs its folder or its hosts"
+            "this machine knows {name} only by its API, but this command needs its state directory or its hosts"
         ))
-        .hint("nothing was changed; call it on the machine that made the cluster")
-        .hint("from here: kvctl cluster status, kvctl doctor, kvctl node list, kvctl ring show, kvctl bench"))
+        .hint("nothing was changed; run the command on the machine that created the cluster")
+        .hint("these commands work from here: kvctl cluster status, kvctl doctor, kvctl node list, kvctl ring show, kvctl bench"))
     }
 
     /// A client of the chosen cluster.
@@ -200,8 +200,10 @@ impl Session {
     pub fn client_of_nodes(&self, timeout: Duration, what: &str) -> Result<Client, CommandError> {
         let (name, context) = self.context()?;
         if context.aws.is_some() && self.through.get().is_none() {
-            let message = format!("the load balancer of {name} passes keys only, {what} is answered by nodes");
-            return Err(CommandError::usage(message).hint("how its resources do: kvctl cluster status"));
+            let message = format!(
+                "the load balancer of {name} forwards only key requests, but {what} needs a connection to the nodes"
+            );
+            return Err(CommandError::usage(message).hint("to check its AWS resources: kvctl cluster status"));
         }
         self.client_of(&context, timeout)
     }
@@ -231,7 +233,8 @@ impl Session {
         self.ui.caller.means(chosen);
         let of_context = contexts.contexts.get(chosen).filter(|_| named.is_none());
         let name = of_context.map_or(chosen, |context| &context.cluster);
-        name.parse().map_err(|error| CommandError::usage(format!("{name:?} is no cluster")).because(&error))
+        name.parse()
+            .map_err(|error| CommandError::usage(format!("{name:?} is not a valid cluster name")).because(&error))
     }
 
     /// The folder of a local cluster.
@@ -253,7 +256,7 @@ pub(crate) fn here(endpoint: &str) -> Option<(String, IpAddr)> {
 /// A file is missing or cannot be read: exit 15.
 pub fn read_secrets(context: &Context) -> Result<(Vec<u8>, String), CommandError> {
     let way_out = match context.provider.as_str() {
-        REMOTE => "get it from whoever runs the cluster; where it should be: kvctl context show",
+        REMOTE => "ask the cluster's operator for it; to see the expected path: kvctl context show",
         _ => "kvctl cluster up makes it; see kvctl context show",
     };
     let missing =

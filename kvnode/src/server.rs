@@ -70,7 +70,7 @@ pub enum Error {
     #[error("the API cannot use the node's certificate")]
     ApiCertificate(#[source] rustls::Error),
     /// A port.
-    #[error("cannot listen on {address} for {purpose}: {source}; another --listen-{flag} avoids it")]
+    #[error("cannot listen on {address} for {purpose}: {source}; choose another address with --listen-{flag}")]
     Listen {
         /// What for.
         purpose: &'static str,
@@ -298,10 +298,10 @@ async fn form_ring(node: Node, config: Config) {
     loop {
         match node.bootstrap(act.clone()).await {
             Ok(formed) => {
-                return tracing::info!(cluster = %formed.cluster, epoch = %formed.epoch, already = formed.already, "ring stands");
+                return tracing::info!(cluster = %formed.cluster, epoch = %formed.epoch, already = formed.already, "the ring is formed");
             }
             Err(error @ (BootstrapError::OtherRing { .. } | BootstrapError::Impossible { .. })) => {
-                return tracing::error!(%error, "no ring was formed and none will be");
+                return tracing::error!(%error, "no ring was formed, and the bootstrap will not be retried");
             }
             Err(error) => tracing::info!(%error, "no ring yet"),
         }
@@ -313,8 +313,8 @@ async fn form_ring(node: Node, config: Config) {
 fn without_store(config: &Config, aside: &PutAside) -> String {
     format!(
         "the store of {name} was quarantined at {at}, because it may lack acknowledged writes: {reason}\n  \
-         It is in {folder}, untouched. {name} runs with a new id and an empty store: it holds no copy of any key and \
-         votes in nothing, so the partitions that it shared have a replica less until it is rebuilt.\n",
+         It is in {folder}, untouched. {name} runs with a new id and an empty store: it does not count \
+         towards quorums, so its partitions have one replica fewer until it is rebuilt.\n",
         name = config.name,
         at = aside.at,
         reason = aside.reason,

@@ -137,7 +137,7 @@ pub struct Step {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Blocker {
     /// A node could not be looked at; it might be running.
-    #[error("{node} could not be looked at: {why}")]
+    #[error("{node} could not be inspected: {why}")]
     NotSeen {
         /// The node.
         node: NodeName,

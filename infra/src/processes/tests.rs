@@ -67,7 +67,7 @@ fn what_is_not_seen_or_not_desired_blocks() {
     observation.nodes.remove(&name("c1"));
     insta::assert_snapshot!(Plan::between(&desired(), &observation), @r"
     BLOCKED  the plan cannot be applied, for 2 reasons
-      c1 could not be looked at: its state was not collected
+      c1 could not be inspected: its state was not collected
       d1 has a data directory here but is not a node of this cluster; move that directory away
       start    a1  zone a  it has no data directory
       start    b1  zone b  it is stopped

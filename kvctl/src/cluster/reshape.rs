@@ -432,14 +432,14 @@ mod tests {
         insta::assert_snapshot!(Reshape::between(&desired(2), Vec::new(), &three, &held), @r"
         into the ring: a2, b2, c2
         24 replicas move: a1 16 → 8, a2 0 → 8, b1 16 → 8, b2 0 → 8, c1 16 → 8, c2 0 → 8
-        meanwhile and afterwards one more failure does no more harm than now
+        during and after this change, one more failure does no more harm than now
         ");
         let (six, held) = ring(&[&["a1", "b1", "c1"], &["a2", "b2", "c2"]]);
         let stop = ["c2", "b2", "a2"].map(str::to_owned).to_vec();
         insta::assert_snapshot!(Reshape::between(&desired(1), stop, &six, &held), @r"
         out of the ring: a2, b2, c2
         24 replicas move: a1 8 → 16, a2 8 → 0, b1 8 → 16, b2 8 → 0, c1 8 → 16, c2 8 → 0
-        meanwhile and afterwards one more failure does no more harm than now
+        during and after this change, one more failure does no more harm than now
         to stop and remove once they have left the ring: c2, b2, a2
         ");
     }

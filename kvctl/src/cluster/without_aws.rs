@@ -82,7 +82,7 @@ pub(crate) async fn all_groups(
 }
 
 pub(crate) async fn terraform_preview(_: &Session, _: &Target, _: Option<&Path>) -> Result<String, CommandError> {
-    Err(unavailable().hint("files need none: kvctl compare engines --from plan.json"))
+    Err(unavailable().hint("comparing files needs no such build: kvctl compare engines --from plan.json"))
 }
 
 pub(crate) async fn suggest(_: &Session, _: &Network, _: &str, _: bool) -> Result<Network, CommandError> {

@@ -98,7 +98,7 @@ impl Ground {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseRefused {
     /// Somebody else has it.
-    #[error("{holder} is at work on this cluster until {until}")]
+    #[error("{holder} holds this cluster's maintenance lease until {until}")]
     Held {
         /// Who.
         holder: String,

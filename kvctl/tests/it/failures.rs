@@ -14,7 +14,7 @@ fn commands_without_a_cluster_say_how_to_make_one() {
     }
     insta::assert_snapshot!(home.run("cluster status"), @r"
     error: there is no cluster local in HOME/state
-           make it: kvctl cluster up local
+           create it: kvctl cluster up local
     exit 2
     ");
 }

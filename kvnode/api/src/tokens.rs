@@ -252,16 +252,16 @@ pub enum LineError {
     #[error("the name must have 1 to {MAX_NAME} of a-z, A-Z, 0-9, '.', '_', '-'")]
     Name,
     /// Not returned any more: a limited token may stand on a plain line.
-    #[error("a name with a prefix, such as shop@shop/, stands on a line that begins with '# '")]
+    #[error("a name with a prefix, such as shop@shop/, must be on a line that begins with '# '")]
     NotSkipped,
     /// A prefix that no key can have.
-    #[error("after the '@' stands what keys begin with: 1 to {} bytes, percent-encoded as in a path", Key::MAX_BYTES)]
+    #[error("the key prefix after '@' must have 1 to {} bytes, percent-encoded as in a path", Key::MAX_BYTES)]
     Prefix,
     /// A role that is not about some keys, limited to some keys.
     #[error("only the roles read and write can be limited to a prefix")]
     LimitedRole,
     /// A name given before.
-    #[error("the name {name} stands on line {line} too")]
+    #[error("the name {name} is used on line {line} too")]
     DuplicateName {
         /// The name.
         name: String,

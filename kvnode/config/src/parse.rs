@@ -40,7 +40,7 @@ impl Reader<'_> {
     fn config(&mut self) -> Option<Config> {
         let data_dir = self.text("data-dir");
         if data_dir.is_none() {
-            self.error("data-dir", "required: the folder that holds the store".to_owned());
+            self.error("data-dir", "required: the directory that holds the store".to_owned());
         }
         let addresses = self.addresses();
         let credentials = self.credentials();
@@ -330,7 +330,7 @@ mod tests {
             ("log-format", "xml"),
         ]);
         insta::assert_snapshot!(found, @r#"
-        missing: data-dir: required: the folder that holds the store
+        missing: data-dir: required: the directory that holds the store
         --listen-api: expected an IP address and a port such as 127.0.0.1:8080, found "8080"
         --advertise-peer: 0.0.0.0:1 cannot be reached by others; name an address of this host
         missing: cert-file: required together with ca-file, cert-file, key-file and gossip-key-file

@@ -85,7 +85,8 @@ pub(super) async fn read(body: Upload<'_>, max: usize) -> Result<Bytes, Refused>
 async fn collect(body: Upload<'_>, expected: usize, max: usize) -> Result<Bytes, Refused> {
     let mut bytes = BytesMut::with_capacity(expected.min(SMALL_BYTES));
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Refused::new(INVALID_BODY, format!("it broke off: {error}")))?;
+        let frame =
+            frame.map_err(|error| Refused::new(INVALID_BODY, format!("the upload was interrupted: {error}")))?;
         if let Ok(data) = frame.into_data() {
             if bytes.len() + data.len() > max {
                 return Err(too_large(max, "more were sent"));

@@ -21,7 +21,10 @@ pub async fn remind() {
         pause = EVERY;
         let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
         if let Some(days) = expiry::certificate_end().and_then(|end| days_to_tell(end, now)) {
-            tracing::warn!(days, "the certificate of this node ends soon; then neither clients nor peers trust it");
+            tracing::warn!(
+                days,
+                "the certificate of this node expires soon; renew it, or clients and peers will reject the node"
+            );
         }
     }
 }

@@ -137,7 +137,7 @@ enum Refused {
     Tls(std::io::Error),
     #[error(transparent)]
     Greeting(#[from] GreetingError),
-    #[error("no greeting within {} s", HANDSHAKE_TIMEOUT.as_secs())]
+    #[error("no handshake within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     TimedOut,
     #[error("there are {MAX_CONNECTIONS} connections already")]
     OverLimit,
@@ -250,7 +250,7 @@ impl<S: PeerService> Shared<S> {
         let name = &answerer.identity.name;
         if let End::Malformed(what) = &end {
             count(&self.counters.malformed);
-            tracing::warn!(peer = %name, %remote, %what, "closed a peer connection that made no sense");
+            tracing::warn!(peer = %name, %remote, %what, "closed a peer connection after a protocol error");
         } else {
             tracing::debug!(peer = %name, %remote, reason = %end, "a peer connection ended");
         }

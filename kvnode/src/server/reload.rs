@@ -54,7 +54,7 @@ impl Reload {
     pub(super) fn run(&mut self) {
         match self.apply() {
             Ok(new) => {
-                tracing::info!("certificates and tokens read again");
+                tracing::info!("reloaded certificates and tokens");
                 for (action, detail) in changes(&self.in_use, &new) {
                     tracing::info!(target: TARGET, action, token = ACTOR, outcome = "ok", detail, "audit");
                 }

@@ -58,9 +58,9 @@ pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
                 return distrust(storage, &tasks, "two scrubs found that acknowledged records are missing").await;
             }
             (Finding::Damaged, true) => match node.give_up_store().await {
-                Ok(()) => return distrust(storage, &tasks, "two scrubs found damaged records").await,
+                Ok(()) => return distrust(storage, &tasks, "two scrubs found corrupt records").await,
                 Err(reason) => {
-                    tracing::error!(%reason, "the store has damaged records but stays in service for now");
+                    tracing::error!(%reason, "the store has corrupt records but stays in service for now");
                     clock::sleep(kept_for).await;
                     kept_for = KEPT_FOR.min(kept_for * 2);
                 }

@@ -170,7 +170,7 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
             if replaced.lock().insert(expected, found.id) != Some(found.id) {
                 tracing::warn!(
                     name = %found.name, %expected, found = %found.id,
-                    "a node answers under a known name with another id: its data folder was lost or replaced"
+                    "a known node has a new id: its data directory was lost or replaced"
                 );
             }
         }

@@ -172,7 +172,7 @@ pub enum OpenError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The files are damaged: this node may have forgotten what it acknowledged. Do not retry; rebuild from peers.
-    #[error("the store in {folder} is damaged: {reason}")]
+    #[error("the store in {folder} is corrupt: {reason}")]
     Damaged {
         /// The folder.
         folder: PathBuf,
@@ -210,7 +210,7 @@ pub enum WriteError {
         max: usize,
     },
     /// What is stored under the key fails its checksum, so the two cannot be compared. Nothing was changed.
-    #[error("the stored record is damaged")]
+    #[error("the stored record is corrupt")]
     Damaged,
     /// The store has failed; the write may or may not be there after a restart.
     #[error("the store failed: {reason}")]
@@ -227,7 +227,7 @@ pub enum WriteError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// What is stored fails its checksum. Retrying does not help; other replicas have the record.
-    #[error("the stored record is damaged")]
+    #[error("the stored record is corrupt")]
     Damaged,
     /// The store has failed or is being reopened; may be tried again.
     #[error("the store failed: {reason}")]

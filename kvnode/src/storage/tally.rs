@@ -110,7 +110,7 @@ impl Tally {
                 stored => stored.map_or(0, |stored| record::fingerprint(&stored)),
             };
             if acknowledged == Some(tally.batch) && now != change.after {
-                return Err(damaged(&format!("of batch {}, which it acknowledged, a record is missing", tally.batch)));
+                return Err(damaged(&format!("a record of the acknowledged batch {} is missing", tally.batch)));
             }
             if let Some(sums) = &mut tally.sums {
                 sums.change(change.before, now);

@@ -88,7 +88,7 @@ pub(crate) async fn run(session: &Session, bench: &BenchOptions) -> Result<Outco
         return watchers::run(session, bench, &records, usize::from(watchers)).await.map(Outcome::Watchers);
     }
     let mut plan = plan(bench, seed);
-    session.interruption.leave("its keys are left; the same command again removes them");
+    session.interruption.leave("the benchmark's keys remain; run the same command again to remove them");
     if !bench.no_fill {
         let task = session.ui.progress().task(format!("{} keys of {} bytes", bench.keys, bench.value_size));
         let begun = clock::monotonic_now();
@@ -130,7 +130,7 @@ fn check(bench: &BenchOptions) -> Result<(), CommandError> {
         return Err(CommandError::usage(format!("keys: 1 to {MAX_KEYS}")));
     }
     if bench.duration.is_zero() {
-        return Err(CommandError::usage("nothing can be measured in no time"));
+        return Err(CommandError::usage("the duration must be greater than zero"));
     }
     let plain = |one: char| one.is_ascii_alphanumeric() || "-_./~".contains(one);
     if !bench.prefix.chars().all(plain) {

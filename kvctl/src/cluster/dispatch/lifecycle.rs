@@ -81,7 +81,7 @@ pub(crate) async fn status(session: &Session, name: Option<&str>, layout: &Layou
 pub(crate) async fn adopt(session: &Session, options: &AdoptOptions) -> Result<Exit, CommandError> {
     match provider(session, options.name.as_deref(), &options.layout)? {
         Provider::Aws => aws::adopt(session, options).await,
-        _ => Err(CommandError::usage("a cluster of this machine has no other engine")
+        _ => Err(CommandError::usage("only a cluster in AWS can switch between the SDK and Terraform")
             .hint("specify the AWS cluster by name, or with -f cluster.yaml")),
     }
 }

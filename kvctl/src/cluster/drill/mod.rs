@@ -184,9 +184,9 @@ async fn refuse_unsafe(machines: &impl Breaking, plan: &Plan<'_>) -> Result<(), 
         }
         if !reasons.iter().all(UnsafeReason::may_pass) || clock::monotonic_now() >= deadline {
             let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
-            let message = format!("{} is not to be tried now: {}", plan.what, lines.join("\n"));
+            let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
             return Err(CommandError::new(Exit::Refused, message)
-                .hint("nothing was changed; to see what an outage is like: --accept-outage"));
+                .hint("nothing was changed; to run the drill despite the outage: --accept-outage"));
         }
         clock::sleep(POLL).await;
     }
@@ -201,17 +201,17 @@ async fn course(
 ) -> Result<(Moments, String), CommandError> {
     let task = session.ui.progress().task(plan.what.clone());
     let failed = |failed: Failed| {
-        CommandError::new(Exit::Partial, failed.reason).hint("bring back what is missing: kvctl cluster up")
+        CommandError::new(Exit::Partial, failed.reason).hint("restore the affected nodes: kvctl cluster up")
     };
     let mut moments = Moments::default();
-    pass(session, &task, "as it always is", plan.drill.margin).await;
+    pass(session, &task, "measuring normal traffic", plan.drill.margin).await;
     if session.interruption.asked() {
         return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("no node was touched"));
     }
     moments.broken = load.now();
     let broken = machines.break_nodes(plan.fault, &plan.nodes, plan.drill.lasts).await;
     if broken.is_ok() {
-        pass(session, &task, "broken", plan.drill.lasts).await;
+        pass(session, &task, "the fault is active", plan.drill.lasts).await;
     }
     moments.repaired = load.now();
     let repaired = machines.repair().await;

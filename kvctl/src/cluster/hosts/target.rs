@@ -49,7 +49,7 @@ pub(crate) fn resolve(session: &Session, named: Option<&str>, layout: &Layout) -
     let hosts = parse(draft.clone())?;
     if let Some(named) = named.filter(|named| *named != hosts.cluster().as_str()) {
         let message = format!("the file describes cluster {}, the command names {named}", hosts.cluster());
-        return Err(CommandError::usage(message).hint("leave the name out"));
+        return Err(CommandError::usage(message).hint("omit the cluster's name from the command"));
     }
     session.ui.caller.means(hosts.cluster().as_str());
     let folder = memory::folder(&session.settings.state_dir, hosts.cluster());

@@ -40,7 +40,7 @@ pub(super) fn resolve(session: &Session, named: Option<&str>, layout: &Layout) -
     let cluster = match (&from_file, named) {
         (Some(draft), Some(named)) if draft.cluster != named => {
             let message = format!("the file describes cluster {}, the command names {named}", draft.cluster);
-            return Err(CommandError::usage(message).hint("leave the name out"));
+            return Err(CommandError::usage(message).hint("omit the cluster's name from the command"));
         }
         (Some(draft), _) => session.cluster_name(Some(&draft.cluster))?,
         (None, named) => session.cluster_name(named)?,
@@ -111,7 +111,7 @@ pub(crate) fn existing(session: &Session, named: Option<&str>) -> Result<(Folder
     let folder = session.folder(&cluster);
     let saved = folder.load()?.ok_or_else(|| {
         CommandError::usage(format!("there is no cluster {cluster} in {}", session.settings.state_dir.display()))
-            .hint(format!("make it: kvctl cluster up {cluster}"))
+            .hint(format!("create it: kvctl cluster up {cluster}"))
     })?;
     let topology = parse(saved.draft.clone())?;
     Ok((folder, saved, topology))

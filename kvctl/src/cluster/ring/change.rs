@@ -125,7 +125,7 @@ fn far(ring: &RingDocument, begun: Option<&RingChangeResponse>) -> String {
     }
     let on_their_way = change.map_or(0, |change| change.moving.len());
     let Some(begun) = begun.filter(|begun| begun.moves > 0) else {
-        return format!("{on_their_way} replicas are on their way");
+        return format!("{on_their_way} replicas are moving");
     };
     // What nodes still lack of what they will hold.
     let lacking = |(name, share): (&String, &kvnode::api::types::ShareDocument)| {
@@ -190,7 +190,7 @@ pub(crate) fn refused(error: kvclient::Error) -> CommandError {
         "ring-risk" => {
             refusal(problem.detail.clone()).hint("add a node in another zone first, or accept the risk: --accept-risk")
         }
-        "ring-moved-on" => refusal(format!("somebody else changed the ring: {}", problem.detail))
+        "ring-moved-on" => refusal(format!("another operator changed the ring: {}", problem.detail))
             .hint("check the result before you retry: kvctl ring show"),
         "ring-conflict" => refusal(problem.detail.clone()).hint("see the ring: kvctl ring show"),
         _ if problem.status == 404 => refusal("these nodes run a release whose ring cannot be changed".to_owned())
@@ -213,10 +213,11 @@ pub(crate) fn with_obstacles(change: &RingChangeResponse, obstacles: &[Obstacle]
     }
     match &change.loses {
         Some(zone) => {
-            let _infallible = write!(text, "\nnow the loss of zone {zone} stops nothing; afterwards it would");
+            let _infallible =
+                write!(text, "\nthe cluster now survives the loss of zone {zone}; after this change it would not");
         }
         None if obstacles.is_empty() => {
-            text.push_str("\nmeanwhile and afterwards one more failure does no more harm than now");
+            text.push_str("\nduring and after this change, one more failure does no more harm than now");
         }
         None => {}
     }
@@ -277,11 +278,11 @@ mod tests {
         let shares = [("a1", 16, 8), ("a2", 0, 8), ("b1", 16, 16)];
         insta::assert_snapshot!(in_words(&begun(&shares, None)), @r"
         8 replicas move: a1 16 → 8, a2 0 → 8
-        meanwhile and afterwards one more failure does no more harm than now
+        during and after this change, one more failure does no more harm than now
         ");
         insta::assert_snapshot!(in_words(&begun(&shares, Some("b"))), @r"
         8 replicas move: a1 16 → 8, a2 0 → 8
-        now the loss of zone b stops nothing; afterwards it would
+        the cluster now survives the loss of zone b; after this change it would not
         ");
         assert_eq!(in_words(&begun(&[("a1", 16, 16)], None)), "no data moves");
     }
@@ -292,7 +293,7 @@ mod tests {
         ring.change = Some(change(&[(0, "a1", "a2"), (2, "a1", "a2")], &[]));
         let begun = begun(&[("a1", 16, 8), ("a2", 0, 8)], None);
         assert_eq!(far(&ring, Some(&begun)), "4 of 8 replicas have moved");
-        assert_eq!(far(&ring, None), "2 replicas are on their way");
+        assert_eq!(far(&ring, None), "2 replicas are moving");
         assert_eq!(receiver_gone(&ring), None);
         ring.nodes.iter_mut().for_each(|node| node.state = NodeState::Dead);
         assert_eq!(receiver_gone(&ring).as_deref(), Some("a2"));

@@ -64,7 +64,7 @@ pub(crate) fn change(change: &RingChangeDocument) -> Vec<String> {
     }
     if !ways.is_empty() {
         let ways: Vec<String> = ways.iter().map(|((from, to), count)| format!("{from} → {to} {count}")).collect();
-        lines.push(format!("{} copies of partitions are on their way: {}", change.moving.len(), ways.join(", ")));
+        lines.push(format!("{} replicas are moving: {}", change.moving.len(), ways.join(", ")));
     }
     if change.held {
         lines.push("the rebalance was aborted; finish it: kvctl ring resume".to_owned());
@@ -157,7 +157,7 @@ mod tests {
     fn a_change_is_reported() {
         let reported = change(&tests::change(&[(7, "a1", "a2"), (8, "a1", "a2"), (9, "b1", "b2")], &["a1", "b1"]));
         insta::assert_snapshot!(reported.join("\n"), @r"
-        3 copies of partitions are on their way: a1 → a2 2, b1 → b2 1
+        3 replicas are moving: a1 → a2 2, b1 → b2 1
         to leave the ring: a1, b1
         ");
     }

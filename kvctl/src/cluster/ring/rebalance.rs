@@ -111,6 +111,6 @@ pub(crate) async fn spare(client: &Client, leaving: &str) -> Result<String, Comm
                 "nothing was changed; start one more, or give the data to the others: kvctl node decommission {leaving}"
             ))),
         several => Err(CommandError::usage(format!("{} are free to take the place of {leaving}", several.join(", ")))
-            .hint("say which: --by NODE")),
+            .hint("choose one: --by NODE")),
     }
 }

@@ -263,9 +263,9 @@ mod tests {
                  every node runs as before; see: kvctl logs
         exit 1
         ");
-        let why = "me@there is at work on this cluster until 14:20".to_owned();
+        let why = "me@there holds this cluster's maintenance lease until 14:20".to_owned();
         insta::assert_snapshot!(said(&[], &End::NoLease { why }), @r"
-        REFUSED  me@there is at work on this cluster until 14:20
+        REFUSED  me@there holds this cluster's maintenance lease until 14:20
                  nothing was changed
         exit 13
         ");

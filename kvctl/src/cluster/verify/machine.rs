@@ -37,7 +37,7 @@ fn state(observed: Option<&Observed>) -> (Option<u32>, State) {
         }
         Some(Observed::NotSeen { why }) => (None, State::Unknown(why.clone())),
         Some(Observed::Unrecorded { pid }) => {
-            (Some(*pid), State::NotReady(format!("it runs as pid {pid}, which no record says")))
+            (Some(*pid), State::NotReady(format!("it runs as pid {pid}, which kvctl has no record of")))
         }
         Some(Observed::Running { pid, health, .. }) => {
             let state = match health {

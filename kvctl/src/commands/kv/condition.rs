@@ -31,7 +31,7 @@ pub(super) fn refused(etag: Option<String>) -> CommandError {
     let refused = |message: &str| CommandError::new(Exit::Refused, message);
     match etag {
         None => refused("the key does not exist; nothing was changed"),
-        Some(etag) => refused("the key has a different value; nothing was changed")
+        Some(etag) => refused("the key exists and does not meet the condition; nothing was changed")
             .hint(format!("its current ETag is {etag}; read the key again before you retry")),
     }
 }

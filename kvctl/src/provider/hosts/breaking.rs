@@ -119,7 +119,9 @@ impl Breaking for Machines {
         let names = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         Ok(match fault {
             Fault::Crash => format!("killed (SIGKILL), kept down and started again: {names}"),
-            Fault::Cut => format!("cut off from all nodes (nftables), not from clients, and let back: {names}"),
+            Fault::Cut => {
+                format!("isolated from other nodes but not from clients (nftables), then reconnected: {names}")
+            }
         })
     }
 

@@ -96,7 +96,7 @@ impl Service {
 /// It cannot be reached, or does not let us look.
 pub async fn observe(ssh: &Ssh, host: &Host) -> Result<Facts, Error> {
     let remote_command =
-        RemoteCommand { what: "be looked at", script: SCRIPT, arguments: &[], input: None, limit: LIMIT };
+        RemoteCommand { what: "be inspected", script: SCRIPT, arguments: &[], input: None, limit: LIMIT };
     let sent = clock::wall_micros();
     let text = ssh.run(host, &remote_command).await?;
     Ok(Facts::parse(&text, sent, clock::wall_micros()))

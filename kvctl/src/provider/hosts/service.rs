@@ -59,8 +59,13 @@ pub(super) fn place(digest: &str) -> String {
 
 /// With what the node was started.
 pub(super) async fn observe(ssh: &Ssh, host: &Host) -> Result<Start, Error> {
-    let remote_command =
-        RemoteCommand { what: "tell what it runs", script: OBSERVE, arguments: &[], input: None, limit: ASK_LIMIT };
+    let remote_command = RemoteCommand {
+        what: "report its binary and settings",
+        script: OBSERVE,
+        arguments: &[],
+        input: None,
+        limit: ASK_LIMIT,
+    };
     let answer = ssh.run(host, &remote_command).await?;
     let (program, configuration) = answer.split_once('\n').unwrap_or((&answer, ""));
     Ok(Start { program: program.to_owned(), configuration: configuration.to_owned() })

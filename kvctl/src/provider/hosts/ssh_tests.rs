@@ -33,7 +33,7 @@ impl Stand {
 }
 
 const OBSERVE: RemoteCommand<'static> = RemoteCommand {
-    what: "be looked at",
+    what: "be inspected",
     script: "echo \"it's $1\"",
     arguments: &["two words"],
     input: None,
@@ -69,7 +69,7 @@ async fn a_script_reaches_the_shell_of_the_host_as_it_is() {
     let read = RemoteCommand { script: "cat", input: Some(&secret), ..OBSERVE };
     assert_eq!(stand.ask(read).await, "s3cret");
     let failing = RemoteCommand { script: "echo no such thing >&2; exit 3", ..OBSERVE };
-    assert_eq!(stand.ask(failing).await, "a1 could not be looked at: no such thing");
+    assert_eq!(stand.ask(failing).await, "a1 could not be inspected: no such thing");
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn who_is_not_there_or_silent_is_reported() {
     insta::assert_snapshot!(gone.ask(OBSERVE).await, @"a1 (root@192.0.2.11:22) cannot be reached by ssh: ssh: connect to host 192.0.2.11 port 22: No route to host");
     let silent = stand("exec sleep 600", |_| {});
     let short = RemoteCommand { limit: Duration::from_millis(50), ..OBSERVE };
-    assert_eq!(silent.ask(short).await, "a1 took longer than 0 s to be looked at");
+    assert_eq!(silent.ask(short).await, "a1 took longer than 0 s to be inspected");
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub enum ClientsError {
     #[error(transparent)]
     State(#[from] Error),
     /// What was read cannot be used.
-    #[error("{} or the token beside it cannot be used", ca_file.display())]
+    #[error("cannot create a client with the cluster's credentials")]
     Build {
         /// The authority's certificate.
         ca_file: PathBuf,

@@ -100,11 +100,11 @@ mod tests {
         check("ggg", "Majority");
         check("gg-", "Majority");
         check("ggh", "Majority");
-        check("gggh--", "ann is at work on this cluster until noon");
+        check("gggh--", "ann holds this cluster's maintenance lease until noon");
         check("g--", "1 of 2 nodes granted the lease: n1: refused; n2: refused");
         check("ggg---", "3 of 4 nodes granted the lease: n3: refused; n4: refused; n5: refused");
         check("guu", "Majority");
-        check("huu", "ann is at work on this cluster until noon");
+        check("huu", "ann holds this cluster's maintenance lease until noon");
         check("-uu", "0 of 1 nodes granted the lease: n0: refused");
         check("uuu", "NobodyKnows");
     }

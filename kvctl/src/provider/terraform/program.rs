@@ -53,7 +53,7 @@ impl Program {
         program.version = answer.map_err(|error| program.unusable(&error.to_string())).and_then(|answer| {
             let document: Value = serde_json::from_str(&answer).unwrap_or_default();
             let version = document.get("terraform_version").and_then(Value::as_str).map(str::to_owned);
-            version.ok_or_else(|| program.unusable("it does not tell its version"))
+            version.ok_or_else(|| program.unusable("it does not report its version"))
         })?;
         if is_at_least(&program.version, OLDEST_PARTS) { Ok(program) } else { Err(program.too_old()) }
     }
@@ -105,7 +105,7 @@ mod tests {
         check(Some(r#"echo '{"terraform_version":"1.13.0"}'"#), "1.13.0").await;
         let old = "DIR/terraform is Terraform 1.5.7, 1.11 or newer is needed";
         check(Some(r#"echo '{"terraform_version":"1.5.7"}'"#), old).await;
-        check(Some("echo hello"), "DIR/terraform cannot be used: it does not tell its version").await;
+        check(Some("echo hello"), "DIR/terraform cannot be used: it does not report its version").await;
         check(Some("exit 3"), "DIR/terraform cannot be used: terraform version failed").await;
     }
 }

@@ -21,6 +21,6 @@ fn a_terraform_that_does_not_do_is_reported_before_anything_is_asked() {
     check(up, 1, "Terraform was not found in the search path");
     check(&format!("{up} --terraform /nowhere/terraform"), 2, "not found at /nowhere/terraform");
     check(&format!("{up} --terraform {}", old.display()), 1, "is Terraform 1.9.8, 1.11 or newer is needed");
-    check(&format!("terraform plan --terraform {}", other.display()), 1, "it does not tell its version");
+    check(&format!("terraform plan --terraform {}", other.display()), 1, "it does not report its version");
     check("cluster up --provider local --engine terraform", 2, "for clusters in AWS");
 }

@@ -53,12 +53,12 @@ fn a_bad_file_names_its_line() {
         &format!("read ops +{}", "0".repeat(63)),
         "line 1: the hash must be 64 hexadecimal digits (the SHA-256 of the token, never the token itself)",
     );
-    check(&format!("read a {hash}\n\nadmin a {hash}"), "line 3: the name a stands on line 1 too");
+    check(&format!("read a {hash}\n\nadmin a {hash}"), "line 3: the name a is used on line 1 too");
     let term = "line 1: the hash may be followed by expires=2030-01-31T12:00:00Z, rate=100 (1 to 1000000) and pacing=off, each once";
     for wrong in ["rate=0", "rate=1 rate=1", "rate=1000001", "expires=90d", "burst=1", "kv_read_secret"] {
         check(&format!("read a {hash} {wrong}"), term);
     }
-    let prefix = "after the '@' stands what keys begin with: 1 to 1024 bytes, percent-encoded as in a path";
+    let prefix = "the key prefix after '@' must have 1 to 1024 bytes, percent-encoded as in a path";
     check(&format!("# read a@ {hash}"), &format!("line 1: {prefix}"));
     check(&format!("# read a@b%2 {hash}"), &format!("line 1: {prefix}"));
     check(&format!("# read a*@b {hash}"), "line 1: the name must have 1 to 63 of a-z, A-Z, 0-9, '.', '_', '-'");

@@ -12,7 +12,7 @@ pub(super) type Reader<'a> = crate::reader::Reader<&'a [u8], DecodeError>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end inside a field.
-    #[error("the bytes end too early")]
+    #[error("the data is truncated")]
     Truncated,
     /// Bytes follow the last field.
     #[error("{count} bytes follow the end")]

@@ -28,7 +28,7 @@ pub struct Recovery {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// Enough voters and copies are left.
-    #[error("nothing has to be forced: enough voters and copies are left, so the ring heals by itself")]
+    #[error("nothing has to be forced: enough voters and replicas are left, so the ring heals by itself")]
     Needless,
     /// A successor does not fit its place.
     #[error(transparent)]

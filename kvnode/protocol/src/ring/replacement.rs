@@ -46,17 +46,17 @@ pub enum Refused {
         expected: ZoneName,
     },
     /// Another change comes first.
-    #[error("the ring is being changed: wait for the end of that, or break it off")]
+    #[error("the ring is being changed; wait for that to finish, or abort it")]
     UnderWay,
     /// There is nothing to break off.
-    #[error("nothing is being moved")]
+    #[error("no rebalance is in progress")]
     NothingMoves,
     /// Too few nodes would be left to hold data.
     #[error(transparent)]
     Assignment(#[from] assignment::Error),
     /// Data could be lost, or would be out of reach, until the rebuild is done.
     #[error(
-        "partition {partition} would keep {voting} complete {} while nodes are rebuilt, too few to go on safely",
+        "partition {partition} would keep {voting} complete {} while nodes are rebuilt, too few to continue safely",
         if *voting == 1 { "copy" } else { "copies" }
     )]
     TooFewVoting {

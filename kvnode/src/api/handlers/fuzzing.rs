@@ -14,7 +14,7 @@ pub fn cursors(data: &[u8]) -> bool {
     let encoded = URL_SAFE_NO_PAD.encode(data);
     if let Ok(page) = ListParameters::parse(Some(&format!("prefix=p&cursor={encoded}"))) {
         let is_within = page.start.starts_with(b"p") && page.end == b"q";
-        assert!(page.is_empty() || is_within, "a cursor leads out of its prefix");
+        assert!(page.is_empty() || is_within, "a cursor points outside its prefix");
         assert!(page.start.as_slice() >= data, "a page starts before its cursor");
     }
     let text = std::str::from_utf8(data).ok();

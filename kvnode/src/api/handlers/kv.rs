@@ -100,7 +100,9 @@ fn answer_get(got: Got, consistency: Consistency, headers: &HeaderMap) -> Result
     {
         let has_weak =
             headers.get_all(header::IF_MATCH).iter().any(|named| named.to_str().is_ok_and(outcome::has_weak));
-        return Err(outcome::mismatch("if-match names other values", has_weak).with_epoch(got.epoch.0));
+        return Err(
+            outcome::mismatch("the key's ETag is not among those in if-match", has_weak).with_epoch(got.epoch.0)
+        );
     }
     let unchanged =
         headers.get_all(header::IF_NONE_MATCH).iter().any(|named| names_etag(named, &etag, Comparison::Weak));

@@ -237,7 +237,7 @@ impl NodeService for FakeNode {
             () if named("b1") && !change.accept_risk => {
                 Err(RingChangeError::Risky { zone: "a".parse().expect("a zone") })
             }
-            () if change.abort => Err(RingChangeError::Refused { reason: "nothing is being moved".to_owned() }),
+            () if change.abort => Err(RingChangeError::Refused { reason: "no rebalance is in progress".to_owned() }),
             () => {
                 let partitions = change.add.into_iter().map(|name| (name, (0, 2))).collect();
                 Ok(RingChanged { epoch: EpochNumber(8), moves: 2, partitions, loses: None })

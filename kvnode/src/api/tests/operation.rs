@@ -201,7 +201,7 @@ async fn the_ring_is_changed_or_the_reason_named() {
     let risky = "409 ring-risk NotApplied: after this change the ring would no longer survive the loss of zone a";
     check(r#"{"remove":["b1"]}"#, risky).await;
     check(r#"{"remove":["b1"],"accept_risk":true}"#, r#"{"epoch":8,"moves":2,"nodes":{}}"#).await;
-    check(r#"{"abort":true}"#, "409 ring-conflict NotApplied: nothing is being moved").await;
+    check(r#"{"abort":true}"#, "409 ring-conflict NotApplied: no rebalance is in progress").await;
     let contradicts = "400 invalid-body NotApplied: b1 is named twice; \
         abort cannot be combined with add, drain or remove";
     check(r#"{"remove":["b1"],"drain":["b1"],"abort":true}"#, contradicts).await;

@@ -183,7 +183,11 @@ async fn a_read_with_a_false_condition_is_refused() {
     }
     for other in ["\"2-a-0\"", "1-a-0"] {
         let refused = ask(&api, "GET /v1/kv/a", &[("if-match", other)], "").await;
-        assert_eq!(refused.problem(), "412 precondition-failed NotApplied: if-match names other values", "{other}");
+        assert_eq!(
+            refused.problem(),
+            "412 precondition-failed NotApplied: the key's ETag is not among those in if-match",
+            "{other}"
+        );
     }
 }
 

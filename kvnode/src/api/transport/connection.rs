@@ -167,7 +167,7 @@ where
             }
             () = check => match watch.check(visit.activity.now()) {
                 _ if watch.is_unread(visit.session.outbox.unsent(), visit.activity.written(), visit.crowds_memory()) => {
-                    return Err("its client does not read the answers".into());
+                    return Err("its client does not read the responses".into());
                 }
                 Verdict::Keep if visit.is_h2 && visit.is_over() => finish(connection.as_mut()),
                 Verdict::Keep => {}

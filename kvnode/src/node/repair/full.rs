@@ -110,7 +110,7 @@ async fn compare(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, hurry: boo
         repair.gc_progress.set_compared(ring.number());
     }
     if view.taken > 0 {
-        tracing::warn!(records = view.taken, "this node lacked records that others had, and has them now");
+        tracing::warn!(records = view.taken, "anti-entropy repair copied missing records from other replicas");
     }
     true
 }

@@ -108,7 +108,7 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, passed_over: &mut PassedO
         };
         let Some(Ok((page, over))) = repair.tasks.run_blocking("hints", read).await else { return };
         if page.damaged > 0 {
-            tracing::warn!(%target, hints = page.damaged, "hints are damaged; their partitions are pushed whole instead");
+            tracing::warn!(%target, hints = page.damaged, "some hints are corrupt, so their whole partitions are sent instead");
         }
         let Some(last) = page.last else { break };
         after = Some(last);
@@ -215,7 +215,7 @@ async fn push_partition(
         let scan = move || storage.scan_intact(partition, &start, MAX_WRITE_MANY);
         let Some(Ok(page)) = repair.tasks.run_blocking("partition push", scan).await else { return Pushed::InPart };
         if page.damaged > 0 {
-            tracing::warn!(%target, %partition, records = page.damaged, "damaged records are left to other replicas");
+            tracing::warn!(%target, %partition, records = page.damaged, "skipped corrupt records; other replicas must supply them");
         }
         let Some((last, _)) = page.items.last() else { return pushed };
         start = successor(last.as_bytes());

@@ -47,7 +47,7 @@ pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
         let storage = replica.storage.clone();
         let distrust = move || storage.distrust(&displaced.to_string());
         if let Some(Err(error)) = tasks.run_blocking("distrust", distrust).await {
-            tracing::error!(%error, "cannot note that this store is an older copy; its peers will tell it again");
+            tracing::error!(%error, "cannot record that this store is an older copy; its peers will detect that again at the next start");
         }
     }
 }
@@ -108,14 +108,15 @@ impl fmt::Display for Displaced {
         if *behind {
             write!(
                 f,
-                "this data folder is an older copy: {reported_by} knows what a process of this node at {address}, started \
-                 {since}, acknowledged later and this folder lacks"
+                "this data directory is an older copy: {reported_by} reports that it lacks writes which this node \
+                 acknowledged at {address} after its start at {since}; start the node again to rebuild it"
             )
         } else {
             write!(
                 f,
-                "another process has run as this node at {address} since {since}, as {reported_by} knows: one data folder is a \
-                 copy of the other, and the later process stops; a further node needs a name and an empty folder of its own"
+                "another process has run as this node at {address} since {since} (reported by {reported_by}), so one \
+                 data directory is a copy of the other and this process stops; give each node its own name and \
+                 an empty data directory"
             )
         }
     }

@@ -112,6 +112,6 @@ pub(in crate::node) fn catch_up(replica: &Arc<Replica>, partition: PartitionId, 
     let (later, written, stamp) = (Arc::clone(replica), key.clone(), record.stamp);
     replica.storage.write(partition, key, record, Origin::Repair, move |result| match result {
         Ok(()) => later.feed.note(&written, stamp),
-        Err(error) => tracing::warn!(%partition, %error, "this node misses a write that others have"),
+        Err(error) => tracing::warn!(%partition, %error, "this node missed a write that other replicas have"),
     });
 }

@@ -36,7 +36,7 @@ pub enum LoadError {
     #[error("cannot read the ring from the store")]
     Store(#[source] crate::storage::ReadError),
     /// The bytes are no epoch.
-    #[error("the ring kept in the store is damaged")]
+    #[error("the stored ring is corrupt")]
     Damaged(#[source] DecodeError),
 }
 

@@ -101,7 +101,7 @@ pub enum Kept {
     NoRing,
     /// They are away, or damaged too.
     #[error(
-        "the other copies of partition {0} cannot all be read; start the nodes that are down, with an empty store if theirs is lost"
+        "the other replicas of partition {0} cannot all be read; start the nodes that are down, with an empty store if theirs is lost"
     )]
     Needed(PartitionId),
     /// Too few complete copies would be left, or the voters did not agree.

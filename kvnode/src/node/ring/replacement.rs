@@ -44,7 +44,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
                 continue;
             }
             if let Err(reason) = replace(&state, &ring, lost, record).await {
-                tracing::warn!(node = %record.member.name, %reason, "a node came back without its data and stays out");
+                tracing::warn!(node = %record.member.name, %reason, "a node came back without its data and cannot be rebuilt yet");
                 // Whatever is in the way does not go within moments.
                 noticed.insert(record.member.id, clock::monotonic_now() + TURN);
             }

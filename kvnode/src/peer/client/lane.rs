@@ -239,7 +239,7 @@ impl Lane {
         let reason = error.to_string();
         if *before != reason {
             let PeerFacts { address, .. } = &*self.facts;
-            tracing::warn!(peer = %address.name, address = address.address, reason, "cannot reach a peer, trying on");
+            tracing::warn!(peer = %address.name, address = address.address, reason, "cannot reach a peer; retrying");
             *before = reason;
         }
     }

@@ -131,7 +131,7 @@ impl<'a> Change<'a> {
             ring.admit(self.session)?;
         }
         if saved && self.is_pending() {
-            self.outlook.obstacle = Some("a saved plan is carried out at once; leave --plan out".to_owned());
+            self.outlook.obstacle = Some("a saved plan cannot be applied in stages; omit --plan".to_owned());
         }
         if accept_outage {
             self.rolls = false;
@@ -215,7 +215,7 @@ fn load(target: &Target) -> Result<Saved, CommandError> {
     serde_json::from_slice(&bytes).map_err(|error| {
         CommandError::failed(format!("{} cannot be read", path.display()))
             .because(&error)
-            .hint("go on with the kvctl that wrote it; or move it away, then see: kvctl ring show")
+            .hint("continue with the kvctl release that wrote it; or move the file away, then see: kvctl ring show")
     })
 }
 

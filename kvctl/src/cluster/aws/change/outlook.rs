@@ -56,7 +56,7 @@ impl fmt::Display for Outlook {
         let names = |nodes: &[NodeName]| nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
         let mut line = |word: &str, text: String| writeln!(f, "{word:<9}{}", text.replace('\n', "\n         "));
         if let Some(why) = &self.obstacle {
-            return line("at once", format!("not in stages, and the ring stays as it is: {why}"));
+            return line("at once", format!("the change is applied all at once, and the ring is not changed: {why}"));
         }
         if let Some(ring) = &self.ring {
             line("ring", ring.to_string())?;

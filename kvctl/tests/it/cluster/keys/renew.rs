@@ -30,7 +30,7 @@ fn a_time_to_live_is_reported_and_renewed_without_the_value() {
 
     let with =
         |etag: &serde_json::Value| format!("kv renew lock --ttl 1m --if-match {}", etag.as_str().expect("an ETag"));
-    assert!(local.exits(13, &with(&put["etag"])).contains("the key has a different value"));
+    assert!(local.exits(13, &with(&put["etag"])).contains("does not meet the condition"));
     local.succeeds(&format!("-q {}", with(&renewed["etag"])));
     assert!(left(&local.json(0, "kv get lock")).is_some_and(|left| left <= 60));
     assert!(local.exits(1, "kv renew nothing --ttl 1m").contains("there is no key nothing"));

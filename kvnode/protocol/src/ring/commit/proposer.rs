@@ -77,7 +77,7 @@ pub enum Failure {
         nodes: Vec<NodeId>,
     },
     /// Other proposers got in between each time.
-    #[error("no agreement after {MAX_ATTEMPTS} attempts: other bootstrap acts are under way (ballot {above})")]
+    #[error("no agreement after {MAX_ATTEMPTS} attempts: other bootstrap requests are in progress (ballot {above})")]
     Contended {
         /// The highest ballot seen.
         above: Ballot,

@@ -149,7 +149,7 @@ fn failures_read_well() {
     insta::assert_snapshot!(ring, @"node 00000000000000000000000000000001 already has epoch 3 of cluster 00000000000000000000000000000002 with nodes a1, b1");
     insta::assert_snapshot!(Failure::OtherAct { node: id(1), nodes: names(&["a1"]) }, @"node 00000000000000000000000000000001 has accepted another first ring, with nodes a1");
     insta::assert_snapshot!(Failure::Silent { nodes: vec![id(1), id(2)] }, @"no agreement after 10 attempts: no answer from 00000000000000000000000000000001, 00000000000000000000000000000002");
-    insta::assert_snapshot!(Failure::Contended { above: Ballot { round: 7, node: id(1) } }, @"no agreement after 10 attempts: other bootstrap acts are under way (ballot 7 by 00000000000000000000000000000001)");
+    insta::assert_snapshot!(Failure::Contended { above: Ballot { round: 7, node: id(1) } }, @"no agreement after 10 attempts: other bootstrap requests are in progress (ballot 7 by 00000000000000000000000000000001)");
 }
 
 fn any_ballot() -> impl Strategy<Value = Ballot> {

@@ -71,7 +71,7 @@ pub enum Problem {
         count: usize,
     },
     /// A voter that is no node, or is listed twice or out of order.
-    #[error("voter {id} is no node of the ring, or is listed twice or out of order")]
+    #[error("voter {id} is not in the ring, or is listed twice or out of order")]
     Voter {
         /// The voter.
         id: NodeId,
@@ -97,10 +97,10 @@ pub enum Problem {
         partition: usize,
     },
     /// A change without one: an epoch at rest has another form.
-    #[error("a change rebuilds or moves something")]
+    #[error("the ring change has no moves and no rebuilds")]
     NothingChanges,
     /// What is in force was announced before.
-    #[error("deletes are forgotten up to {in_force}, and only {announced} was announced")]
+    #[error("the tombstone GC horizon is {in_force}, but only {announced} was announced")]
     Floor {
         /// Announced.
         announced: u64,
@@ -108,7 +108,7 @@ pub enum Problem {
         in_force: u64,
     },
     /// Out of order, not between a replica and a node that is none, or beside a rebuild; or a node that is to go is left.
-    #[error("what is to be moved contradicts the ring")]
+    #[error("the planned moves contradict the ring")]
     Rebalance,
     /// It is not in the ring, the one it replaced still is, or the order or the epoch is wrong.
     #[error("node {id} can't be rebuilt in this epoch")]

@@ -26,7 +26,7 @@ fn every_problem_is_reported() {
     bad.nodes.swap(1, 2);
     bad.voters = vec![NodeId::from_bits(77)];
     bad.table = Table::from_cells(2, vec![0, 0, 0, 3]).expect("even");
-    insta::assert_snapshot!(RingEpoch::new(bad).expect_err("all wrong"), @"epoch 2 needs a parent; node 00000000000000000000000000000002 is listed twice or out of order; two nodes are named a1; the weight of a1 must be from 1 to 1000000, this is 0; voter 0000000000000000000000000000004d is no node of the ring, or is listed twice or out of order; there are 4 partitions and the table has 2; the replicas of partition 0 are not distinct nodes of the ring");
+    insta::assert_snapshot!(RingEpoch::new(bad).expect_err("all wrong"), @"epoch 2 needs a parent; node 00000000000000000000000000000002 is listed twice or out of order; two nodes are named a1; the weight of a1 must be from 1 to 1000000, this is 0; voter 0000000000000000000000000000004d is not in the ring, or is listed twice or out of order; there are 4 partitions and the table has 2; the replicas of partition 0 are not distinct nodes of the ring");
     let mut none = draft();
     none.number = EpochNumber(0);
     none.nodes.clear();

@@ -77,7 +77,7 @@ fn refusals_read_well() {
     insta::assert_snapshot!(refused(1, returned(1, "b", 99)), @"b1 came back in zone b, its place is in zone a");
     let one = epoch(1, vec![node(1, "a"), node(2, "b")]);
     let refused = replace(&one, id(1), returned(1, "a", 99), author()).expect_err("impossible");
-    insta::assert_snapshot!(refused, @"partition 0 would keep 1 complete copy while nodes are rebuilt, too few to go on safely");
+    insta::assert_snapshot!(refused, @"partition 0 would keep 1 complete copy while nodes are rebuilt, too few to continue safely");
 }
 
 #[test]
