@@ -134,17 +134,25 @@ run() {
         sh .ci/dist.sh target/debug target/dist-tried
         sh .ci/dist/try.sh target/dist-tried
         ;;
-    *)
-        echo "no part is called $1; the parts stand at the top of .ci/deep.sh" >&2
-        exit 2
-        ;;
+    *) exit 2 ;;
     esac
 }
 
-[ "$#" -gt 0 ] || set -- storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm
+if [ "${1:-}" = --part ]; then
+    run "$2"
+    exit
+fi
+
+parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm"
+# shellcheck disable=SC2086
+[ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
 missing=
 for part; do
+    case " $parts " in
+    *" $part "*) ;;
+    *) echo "nothing was run: there is no part called $part; choose from: $parts" >&2; exit 2 ;;
+    esac
     case $part in
     clients) needed="haproxy nginx prometheus node npm java" ;;
     arm) needed="qemu-aarch64 readelf haproxy nft" ;;
@@ -160,7 +168,14 @@ for part; do
     for program in $needed; do command -v "$program" >/dev/null || missing="$missing $program"; done
 done
 [ -z "$missing" ] || { echo "nothing was run; install these, or name other parts:$missing" >&2; exit 1; }
+# A failed part does not stop the run, because the other parts would then need hours again.
+results= status=0
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
-    run "$part"
+    began=$(date +%s) result=passed
+    # In a shell of its own, because `set -e` has no effect on the left of `||`.
+    sh .ci/deep.sh --part "$part" || { result=FAILED status=1; }
+    results=$(printf '%s\n%-11s %s %6d s' "$results" "$part" "$result" $(($(date +%s) - began)))
 done
+printf '%s\n' "$results"
+exit "$status"
