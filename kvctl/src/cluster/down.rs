@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 #[derive(Serialize)]
 pub(super) struct Document {
@@ -23,7 +24,8 @@ pub(super) fn report(session: &Session, document: &Document) -> Result<Exit, Com
     }
     let cluster = &document.cluster;
     let count = document.stopped.len() + document.killed.len();
-    let what = if count == 0 { "was not running".to_owned() } else { format!("is stopped ({count} nodes)") };
+    let what =
+        if count == 0 { "was not running".to_owned() } else { format!("is stopped ({})", counted(count, "node")) };
     let data = if document.data_deleted {
         "its data was deleted"
     } else {

@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// How long an endpoint may take to answer, also over a slow network.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +49,11 @@ pub(crate) async fn checks(session: &Session, context: &Context) -> Vec<Check> {
         }
     };
     let (count, all) = (assessment.views.len(), context.endpoints.len());
-    let mut checks = vec![Check::new("API", Grade::Ok, format!("{count} nodes answer at {all} endpoints"))];
+    let mut checks = vec![Check::new(
+        "API",
+        Grade::Ok,
+        format!("{} responded at {}", counted(count, "node"), counted(all, "endpoint")),
+    )];
     checks.extend(reported::checks(&assessment));
     // Nodes before release 0.3.0 have the expiry time only in their metrics.
     let scraped = assessment

@@ -308,9 +308,20 @@ fn wrapped(text: &str, width: usize) -> String {
     lines.join("\n")
 }
 
+/// A number with a regular noun: `1 key`, `2 keys`.
+pub(crate) fn counted(number: impl std::fmt::Display, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_is_singular() {
+        assert_eq!([0, 1, 11].map(|number| counted(number, "key")), ["0 keys", "1 key", "11 keys"]);
+    }
     use crate::settings::Environment;
     use crate::settings::Global;
 

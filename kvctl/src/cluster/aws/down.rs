@@ -22,7 +22,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::Folder;
-use crate::ui::Output;
+use crate::ui::{Output, counted};
 
 /// Removals carried out in one call: the second takes what only became visible meanwhile.
 const MAX_ROUNDS: u32 = 3;
@@ -164,7 +164,7 @@ fn kept(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
 }
 
 fn count(resources: usize) -> String {
-    format!("{resources} resource{}", if resources == 1 { "" } else { "s" })
+    counted(resources, "resource")
 }
 
 fn refuse_blocked(plan: &Plan, stage: Stage) -> Result<(), CommandError> {

@@ -28,7 +28,7 @@ use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
 use crate::session::Session;
 use crate::state::{Folder, read_bounded};
-use crate::ui::Output;
+use crate::ui::{Output, counted};
 
 /// Plans carried out in one call: the second repairs what a lost reply or a late view left, the rest is for bad luck.
 const MAX_ROUNDS: u32 = 4;
@@ -255,7 +255,8 @@ fn advice(document: &Document<'_>, observation: &Observation) -> String {
     let Document { cluster, account, region, steps, calls, seconds, .. } = document;
     let mut text = match document.changed {
         true => format!(
-            "Cluster {cluster} is up in {region}, account {account}: {steps} steps, {calls} calls, {seconds:.0} s."
+            "Cluster {cluster} is up in {region}, account {account}: {}, {calls} calls, {seconds:.0} s.",
+            counted(steps, "step")
         ),
         false => format!("No changes: cluster {cluster} is as desired in {region}, account {account} ({calls} calls)."),
     };

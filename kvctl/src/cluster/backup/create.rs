@@ -25,6 +25,7 @@ use crate::cluster::options::Access;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 use crate::ui::progress::Task;
 
 pub(crate) struct BackupOptions {
@@ -83,7 +84,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     };
     let took = clock::monotonic_now().duration_since(begun).as_secs_f64();
     let at = place.as_ref().map(|place| format!(": {place}")).unwrap_or_default();
-    task.done(&format!("{} keys in {took:.1} s{at}", sum.keys));
+    task.done(&format!("{} in {took:.1} s{at}", counted(sum.keys, "key")));
     if head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     } else if options.prefix.is_empty()

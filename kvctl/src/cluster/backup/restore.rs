@@ -23,6 +23,7 @@ use crate::cluster::bulk::{self, Tally};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Keys between two chances to show progress and to notice Ctrl-C.
 const YIELD_EVERY: u64 = 1000;
@@ -60,7 +61,7 @@ pub(crate) struct Verified {
 impl Verified {
     /// Its cluster, prefix, time and number of keys.
     pub(crate) fn summary(&self) -> String {
-        format!("{}, {} keys", describe(&self.head), self.end.keys)
+        format!("{}, {}", describe(&self.head), counted(self.end.keys, "key"))
     }
 }
 
@@ -112,8 +113,11 @@ pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<O
         })?;
     }
     if options.overwrite {
-        let what =
-            format!("This replaces up to {keys} values in {cluster} with those from: {}", describe(&verified.head));
+        let what = format!(
+            "This replaces up to {} in {cluster} with those from: {}",
+            counted(keys, "value"),
+            describe(&verified.head)
+        );
         session.ui.confirm(&what, &cluster)?;
     }
     let lines = || Ok(next()?.map(|(_, line)| line));

@@ -13,6 +13,7 @@ use super::sender::{Sender, Tally};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Lines between two words about the progress.
 const SAID_EVERY: u64 = 1000;
@@ -73,7 +74,7 @@ pub(crate) async fn load(
     }
     let mut tally = sender.finish().await?;
     tally.ended += ended;
-    task.done(&format!("{} keys", tally.done));
+    task.done(&counted(tally.done, "key"));
     Ok(tally)
 }
 
@@ -102,13 +103,16 @@ pub(crate) fn report(session: &Session, tally: &Tally) -> Result<Exit, CommandEr
         session.ui.json(&Document { stored, kept, ended, refused })?;
     }
     if kept > 0 {
-        session.ui.note(format!("{kept} keys already exist and were kept; to replace them, use --overwrite"));
+        session.ui.note(format!(
+            "kept {} that already existed; to replace existing keys, use --overwrite",
+            counted(kept, "key")
+        ));
     }
     if ended > 0 {
-        session.ui.note(format!("{ended} keys had already expired"));
+        session.ui.note(format!("{} had already expired", counted(ended, "key")));
     }
     if refused > 0 {
-        let error = CommandError::failed(format!("{refused} keys were refused and are not stored"));
+        let error = CommandError::failed(format!("the cluster refused to store {}", counted(refused, "key")));
         return Err(tally.named.iter().fold(error, |error, named| error.hint(named.as_str())));
     }
     Ok(Exit::Ok)

@@ -23,6 +23,7 @@ use crate::provider::hosts::facts::Service;
 use crate::provider::hosts::inventory;
 use crate::provider::hosts::ssh::Ssh;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Longest time for removing everything.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -34,7 +35,7 @@ pub(super) async fn run(session: &Session, target: &Target, down: &DownOptions) 
         return dry_run(session, target, &ssh, down.delete_data).await;
     }
     if down.delete_data {
-        let what = format!("Deletes all data of {cluster} from {count} hosts");
+        let what = format!("Deletes all data of {cluster} from {}", counted(count, "host"));
         session.ui.confirm(&what, cluster.as_str())?;
     }
     let lock = target.folder.lock()?;

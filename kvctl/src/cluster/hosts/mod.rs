@@ -27,6 +27,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::memory;
 use crate::session::Session;
+use crate::ui::counted;
 
 pub(super) use access::open_for_context;
 pub(crate) use checks::checks;
@@ -72,5 +73,5 @@ pub(super) fn place(session: &Session, name: &ClusterName) -> Result<String, Com
     let hosts = target::read(&memory::specification_file(&folder))?;
     let count = hosts.hosts().len();
     let first = hosts.hosts().first().map(|host| host.ssh_host.clone()).unwrap_or_default();
-    Ok(format!("{count} hosts, {first}{}", if count > 1 { " …" } else { "" }))
+    Ok(format!("{}, {first}{}", counted(count, "host"), if count > 1 { " …" } else { "" }))
 }

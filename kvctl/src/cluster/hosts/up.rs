@@ -32,6 +32,7 @@ use crate::provider::local::launch;
 use crate::provider::local::observe::Clients;
 use crate::session::Session;
 use crate::state::secrets;
+use crate::ui::counted;
 use crate::ui::progress::Progress;
 
 /// What was asked for.
@@ -265,7 +266,7 @@ fn advice(target: &Target, changed: bool) -> String {
     let endpoint = context.endpoints.first().cloned().unwrap_or_default();
     let (ca_file, token_file) = (quoted(&context.ca_file), quoted(&context.token_file));
     [
-        format!("Cluster {cluster} {state}: {nodes} hosts in {zones} zones; {tolerance}.\n"),
+        format!("Cluster {cluster} {state}: {} in {}; {tolerance}.\n", counted(nodes, "host"), counted(zones, "zone")),
         format!(
             "  use it    curl --cacert {ca_file} -H \"Authorization: Bearer $(cat {token_file})\" -X PUT -d world {endpoint}/v1/kv/hello"
         ),

@@ -10,6 +10,7 @@ use kvnode::api::types::BatchOperation;
 use crate::cluster::bulk::{self, Pages, Sender, Tally};
 use crate::error::CommandError;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// How one key is deleted.
 pub(crate) enum Delete {
@@ -68,7 +69,7 @@ pub(crate) async fn prefix(session: &Session, prefix: &[u8], dry_run: bool) -> R
         task.waiting(&format!("{} of {count} keys", sender.tally.done));
     }
     let tally = sender.finish().await?;
-    task.done(&format!("{} keys", tally.done));
+    task.done(&counted(tally.done, "key"));
     Ok(Deleted::Done(tally))
 }
 

@@ -15,6 +15,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::Record;
 use crate::session::Session;
+use crate::ui::counted;
 
 fn pid_of(target: &Target, node: &Node) -> Option<u32> {
     Record::load(&target.folder.process_file(&node.name)).ok().flatten().map(|record| record.pid)
@@ -39,7 +40,11 @@ fn advice(target: &Target, context: &Context, first: Option<(String, Option<u32>
     let (nodes, zones) = (topology.nodes().len(), topology.zone_count());
     let state = if changed { "is up" } else { "was up already, nothing to do" };
     let cluster = &context.cluster;
-    let mut text = format!("Cluster {cluster} {state}: {nodes} nodes in {zones} zones; {tolerance}.\n\n");
+    let mut text = format!(
+        "Cluster {cluster} {state}: {} in {}; {tolerance}.\n\n",
+        counted(nodes, "node"),
+        counted(zones, "zone")
+    );
     let endpoint = context.endpoints.first().cloned().unwrap_or_default();
     text.push_str(&format!(
         "  use it    curl --cacert {} -H \"Authorization: Bearer $(cat {})\" -X PUT -d world {endpoint}/v1/kv/hello\n            kvctl kv get hello\n",

@@ -17,7 +17,7 @@ use crate::rolling::order::{self, Budget};
 use crate::rolling::reason::UnsafeReason;
 use crate::session::Session;
 use crate::ui::table::table;
-use crate::ui::{Output, Tone};
+use crate::ui::{Output, Tone, counted};
 
 /// How to go on with a roll that did not come to its end.
 pub(super) const GO_ON: &str = "to continue: kvctl rolling-restart --resume";
@@ -105,7 +105,7 @@ pub(crate) fn ended(
 
 fn text(journal: &Journal, tally: &Tally, end: &End, seconds: f64) -> String {
     let (done, all) = (journal.done.len(), journal.done.len() + journal.left.len());
-    let nodes = |count: usize| format!("{count} node{}", if count == 1 { "" } else { "s" });
+    let nodes = |count: usize| counted(count, "node");
     let lines = match end {
         End::Done => {
             let probes = tally.failed_probes;
@@ -184,7 +184,7 @@ fn promise(journal: &Journal, batches: &[Impact]) -> String {
         return format!("{count} {nodes}, {at_once}; none of them holds a partition");
     };
     let Impact { left, of, needed, zones, .. } = worst;
-    let zones = format!("{zones} zone{}", if *zones == 1 { "" } else { "s" });
+    let zones = counted(zones, "zone");
     format!(
         "{count} {nodes}, zone by zone, {at_once}; at every moment each partition keeps {} of {of} replicas in {zones} (needs {needed})",
         left.len()

@@ -15,6 +15,7 @@ use super::source::{Seen, Subject};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Most of what is no longer found that is named one by one.
 const MOST_NAMED: usize = 5;
@@ -127,7 +128,10 @@ pub(super) fn write_baseline(
     let text = baseline.to_json().map_err(|error| CommandError::failed("cannot write the baseline").because(&error))?;
     files::write(path, &text)?;
     let (count, path) = (baseline.fingerprints.len(), path.display());
-    session.ui.note(format!("saved {count} findings to {path}; to ignore them, use --baseline {path}"));
+    session.ui.note(format!(
+        "saved {} to {path}; to ignore saved findings, use --baseline {path}",
+        counted(count, "finding")
+    ));
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use super::options::{Input, VerifyOptions};
 use crate::cluster::aws;
 use crate::error::CommandError;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// What to read, and how to judge it.
 pub(super) struct Account {
@@ -75,7 +76,7 @@ impl Account {
             }
         };
         let count = seen.inventory.groups.len();
-        seen.scope = format!("{count} security group{}{}", if count == 1 { "" } else { "s" }, seen.scope);
+        seen.scope = format!("{}{}", counted(count, "security group"), seen.scope);
         Ok(seen)
     }
 }

@@ -27,6 +27,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::read_bounded;
+use crate::ui::counted;
 
 /// Looks before it is believed that a step made something worse: what was just changed may be seen late.
 const MAX_OBSERVATIONS: u32 = 4;
@@ -119,7 +120,7 @@ pub(super) async fn undo(session: &Session, path: &Path, subject: &Subject) -> R
         session.ui.confirm(&format!("This changes account {}", repairer.account()), target.name.as_str())?;
     }
     repairer.carry_out(&plan).await?;
-    session.ui.line(format!("{} steps were undone", plan.steps.len()))?;
+    session.ui.line(format!("reverted {}", counted(plan.steps.len(), "step")))?;
     Ok(Exit::Ok)
 }
 
@@ -133,7 +134,11 @@ fn live(subject: &Subject) -> Result<&network::Target, CommandError> {
 fn show(session: &Session, judged: &Judged) {
     let plan = &judged.repair.plan;
     if !plan.steps.is_empty() {
-        session.ui.note(format!("{} steps would fix it, in this order:\n{}", plan.steps.len(), plan.listing()));
+        session.ui.note(format!(
+            "{} would fix it, in this order:\n{}",
+            counted(plan.steps.len(), "step"),
+            plan.listing()
+        ));
     }
     for opening in &judged.openings {
         session.ui.note(format!("opens  {opening}"));

@@ -12,6 +12,7 @@ use crate::cluster::keys::delete as deletion;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Delete a key, or all that begin with a prefix.
 #[derive(Debug, clap::Args)]
@@ -81,7 +82,10 @@ async fn delete_all(session: &Session, prefix: &[u8], dry_run: bool) -> Result<E
         session.ui.json(&Deleted { prefix: key_text::encode(prefix), deleted: tally.done })?;
     }
     match tally.named.first() {
-        Some(named) => Err(CommandError::failed(format!("{} keys were refused: {named}", tally.refused))),
+        Some(named) => Err(CommandError::failed(format!(
+            "the cluster refused to delete {}: {named}",
+            counted(tally.refused, "key")
+        ))),
         None => Ok(Exit::Ok),
     }
 }

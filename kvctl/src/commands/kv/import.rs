@@ -11,6 +11,7 @@ use crate::cluster::bulk::import::{self, ImportOptions, Imported};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 const HELP: &str = r#"In jsonl and json, an entry is {"key":"a%20b","value":"aGVsbG8="} or {"key":"port","value_text":"8080"}.
 The key is percent-encoded, "value" is base64, and "value_text" is plain text. Optional fields, also as CSV columns:
@@ -98,7 +99,7 @@ pub(super) async fn run(session: &Session, import: &Import) -> Result<Exit, Comm
     };
     match import::run(session, &options).await? {
         Imported::Checked(keys) if session.machine() => session.ui.json(&serde_json::json!({ "keys": keys }))?,
-        Imported::Checked(keys) => session.ui.line(format!("would store {keys} keys"))?,
+        Imported::Checked(keys) => session.ui.line(format!("would store {}", counted(keys, "key")))?,
         Imported::Stored(tally) => return bulk::report(session, &tally),
     }
     Ok(Exit::Ok)

@@ -132,7 +132,7 @@ fn a_repair_is_taken_back_and_done_again() {
     spoil(&bed, &bed.census(), DEFECTS[1].calls);
     let spoilt = bed.census().lines;
     bed.kvctl(FIX).exits(0);
-    for words in ["2 steps were undone", "nothing is left to undo"] {
+    for words in ["reverted 2 steps", "nothing is left to undo"] {
         let run = bed.kvctl("verify all kvstore-dev --provider aws --undo undo.json --yes");
         run.exits(0);
         assert!(run.stdout.contains(words), "{run}");

@@ -14,6 +14,7 @@ use crate::cluster::bulk;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::counted;
 
 const HELP: &str =
     "From a directory or an S3 prefix, kvctl picks this cluster's newest backup, and prefers a full backup
@@ -88,11 +89,11 @@ fn show(session: &Session, verified: &Verified, preview: Option<&Preview>) -> Re
         return session.ui.json(&Document { file, cluster, cluster_id, prefix, begun, ended, keys, preview });
     }
     let Some(Preview { created, kept, overwritten, differing, expired }) = preview else {
-        return session.ui.line(format!("would store {} keys", selection.keys));
+        return session.ui.line(format!("would store {}", counted(selection.keys, "key")));
     };
     session.ui.line(format!(
-        "would store {} keys: {created} created, {kept} kept, {overwritten} overwritten, {expired} expired",
-        selection.keys
+        "would store {}: {created} created, {kept} kept, {overwritten} overwritten, {expired} expired",
+        counted(selection.keys, "key")
     ))?;
     if *differing > 0 {
         session.ui.line(format!("{differing} existing keys have a different value than in the backup"))?;
