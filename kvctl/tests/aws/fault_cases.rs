@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use crate::faults::{During, Expect, Fault, mixture, table};
 use crate::harness::{Bed, DOWN, Run, UP, fast};
 use crate::network::reference;
+use crate::proxy::When;
 use crate::sample::sample;
 
 /// Mixtures unless told otherwise.
@@ -27,6 +28,11 @@ fn run(bed: &Bed, fault: &Fault) -> Run {
     bed.client().set(&fault.settings);
     let line = if fault.during == During::Up { UP } else { DOWN };
     let mut command = bed.command(line);
+    // kvctl's fast clock also multiplies the emulator's response time. On a busy machine, a step that is hit several times
+    // would use up its retry budget in a few attempts.
+    if fault.rules.iter().any(|rule| matches!(rule.when, When::OneIn { .. })) {
+        command.env("KVCTL_AWS_HASTE", "3");
+    }
     command.envs(fault.environment.iter().copied());
     let run = bed.finish(command);
     // What is set for a fault ends with it.
