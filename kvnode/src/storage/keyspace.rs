@@ -67,6 +67,11 @@ pub(super) fn is_record(row: &[u8]) -> bool {
     row.first() == Some(&RECORD)
 }
 
+/// Whether a row holds the votes on a key.
+pub(super) fn is_proposal(row: &[u8]) -> bool {
+    row.first() == Some(&PROPOSAL)
+}
+
 /// Partition and key in the row of a record's head; none for any other row.
 pub(super) fn parse_record(row: &[u8]) -> Option<(PartitionId, &[u8])> {
     let (partition, key) = row.strip_prefix(&[RECORD])?.split_first_chunk()?;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::chunk::JoinError;
 use super::shared::Shared;
 use super::tally::{Change, Sums, Tally};
+use super::wal::Filter;
 use super::{ReadError, keyspace, record};
 
 /// Heads read in one step: writes wait meanwhile, and a disk takes milliseconds for so many.
@@ -74,12 +75,18 @@ pub struct Scrub {
     found: Scrubbed,
 }
 
+/// The filter that a scrub refills. A scrub changes it only while `applied` is locked, so two scrubs never mix in it.
+fn filter(shared: &Shared) -> Option<&Filter> {
+    shared.disk.as_ref().map(|disk| &disk.wal.filter)
+}
+
 impl Scrub {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         let mut applied = shared.applied.lock();
         applied.scrubs += 1;
         let number = applied.scrubs;
         applied.passed = Some(Passed { scrub: number, last: Bytes::new(), sums: Sums::default() });
+        filter(&shared).inspect(|filter| filter.restart());
         drop(applied);
         let mut ranges = keyspace::head_ranges().to_vec().into_iter();
         let range = ranges.next();
@@ -118,6 +125,7 @@ impl Scrub {
             passed.last = row.clone();
             rows.push(row);
         }
+        filter(&self.shared).inspect(|filter| filter.add(rows.iter().map(|row| &row[..])));
         if rows.is_empty() {
             // What comes behind the last head of this range from now on is not met any more.
             passed.last = Bytes::copy_from_slice(end);
@@ -134,7 +142,11 @@ impl Scrub {
         // The first count of a store that an earlier release wrote: from now on it is known what there must be.
         let expected = *applied.tally.sums.get_or_insert(sums);
         let lost = sums.heads != expected.heads || (sums.xor != expected.xor && self.found.damaged == 0);
-        Ok(Scrubbed { lost, damaged: self.found.damaged.max(lookup_fails.into()), ..self.found })
+        let damaged = self.found.damaged.max(lookup_fails.into());
+        if !lost && damaged == 0 {
+            filter(&self.shared).inspect(|filter| filter.complete());
+        }
+        Ok(Scrubbed { lost, damaged, ..self.found })
     }
 
     fn mine<'a>(&self, applied: &'a mut Applied) -> Result<&'a mut Passed, ReadError> {

@@ -8,6 +8,7 @@ mod durability;
 mod ended;
 mod engines;
 mod faults;
+mod filter;
 mod hints;
 mod index;
 mod listing;

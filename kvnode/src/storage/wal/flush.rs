@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::table::{self, Table};
+use super::table::Table;
 use super::{Limits, Tables, Wal};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
@@ -27,7 +27,7 @@ use crate::storage::{keyspace, tally};
 /// Bytes between two syncs of the engine. sled does not survive a power cut with several unsynced segments.
 const SYNC_BYTES: usize = 2 << 20;
 /// Bytes of the table in one step, which takes a fraction of a millisecond.
-const STEP_BYTES: u64 = 8 << 10;
+const STEP_BYTES: usize = 8 << 10;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// The fill level of a full half.
 const FULL: u64 = 1_000_000;
@@ -132,21 +132,21 @@ impl Wal {
 
     /// Advances by one step, and returns the rows of it that the engine needs; `None` at the end of the table.
     fn next_rows(&self, progress: &mut Progress, table: &Table) -> Option<Batch> {
-        let (mut batch, mark_row, start) = (Batch::default(), keyspace::tally_row(), progress.passed_bytes);
+        let (mut batch, mark_row) = (Batch::default(), keyspace::tally_row());
         // A crash can lose an unsynced entry, and then the frozen row is the newest again.
         let (active, synced) = (Arc::clone(&self.tables.read().active), self.synced.load(Ordering::Acquire));
-        while progress.passed_bytes < start + STEP_BYTES {
-            let from = progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let Some((row, value)) = table.first(from) else { break };
-            progress.after = Some(row.clone());
-            progress.passed_bytes += table::weight(&row, value.as_ref()) as u64;
+        let (changes, bytes) =
+            table.part(progress.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded), STEP_BYTES);
+        progress.after = Some(changes.last()?.0.clone());
+        progress.passed_bytes += bytes as u64;
+        for (row, value) in changes {
             match value {
                 _ if row == mark_row || active.is_changed_by(&row, synced) => {}
                 Some(value) => batch.put(row, value),
                 None => batch.remove(row),
             }
         }
-        (progress.passed_bytes > start).then_some(batch)
+        Some(batch)
     }
 
     /// [`Error::Full`] stands for every reason that passes with time.

@@ -2,7 +2,7 @@
 //!
 //! A batch is appended to the active half of the log (`entry`, `files`) and to that half's `table` in memory. When the
 //! half or its table is full, the table is frozen and the other half takes over, while `flush` writes the frozen rows to
-//! the engine. Reads look at the active table, then the frozen one, then the engine.
+//! the engine. Reads look at the active table, then the frozen one, then the `filter`, then the engine.
 //!
 //! An entry has the number of its batch, and the engine gets the tally last. So the engine's tally is the *mark*: it
 //! names the last entry that need not be replayed. A write that fails for lack of space leaves nothing visible, and
@@ -10,6 +10,7 @@
 
 mod entry;
 mod files;
+mod filter;
 mod flush;
 mod table;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use self::files::Files;
+pub(super) use self::filter::Filter;
 pub(super) use self::flush::Flusher;
 use self::flush::{Progress, Signal};
 use self::table::{Merged, Table};
@@ -52,7 +54,12 @@ impl Limits {
         Self { half_bytes, table_bytes: (cache_bytes / 8).clamp(MIN_HALF_BYTES, MAX_HALF_BYTES) }
     }
 
-    /// The cache that is left for the engine. An engine takes up to three times its cache, so this pays for both tables.
+    fn filter_bytes(self) -> u64 {
+        self.table_bytes / 8
+    }
+
+    /// The cache that is left for the engine. An engine takes up to three times its cache, so this pays for both tables
+    /// and the filter.
     pub(super) fn engine_cache(self, cache_bytes: u64) -> u64 {
         cache_bytes.saturating_sub(self.table_bytes).max(cache_bytes.min(MIN_CACHE_BYTES))
     }
@@ -75,6 +82,7 @@ pub(super) struct Wal {
     signal: Mutex<Signal>,
     changed: Condvar,
     tables: RwLock<Tables>,
+    pub(super) filter: Filter,
     file_bytes: AtomicU64,
     /// The end of the last entry, for the flusher: `files` is locked during every sync.
     position: AtomicU64,
@@ -109,6 +117,7 @@ impl Wal {
             signal: Mutex::default(),
             changed: Condvar::new(),
             tables: RwLock::new(Tables { active: Arc::new(newer), frozen }),
+            filter: Filter::new(limits.filter_bytes()),
             ended: OnceLock::new(),
             unreadable: Mutex::default(),
         })
@@ -146,10 +155,11 @@ impl Wal {
         Ok(())
     }
 
-    /// What the tables hold of a row; `None` if the engine must be asked.
+    /// What the tables and the filter know of a row; `None` if the engine must be asked.
     pub(super) fn recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
         let tables = self.tables.read();
-        tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
+        let changed = tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row));
+        changed.or_else(|| self.filter.excludes(row).then_some(None))
     }
 
     /// Whether the last lookup that met corruption in the engine meets it again. A scan can miss that corruption: it
@@ -219,6 +229,7 @@ impl Store for Arc<Wal> {
         self.noting(files.append(&entry::encode(number, &changes), self.limits.half_bytes))?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
+        self.filter.add(changes.iter().filter(|(_, value)| value.is_some()).map(|(row, _)| &row[..]));
         self.tables.read().active.insert(number, changes);
         Ok(())
     }

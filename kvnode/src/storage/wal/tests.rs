@@ -11,6 +11,10 @@ const PAGE: usize = entry::PAGE_BYTES;
 const SMALL: Limits = Limits { half_bytes: 4 * PAGE as u64, table_bytes: 1 << 20 };
 
 impl Wal {
+    pub(in crate::storage) fn engine(&self) -> &dyn Store {
+        &*self.engine
+    }
+
     /// Gives the values of the active table to the engine, as a flush does before it writes the mark.
     pub(in crate::storage) fn flush_rows_only(&self) {
         let table = Arc::clone(&self.tables.read().active);
@@ -205,7 +209,7 @@ fn tables_are_bounded_and_rewrites_reach_the_engine_once() {
 fn the_tables_are_paid_for_by_the_cache() {
     for cache in [2, 16, 64, 256, 4096].map(|mib: u64| mib << 20) {
         let limits = Limits::new(cache, u64::MAX);
-        assert!(3 * limits.engine_cache(cache) + 2 * limits.table_bytes <= 3 * cache);
+        assert!(3 * limits.engine_cache(cache) + 2 * limits.table_bytes + limits.filter_bytes() <= 3 * cache);
     }
     assert_eq!([64 << 20, 1 << 40].map(|disk| Limits::new(0, disk).half_bytes), [512 << 10, MAX_HALF_BYTES]);
 }

@@ -1,0 +1,89 @@
+//! A Bloom filter of all records and votes, so that looking up a new key does not reach the engine.
+//!
+//! A scrub fills it while writes continue. It is used only after that scrub has matched the tally, which proves that no
+//! row was missed. Deleted rows stay in it until the next scrub. With too many rows it merely stops helping.
+
+use std::hash::{DefaultHasher, Hasher};
+
+use parking_lot::RwLock;
+
+use crate::storage::keyspace;
+
+pub(in crate::storage) struct Filter {
+    length: usize,
+    state: RwLock<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Empty before the first scrub.
+    words: Vec<u64>,
+    is_complete: bool,
+}
+
+impl Filter {
+    pub(super) fn new(bytes: u64) -> Self {
+        Self { length: usize::try_from(bytes / 8).unwrap_or(1).max(1), state: RwLock::default() }
+    }
+
+    /// Empties the filter. It excludes nothing until [`Filter::complete`].
+    pub(in crate::storage) fn restart(&self) {
+        let empty = State { words: vec![0; self.length], is_complete: false };
+        *self.state.write() = empty;
+    }
+
+    /// A row must be added before it becomes visible.
+    pub(in crate::storage) fn add<'a>(&self, rows: impl Iterator<Item = &'a [u8]>) {
+        let places: Vec<_> = rows.filter_map(|row| self.place(row)).collect();
+        let mut state = self.state.write();
+        for (at, bits) in places {
+            if let Some(word) = state.words.get_mut(at) {
+                *word |= bits;
+            }
+        }
+    }
+
+    /// Declares that every row of the store was added since [`Filter::restart`].
+    pub(in crate::storage) fn complete(&self) {
+        self.state.write().is_complete = true;
+    }
+
+    /// Whether the store certainly has no such row.
+    pub(super) fn excludes(&self, row: &[u8]) -> bool {
+        let Some((at, bits)) = self.place(row) else { return false };
+        let state = self.state.read();
+        state.is_complete && state.words.get(at).is_some_and(|word| word & bits != bits)
+    }
+
+    /// A row's four bits share one word, so a lookup costs one cache miss. Collisions cost only time, so the hash needs no key.
+    fn place(&self, row: &[u8]) -> Option<(usize, u64)> {
+        (keyspace::is_record(row) || keyspace::is_proposal(row)).then(|| {
+            let mut hasher = DefaultHasher::new();
+            hasher.write(row);
+            let hash = hasher.finish();
+            let bit = |shift: u32| 1 << ((hash >> shift) & 63);
+            ((hash >> 32) as usize % self.length, bit(0) | bit(6) | bit(12) | bit(18))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_excludes_most_absent_rows_and_no_added_one() {
+        let rows: Vec<_> = (0..4000).map(|number| format!("r{number}").into_bytes()).collect();
+        let ((added, absent), filter) = (rows.split_at(2000), Filter::new(4000));
+        let excluded = |rows: &[Vec<u8>]| rows.iter().filter(|row| filter.excludes(row)).count();
+        filter.restart();
+        filter.add(added.iter().map(Vec::as_slice));
+        assert_eq!(excluded(&rows), 0);
+        filter.complete();
+        assert_eq!(excluded(added), 0);
+        assert!(excluded(absent) > 1960, "{}", excluded(absent));
+        assert!(!filter.excludes(&keyspace::tally_row()), "a scrub does not pass counters and chunks");
+        filter.restart();
+        assert_eq!(excluded(&rows), 0);
+    }
+}
