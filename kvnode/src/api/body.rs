@@ -10,8 +10,9 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
-use super::limits::{BODY_TIMEOUT, Entered, Gate, SMALL_BYTES};
+use super::limits::{BODY_TIMEOUT, Entered, Gate, MAX_ADMIN_BYTES, SMALL_BYTES};
 use super::problem::{BODY_TIMEOUT as TOO_SLOW, INVALID_BODY, Refused, TOO_LARGE};
 use crate::admission::Ticket;
 use crate::runtime::clock;
@@ -119,5 +120,38 @@ fn too_large(max: usize, found: &str) -> Refused {
 
 /// Reads JSON; the problem names line and column.
 pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
-    serde_json::from_slice(bytes).map_err(|error| Refused::new(INVALID_BODY, Cow::Owned(error.to_string())))
+    serde_json::from_slice(bytes).or_else(|error| {
+        let retried = with_plain_integers(bytes).and_then(|object| T::deserialize(object).ok());
+        retried.ok_or_else(|| Refused::new(INVALID_BODY, Cow::Owned(error.to_string())))
+    })
+}
+
+/// A small object in which `5.0` has become `5`, or `None` if it has no such field. JSON Schema counts both as integers.
+fn with_plain_integers(bytes: &[u8]) -> Option<Value> {
+    if bytes.len() > MAX_ADMIN_BYTES {
+        return None;
+    }
+    let (mut fields, mut is_changed) = (serde_json::from_slice::<Map<String, Value>>(bytes).ok()?, false);
+    for field in fields.values_mut().filter(|field| field.is_f64()) {
+        *field = field.as_f64()?.to_string().parse::<u64>().ok()?.into();
+        is_changed = true;
+    }
+    is_changed.then(|| fields.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::types::BackupRequest;
+
+    #[test]
+    fn an_integer_may_have_a_zero_fraction_or_an_exponent() {
+        let age = |text| parse_json::<BackupRequest>(format!(r#"{{"age_millis":{text}}}"#).as_bytes());
+        for text in ["5000", "5000.0", "5e3"] {
+            assert_eq!(age(text).ok().map(|request| request.age_millis), Some(5000), "{text}");
+        }
+        for text in ["0.5", "-1.0", "5e9", r#"1.0,"other":1"#, r#"1,"age_millis":2"#] {
+            assert!(age(text).is_err(), "{text}");
+        }
+    }
 }

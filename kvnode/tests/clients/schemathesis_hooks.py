@@ -16,23 +16,33 @@ def length(text):
 def key_is_wrong(case):
     query, headers = case.query or {}, case.headers or {}
     conditions = [name for name in ("If-Match", "If-None-Match") if name in headers]
-    writes = case.method.upper() in ("PUT", "DELETE")
+    writes = case.method.upper() in ("PUT", "POST", "DELETE")
+    is_update = case.method.upper() == "POST" or is_set(query, "keep_ttl")
     return (
-        length((case.path_parameters or {}).get("key", "")) > KEY_BYTES
+        length({**query, **(case.path_parameters or {})}.get("key", "")) > KEY_BYTES
         or writes and len(conditions) == 2
-        or writes and "Kv-Operation" in headers and not conditions
-        or writes and bool(conditions) and query.get("consistency") == "one"
+        or writes and "Kv-Operation" in headers and not conditions and not is_update
+        or writes and (bool(conditions) or is_update) and query.get("consistency") == "one"
+        or "Kv-Sequence" in headers and not (is_update and "Kv-Operation" in headers)
+        or query.get("op") == "renew" and ("by" in query or "ttl" not in query)
     )
+
+
+def is_set(query, flag):
+    return str(query.get(flag, "false")).lower() not in ("false", "0")
 
 
 def listing_is_wrong(case):
     query = case.query or {}
     start, end = (str(query.get(name, "")).encode("utf-8", "surrogatepass") for name in ("start", "end"))
-    with_values = str(query.get("values", "false")).lower() not in ("false", "0")
     return (
         any(length(query.get(name, "")) > KEY_BYTES + 1 for name in ("prefix", "start", "end"))
+        or length(query.get("delimiter", "")) > KEY_BYTES
         or end != b"" and start >= end
-        or with_values and int(query.get("limit", 0)) > 100
+        or is_set(query, "values") and int(query.get("limit", 0)) > 100
+        or is_set(query, "count") and bool({"delimiter", "limit", "values", "form"} & set(query))
+        # Only a watch takes it.
+        or "key" in query
     )
 
 
@@ -44,6 +54,7 @@ def change_is_wrong(case):
 
 WRONG = {
     "/v1/kv/{key}": key_is_wrong,
+    "/v1/kv/": key_is_wrong,
     "/v1/kv": listing_is_wrong,
     "/v1/admin/ring": change_is_wrong,
 }
@@ -60,9 +71,13 @@ def filter_case(context, case):
     # A watch does not end, and `present` goes with it alone.
     if {"watch", "present"} & set(case.query or {}):
         return False
+    # OpenAPI 3.1 cannot describe LOCK and UNLOCK. `api::tests::terraform` checks this `Allow` header instead.
+    if case.method.upper() == "OPTIONS" and case.path == "/v1/terraform/{name}":
+        return False
     meta = case.meta
     if meta is None or not meta.generation.mode.is_positive:
-        return not any(is_short((case.query or {}).get(flag, True)) for flag in ("verbose", "values", "explain"))
+        flags = ("verbose", "values", "explain", "count", "keep_ttl")
+        return not any(is_short((case.query or {}).get(flag, True)) for flag in flags)
     # Why a key reads as it does is reported of deleted keys too; the check for those expects 404 of every read.
     if meta.phase.name == TestPhase.STATEFUL and "explain" in (case.query or {}):
         return False

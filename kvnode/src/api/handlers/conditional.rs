@@ -73,7 +73,7 @@ fn text_of<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a s
     match (values.next(), values.next()) {
         (None, _) => Ok(None),
         (Some(value), None) => value.to_str().map(Some).map_err(|_| refused(format!("{name} is not plain text"))),
-        (Some(_), Some(_)) => Err(refused(format!("{name} is there twice"))),
+        (Some(_), Some(_)) => Err(refused(format!("{name} is given more than once"))),
     }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn parse(texts: Texts<'_>, consistency: Consistency) -> Result<Option
             ));
         }
         (None, None) => return Ok(None),
-        (Some(_), Some(_)) => return Err(refused("if-match and if-none-match cannot both hold")),
+        (Some(_), Some(_)) => return Err(refused("if-match and if-none-match cannot be used together")),
         (None, Some("*")) => Condition::Absent,
         (None, Some(_)) => return Err(refused("if-none-match of a write takes * only, for a key without a value")),
         (Some("*"), None) => Condition::Present,
@@ -135,7 +135,9 @@ fn stamps(list: &str) -> Result<Vec<Stamp>, Refused> {
     }
     let quoted = |etag: &str| etag.strip_prefix("W/").unwrap_or(etag).strip_prefix('"')?.strip_suffix('"').map(drop);
     if let Some(bare) = etags.iter().find(|etag| quoted(etag).is_none()) {
-        return Err(refused(format!("{bare:?} is no ETag")).with_hint("include the quotes, which are part of the ETag"));
+        return Err(
+            refused(format!("{bare:?} is not an ETag")).with_hint("include the quotes, which are part of the ETag")
+        );
     }
     Ok(etags.iter().filter_map(|etag| etag.strip_prefix('"')?.strip_suffix('"')?.parse().ok()).collect())
 }
@@ -214,10 +216,10 @@ mod tests {
         check(Some("*"), None, Ok(Some(Condition::Present)));
         check(Some("\"1-a-0\""), None, Ok(Some(Condition::OneOf(vec![one]))));
         check(Some("W/\"1-a-0\", \"other\" , \"1-a-0\""), None, Ok(Some(Condition::OneOf(vec![one]))));
-        check(Some("1-a-0"), None, Err("no ETag"));
+        check(Some("1-a-0"), None, Err("not an ETag"));
         check(Some(&vec!["\"1-a-0\""; 17].join(",")), None, Err("at most 16"));
         check(None, Some("\"1-a-0\""), Err("takes * only"));
-        check(Some("*"), Some("*"), Err("cannot both hold"));
+        check(Some("*"), Some("*"), Err("cannot be used together"));
     }
 
     #[test]

@@ -273,7 +273,7 @@ mod tests {
         check(
             "watch&limit=7",
             "",
-            Err("there is no parameter \"limit\" here; there is watch, prefix, key, cursor, present"),
+            Err("this request has no parameter \"limit\"; accepted parameters: watch, prefix, key, cursor, present"),
         );
     }
 

@@ -52,7 +52,8 @@ const GET_HEADERS: usize = 11;
 /// GET and HEAD of a key.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv/{key}", operation_id = "getKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::Explain, openapi::Conditions), responses(
     (status = 200, description = "The value with its stored content type and encoding; with explain=true, an explanation",
-     content((inline(openapi::RawValue) = "application/octet-stream"), (ExplainDocument = "application/json")),
+     content((inline(openapi::RawValue) = "application/octet-stream"), (ExplainDocument = "application/json"),
+             (inline(openapi::RawValue) = "*/*")),
      headers(("etag" = String, description = "Version of the value, quoted; not with explain=true"),
              ("kv-expires" = String, description = "Expiry time, RFC 3339 in UTC; only if the value has one"),
              ("kv-epoch" = u64, description = "Ring epoch; not with explain=true"),

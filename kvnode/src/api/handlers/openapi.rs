@@ -9,6 +9,7 @@ mod head;
 mod refusals;
 
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
+use utoipa::openapi::{KnownFormat, ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
 use utoipa::{IntoParams, Modify, OpenApi, ToResponse, ToSchema};
 
 use self::by_query::ByQuery;
@@ -81,6 +82,18 @@ enum Form {
 #[schema(value_type = String, format = Binary)]
 #[expect(dead_code, reason = "only its derived description is used")]
 pub(super) struct RawValue(Vec<u8>);
+
+/// The bytes of a Terraform state.
+pub(super) struct RawState;
+
+impl utoipa::PartialSchema for RawState {
+    fn schema() -> RefOr<Schema> {
+        let binary = SchemaFormat::KnownFormat(KnownFormat::Binary);
+        ObjectBuilder::new().schema_type(Type::String).format(Some(binary)).min_length(Some(1)).into()
+    }
+}
+
+impl ToSchema for RawState {}
 
 /// What only a read takes.
 #[derive(IntoParams)]

@@ -23,7 +23,8 @@ const MAX_ECHO: usize = 64;
 /// Why a query was refused. Nothing was done.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum QueryError {
-    #[error("there is no parameter {name:?} here; there is {}", list(accepted))]
+    /// Clients match `no parameter "NAME"` to recognise an older node.
+    #[error("this request has no parameter {name:?}; accepted parameters: {}", list(accepted))]
     Unknown { name: String, accepted: &'static [&'static str] },
     #[error("the parameter {name:?} is given more than once")]
     Duplicate { name: &'static str },
@@ -349,9 +350,12 @@ mod tests {
         check("consistency=most", "consistency=\"most\" is not one, quorum or all");
         check(
             "consistancy=all",
-            "there is no parameter \"consistancy\" here; there is consistency, timeout, ttl, keep_ttl",
+            "this request has no parameter \"consistancy\"; accepted parameters: consistency, timeout, ttl, keep_ttl",
         );
-        check("explain=true", "there is no parameter \"explain\" here; there is consistency, timeout, ttl, keep_ttl");
+        check(
+            "explain=true",
+            "this request has no parameter \"explain\"; accepted parameters: consistency, timeout, ttl, keep_ttl",
+        );
         check("ttl=1s&ttl=1s", "the parameter \"ttl\" is given more than once");
         for timeout in ["0s", "31s", "2", "2m", "5ms1s", "-1s", "1.5s", "99999999999999999999s", ""] {
             check(

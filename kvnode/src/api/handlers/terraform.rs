@@ -117,7 +117,7 @@ async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut Ticket) -> Re
 #[cfg_attr(test, utoipa::path(post, path = "/v1/terraform/{name}", operation_id = "putState", tag = "terraform",
     params(("name" = String, Path, description = "Name of the state"),
            ("ID" = String, Query, description = "Id of the lock")),
-    request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
+    request_body(content = inline(openapi::RawState), content_type = "application/octet-stream",
         description = "The state: at most 16 MiB, and just under 1 MiB after compression. `Content-MD5` is verified"),
     responses((status = 200, description = "Durable"), (status = 409, response = openapi::ProblemAnswer),
     (status = "default", response = openapi::ProblemAnswer))))]

@@ -71,7 +71,7 @@ async fn bad_keys_and_queries_are_named() {
         "GET /v1/kv/a?fresh=1",
         &[],
         "",
-        "400 invalid-query NotApplied: there is no parameter \"fresh\" here; there is consistency, timeout, explain",
+        "400 invalid-query NotApplied: this request has no parameter \"fresh\"; accepted parameters: consistency, timeout, explain",
     )
     .await;
     check(
@@ -81,8 +81,13 @@ async fn bad_keys_and_queries_are_named() {
         "400 invalid-query NotApplied: the parameter \"timeout\" is given more than once",
     )
     .await;
-    check("GET /v1/ring?x", &[], "", "400 invalid-query NotApplied: there is no parameter \"x\" here; there is none")
-        .await;
+    check(
+        "GET /v1/ring?x",
+        &[],
+        "",
+        "400 invalid-query NotApplied: this request has no parameter \"x\"; accepted parameters: none",
+    )
+    .await;
     check(
         "PUT /v1/kv/a",
         &[("if-none-match", "\"1-a-0\"")],

@@ -70,6 +70,13 @@ async fn only_the_holder_of_the_lock_writes() {
 }
 
 #[tokio::test]
+async fn the_allow_header_lists_the_lock_methods() {
+    let refused = ask(&api(&node(), Limits::default()), &format!("OPTIONS {STATE}"), &[], "").await;
+    assert_eq!(refused.status, 405);
+    assert_eq!(refused.headers["allow"], "GET, HEAD, POST, DELETE, LOCK, UNLOCK");
+}
+
+#[tokio::test]
 async fn retries_succeed_and_late_ones_change_nothing() {
     let api = api(&node(), Limits::default());
     let (a, b) = (&*info("a"), &*info("b"));

@@ -4,7 +4,7 @@
 
 use utoipa::Modify;
 use utoipa::openapi::schema::{AdditionalProperties, ArrayItems, ObjectBuilder, Schema, Type};
-use utoipa::openapi::{OpenApi, RefOr};
+use utoipa::openapi::{KnownFormat, OpenApi, RefOr, SchemaFormat};
 
 /// Says it.
 pub(super) struct Exact;
@@ -17,6 +17,9 @@ impl Modify for Exact {
                 ("BatchOperation", RefOr::T(Schema::OneOf(operations))) => operations.items.iter_mut().for_each(close),
                 ("BootstrapRequest" | "RingChangeRequest" | "RecoveryRequest", RefOr::T(Schema::Object(request))) => {
                     request.properties.values_mut().for_each(name_nodes);
+                }
+                ("BackupRequest", RefOr::T(Schema::Object(request))) => {
+                    request.properties.values_mut().for_each(as_u32);
                 }
                 ("ListItem" | "BatchResult", RefOr::T(Schema::Object(item))) => {
                     let says = "As in the `Kv-Version` header; present with `etag`.";
@@ -33,6 +36,14 @@ impl Modify for Exact {
 fn close(operation: &mut RefOr<Schema>) {
     if let RefOr::T(Schema::Object(object)) = operation {
         object.additional_properties = Some(Box::new(AdditionalProperties::FreeForm(false)));
+    }
+}
+
+/// The derived format `int32` is signed, so it covers only half of the accepted range.
+fn as_u32(property: &mut RefOr<Schema>) {
+    if let RefOr::T(Schema::Object(number)) = property {
+        number.format = Some(SchemaFormat::KnownFormat(KnownFormat::Int64));
+        number.maximum = Some(u32::MAX.into());
     }
 }
 
