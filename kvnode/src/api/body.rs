@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::{Deserializer, Value};
 
 use super::limits::{BODY_TIMEOUT, Entered, Gate, MAX_ADMIN_BYTES, SMALL_BYTES};
 use super::problem::{BODY_TIMEOUT as TOO_SLOW, INVALID_BODY, Refused, TOO_LARGE};
@@ -121,22 +121,27 @@ fn too_large(max: usize, found: &str) -> Refused {
 /// Reads JSON; the problem names line and column.
 pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refused> {
     serde_json::from_slice(bytes).or_else(|error| {
-        let retried = with_plain_integers(bytes).and_then(|object| T::deserialize(object).ok());
+        let retried = with_plain_integers(bytes).and_then(|plain| serde_json::from_slice(&plain).ok());
         retried.ok_or_else(|| Refused::new(INVALID_BODY, Cow::Owned(error.to_string())))
     })
 }
 
-/// A small object in which `5.0` has become `5`, or `None` if it has no such field. JSON Schema counts both as integers.
-fn with_plain_integers(bytes: &[u8]) -> Option<Value> {
-    if bytes.len() > MAX_ADMIN_BYTES {
-        return None;
+/// A small document with `5` in place of `5.0`, because JSON Schema counts both as integers. It rewrites the text, since a
+/// parsed object would have lost its duplicate fields, which must be refused.
+fn with_plain_integers(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = (rest.len() <= MAX_ADMIN_BYTES).then(Vec::new)?;
+    while let Some(start) = rest.iter().position(|byte| matches!(byte, b'"' | b'-' | b'0'..=b'9')) {
+        let mut scalars = Deserializer::from_slice(&rest[start..]).into_iter::<Value>();
+        let mut scalar = scalars.next()?.ok()?;
+        if scalar.is_f64() {
+            scalar = scalar.as_f64()?.to_string().parse::<u64>().ok()?.into();
+        }
+        plain.extend_from_slice(&rest[..start]);
+        serde_json::to_writer(&mut plain, &scalar).ok()?;
+        rest = &rest[start + scalars.byte_offset()..];
     }
-    let (mut fields, mut is_changed) = (serde_json::from_slice::<Map<String, Value>>(bytes).ok()?, false);
-    for field in fields.values_mut().filter(|field| field.is_f64()) {
-        *field = field.as_f64()?.to_string().parse::<u64>().ok()?.into();
-        is_changed = true;
-    }
-    is_changed.then(|| fields.into())
+    plain.extend_from_slice(rest);
+    Some(plain)
 }
 
 #[cfg(test)]
@@ -150,8 +155,11 @@ mod tests {
         for text in ["5000", "5000.0", "5e3"] {
             assert_eq!(age(text).ok().map(|request| request.age_millis), Some(5000), "{text}");
         }
-        for text in ["0.5", "-1.0", "5e9", r#"1.0,"other":1"#, r#"1,"age_millis":2"#] {
+        for text in ["0.5", "-1.0", "5e9", r#"1.0,"other":1"#, r#"1,"age_millis":2"#, r#"1.0,"age_millis":2.0"#, "01.0"]
+        {
             assert!(age(text).is_err(), "{text}");
         }
+        let nested = parse_json::<(String, Vec<u64>)>(br#"["\" 1.0", [2.0, 18446744073709551615]]"#);
+        assert_eq!(nested.ok(), Some(("\" 1.0".to_owned(), vec![2, u64::MAX])));
     }
 }
