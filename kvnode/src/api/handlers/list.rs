@@ -219,6 +219,12 @@ mod tests {
     }
 
     #[test]
+    fn a_mistyped_parameter_is_answered_with_those_of_every_form() {
+        let error = parameters(Some("delimeter=/")).err().expect("refused").to_string();
+        assert!(["prefix", "delimiter", "count", "form"].iter().all(|name| error.contains(name)), "{error}");
+    }
+
+    #[test]
     fn a_record_is_reported_with_all_that_is_stored() {
         fn check(reported: Reported, expected: &str) {
             let content_type = Some("t/x; kv-content-encoding=\"gzip\"".into());

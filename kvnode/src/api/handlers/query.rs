@@ -85,8 +85,9 @@ pub(super) const PUT: &[&str] = &["consistency", "timeout", "ttl", "keep_ttl"];
 pub(super) const POST: &[&str] = &["op", "by", "ttl", "consistency", "timeout"];
 /// Parameters of a delete and a batch.
 pub(super) const PLAIN: &[&str] = &["consistency", "timeout"];
-/// Parameters of a listing.
-pub(super) const LIST: &[&str] = &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "timeout"];
+/// Parameters of a listing. The last three choose the form of the response, and `list` reads them.
+pub(super) const LIST: &[&str] =
+    &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "timeout", "delimiter", "count", "form"];
 /// Parameters of a probe.
 pub(super) const PROBE: &[&str] = &["verbose"];
 
@@ -156,7 +157,8 @@ impl ListParameters {
                 "cursor" => cursor = Some(decode_cursor(name, value)?),
                 "consistency" => parsed.consistency = parse_consistency(name, value)?,
                 "values" => parsed.values = parse_flag(name, value)?,
-                _ => parsed.timeout = parse_timeout(name, value)?,
+                "timeout" => parsed.timeout = parse_timeout(name, value)?,
+                _ => {}
             }
             Ok(())
         })?;
