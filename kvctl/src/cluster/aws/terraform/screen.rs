@@ -54,7 +54,7 @@ impl Work {
                 text.push_str(&format!(" and {} more", self.waits.len() - 1));
             }
         }
-        text
+        text.trim_start_matches(", ").to_owned()
     }
 }
 
@@ -124,5 +124,6 @@ mod tests {
         assert_eq!(take(Step::Progress, "b", 10), "0/3, waiting for b (create, 10 s) and 1 more");
         assert_eq!(take(Step::Complete, "b", 12), "1/3, waiting for a (create, 0 s)");
         assert_eq!(take(Step::Errored, "a", 2), "1/3, 1 failed");
+        assert_eq!(Work { total: 0, ..work }.text(), "1 failed", "a plan has no total");
     }
 }
