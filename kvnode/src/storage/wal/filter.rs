@@ -1,7 +1,7 @@
 //! A Bloom filter of all records and votes, so that looking up a new key does not reach the engine.
 //!
-//! A scrub fills it while writes continue. It is used only after that scrub has matched the tally, which proves that no
-//! row was missed. Deleted rows stay in it until the next scrub. With too many rows it merely stops helping.
+//! A scrub fills it while writes continue. It is used only after that scrub has found no row lost or corrupt.
+//! Deleted rows stay in it until the next scrub. With too many rows it merely stops helping.
 
 use std::hash::{DefaultHasher, Hasher};
 
