@@ -65,10 +65,10 @@ optimised() { KVSTORE_DEEP=1 cargo test --release --locked -p kvnode --test it -
 run() {
     case $1 in
     storage)
-        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test -p kvnode --lib --locked storage::
+        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test --workspace --lib --locked storage::
         KVSTORE_DEEP=1 cargo test --workspace --locked --test it durability::
         ;;
-    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 cargo test -p kvctl-infra --lib --locked apply::simulation ;;
+    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 cargo test --workspace --lib --locked apply::simulation ;;
     repairs) KVSTORE_DEEP=1 cargo test --workspace --lib --locked verify::tests::heal ;;
     histories) KVSTORE_DEEP=1 cargo test --workspace --locked --test it -- linearizability:: conditional:: updates:: ;;
     soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
