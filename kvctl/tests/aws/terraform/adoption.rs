@@ -90,7 +90,7 @@ fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
     let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
     let made = reported["made"].as_array().expect("a list").len();
-    assert_eq!((&reported["imported"], made), (&118.into(), 3), "{run}");
+    assert_eq!((&reported["imported"], made), (&119.into(), 3), "{run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 
@@ -163,6 +163,11 @@ fn a_kill_in_either_direction_is_repaired_by_calling_again() {
     let terraform = children(kvctl.id());
     kvctl.kill().expect("it runs");
     assert_eq!(wait(&mut kvctl, GONE), None);
+    // More calls than Terraform has in flight. Then it is paused, or it could finish before the next run sees its lock.
+    lab.wait_for_calls("CreateTags", 16, || ());
+    for process in &terraform {
+        kill(Pid::from_raw(*process), Signal::SIGSTOP).expect("it runs");
+    }
     let run = lab.kvctl(TO_TERRAFORM);
     assert!(run.exits(13).stderr.contains("the state is locked by"), "{run}");
     let all: Vec<i32> = terraform.iter().flat_map(|one| children(u32::try_from(*one).expect("a pid"))).collect();

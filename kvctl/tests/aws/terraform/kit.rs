@@ -58,16 +58,24 @@ impl Lab {
         let mut command = self.command(line);
         let log = std::fs::File::create(self.bed.file("started")).expect("a file");
         let mut child = command.stdout(log.try_clone().expect("again")).stderr(log).spawn().expect("kvctl starts");
+        self.wait_for_calls(action, times, || {
+            assert!(child.try_wait().expect("ours").is_none(), "it ended before {action}: {}", self.started_output());
+        });
+        child
+    }
+
+    /// Waits until an action was called so many times since `start_until`, and runs `check` meanwhile.
+    pub(super) fn wait_for_calls(&self, action: &str, times: usize, mut check: impl FnMut()) {
         let deadline = clock::monotonic_now() + SOON;
-        let count = || self.bed.proxy.calls().iter().filter(|call| call.action == action).count();
-        while count() < times {
-            let ended = child.try_wait().expect("ours");
-            let text = || std::fs::read_to_string(self.bed.file("started")).unwrap_or_default();
-            assert!(ended.is_none(), "it ended before {action}: {}", text());
-            assert!(clock::monotonic_now() < deadline, "no {action} in {SOON:?}: {}", text());
+        while self.bed.proxy.calls().iter().filter(|call| call.action == action).count() < times {
+            check();
+            assert!(clock::monotonic_now() < deadline, "no {action} in {SOON:?}: {}", self.started_output());
             clock::pause_thread(Duration::from_millis(20));
         }
-        child
+    }
+
+    fn started_output(&self) -> String {
+        std::fs::read_to_string(self.bed.file("started")).unwrap_or_default()
     }
 
     /// Everything that is there but the state bucket.
