@@ -111,8 +111,10 @@ impl Follower {
         self.keys.reading().first_key_value().is_none_or(|(first, _)| *first > number)
     }
 
-    /// A watched value ends at this wall time, in microseconds.
+    /// A value that was just read expires at this wall time, in microseconds.
     pub fn ends(&mut self, key: &Key, at: u64) {
+        // Time goes back when a node stops trusting its clock, so a watcher can get a value whose expiry was reported.
+        self.keys.forget_expiry(key);
         self.ends.insert((at, key.clone()));
         if self.ends.len() > MAX_ENDS {
             self.ends.pop_last();

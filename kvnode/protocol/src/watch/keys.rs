@@ -241,6 +241,11 @@ impl Keys {
         self.reported = Default::default();
     }
 
+    /// Makes the expiry of a key's value news again.
+    pub(super) fn forget_expiry(&mut self, key: &Key) {
+        self.reported.iter_mut().filter_map(|reported| reported.get_mut(key)).for_each(|seen| seen.ended = false);
+    }
+
     fn remember(&mut self, key: &Key, seen: Seen) {
         if self.reported[0].len() >= REMEMBERED {
             self.reported[1] = std::mem::take(&mut self.reported[0]);

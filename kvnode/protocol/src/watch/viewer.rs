@@ -317,6 +317,9 @@ impl<T> Viewer<T> {
             // A read that has ended brings nothing older any more.
             self.newer.retain(|key, _| is_read(key));
             self.newer.insert(reported.key.clone(), reported.seen);
+        } else {
+            // If time went back, this read undoes an expiry, which must not count as delivered any more.
+            self.newer.remove(&reported.key);
         }
         if self.held.get(&reported.key).is_some_and(|held| held.seen <= reported.seen) {
             self.drop_held(&reported.key);

@@ -62,8 +62,7 @@ pub(super) async fn page(hub: &Arc<Hub>, range: &Range<'_>) -> Option<Page> {
                 return Some((found, Some(key.detached().to_bytes())));
             }
             let change = if listing::is_fewer_than_asked(held.holders.newest, &plan, &ring, &key) {
-                let record = follow::look_up(hub, &key, Consistency::Quorum).await.ok()?;
-                Some(note(hub, follow::change_of(hub, &key, record)))
+                Some(look_up(hub, &key).await?)
             } else {
                 range.tells(hub, &key, held.record)
             };
@@ -72,6 +71,12 @@ pub(super) async fn page(hub: &Arc<Hub>, range: &Range<'_>) -> Option<Page> {
         }
         return Some((found, round.next));
     }
+}
+
+/// Reads one key; none if too few nodes answer.
+pub(super) async fn look_up(hub: &Arc<Hub>, key: &Key) -> Option<Change> {
+    let record = follow::look_up(hub, key, Consistency::Quorum).await.ok()?;
+    Some(note(hub, follow::change_of(hub, key, record)))
 }
 
 impl Range<'_> {

@@ -11,15 +11,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use protocol::key::Key;
-use protocol::quorum::Consistency;
 use protocol::ring::epoch::RingEpoch;
 use protocol::watch::viewer::{Step, Viewer};
 
 use super::notice::{Change, HEARTBEAT, Notice, Notices, WatchError, WatchQuery, WatchStart};
 use super::present::{self, Range};
+use super::resume;
 use super::state::Hub;
 use super::subscriptions::{Subscription, reported};
-use super::{follow, resume};
 use crate::admission::{Account, Seat, Ticket, Work};
 use crate::node::membership::clocks;
 use crate::peer::wire::CHANGES;
@@ -192,7 +191,7 @@ impl Watcher {
                 present::page(&self.hub, &Range { start: start.clone(), end: &self.subscription.end, ended_since })
                     .await
             }
-            Step::Read(key) => self.look_up(key).await.map(|change| (vec![change], None)),
+            Step::Read(key) => present::look_up(&self.hub, key).await.map(|change| (vec![change], None)),
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
@@ -209,11 +208,6 @@ impl Watcher {
             _ => page.for_each(|change| viewer.read(change, is_read)),
         });
         true
-    }
-
-    async fn look_up(&self, key: &Key) -> Option<Change> {
-        let record = follow::look_up(&self.hub, key, Consistency::Quorum).await.ok()?;
-        Some(follow::change_of(&self.hub, key, record))
     }
 }
 

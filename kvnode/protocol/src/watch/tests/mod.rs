@@ -3,6 +3,7 @@
 //! [`world`] drives the real machines against model replicas. Each rule is shown to be needed: a test takes it away and
 //! finds a watcher that missed something.
 
+mod expiry;
 mod world;
 
 use world::{Weakness, World};
