@@ -11,6 +11,7 @@ use load::{Measured, Plan};
 use serde::Serialize;
 
 use super::server::Spent;
+use crate::ui::counted;
 use crate::ui::table::{bytes, table};
 
 /// One run.
@@ -164,7 +165,7 @@ pub fn render(runs: &[Run]) -> String {
     for run in runs {
         let kinds: Vec<String> = run.errors_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         if !kinds.is_empty() {
-            text.push_str(&format!("\nerrors at {} connections: {}", run.connections, kinds.join(", ")));
+            text.push_str(&format!("\nerrors at {}: {}", counted(run.connections, "connection"), kinds.join(", ")));
             let gaps = &run.longest_gap.without_endpoint;
             let gaps: Vec<String> = gaps.iter().map(|(endpoint, gap)| format!("{endpoint} {gap:.0} ms")).collect();
             text.push_str(&format!("\nlongest stall of the clients not connected to: {}", gaps.join(", ")));

@@ -245,7 +245,7 @@ impl fmt::Display for Reshape {
         lines.extend((!self.obstacles.is_empty()).then(|| "this move needs --accept-risk".to_owned()));
         lines.extend(self.estimate.map(|it| {
             format!(
-                "up to {} move; {} if each node receives {} a second",
+                "up to {} move; {} if each node receives {} per second",
                 bytes(it.bytes),
                 age(it.seconds),
                 bytes(RATE)

@@ -185,7 +185,7 @@ impl Transfer<'_> {
             let items = tokio::select! {
                 biased;
                 () = self.session.interruption.wait() => {
-                    return Err(CommandError::new(Exit::Interrupted, format!("interrupted after {} keys", writer.keys())));
+                    return Err(CommandError::new(Exit::Interrupted, format!("interrupted after {}", counted(writer.keys(), "key"))));
                 }
                 page = pages.next() => page?,
             };
@@ -197,7 +197,7 @@ impl Transfer<'_> {
             if let Sink::File(part) = self.sink {
                 part.stays = !self.options.compress && self.options.encrypt_to.is_empty();
             }
-            self.task.waiting(&format!("{} keys", writer.keys()));
+            self.task.waiting(&counted(writer.keys(), "key"));
         }
         let (sum, last_line) = writer.end(clock::wall_micros());
         self.put([pending, last_line].concat()).await?;

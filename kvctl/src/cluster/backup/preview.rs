@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::cluster::bulk::{self, Pages};
 use crate::error::CommandError;
+use crate::ui::counted;
 use crate::ui::progress::Task;
 
 /// What a restore would do, in keys.
@@ -44,7 +45,7 @@ pub(super) async fn compare(
         while present.back().is_none_or(|(last, _)| *last < key) {
             let Some(items) = pages.next().await? else { break };
             present = items.into_iter().map(|item| (decoded(&item.key), item.value)).collect();
-            task.waiting(&format!("{} keys", preview.created + preview.kept + preview.overwritten));
+            task.waiting(&counted(preview.created + preview.kept + preview.overwritten, "key"));
         }
         while present.front().is_some_and(|(first, _)| *first < key) {
             present.pop_front();

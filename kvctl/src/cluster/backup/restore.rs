@@ -179,7 +179,7 @@ async fn verify(
         }
         read += 1;
         if read % YIELD_EVERY == 0 {
-            task.waiting(&format!("{read} keys"));
+            task.waiting(&counted(read, "key"));
             tokio::task::yield_now().await;
         }
     }

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::provider::local::routes;
 use crate::session::{Session, read_secrets};
-use crate::ui::Output;
+use crate::ui::{Output, counted};
 
 /// Most loops: each is a connection, and a node takes 4096.
 const MAX_CONNECTIONS: usize = 4096;
@@ -90,7 +90,11 @@ pub(crate) async fn run(session: &Session, bench: &BenchOptions) -> Result<Outco
     let mut plan = plan(bench, seed);
     session.interruption.leave("the benchmark's keys remain; run the same command again to remove them");
     if !bench.no_fill {
-        let task = session.ui.progress().task(format!("{} keys of {} bytes", bench.keys, bench.value_size));
+        let task = session.ui.progress().task(format!(
+            "{} of {}",
+            counted(bench.keys, "key"),
+            counted(bench.value_size, "byte")
+        ));
         let begun = clock::monotonic_now();
         load::fill(&targets, &plan).await.map_err(|failure| {
             CommandError::failed(format!("the keys could not be written: {}", failure.name()))
@@ -101,12 +105,12 @@ pub(crate) async fn run(session: &Session, bench: &BenchOptions) -> Result<Outco
     let mut runs = Vec::new();
     for connections in &bench.connections {
         plan.connections = *connections;
-        let task = session.ui.progress().task(format!("{connections} connections, {}", bench.mix));
+        let task = session.ui.progress().task(format!("{}, {}", counted(connections, "connection"), bench.mix));
         let (before, own) = (Snapshot::take(&records), own_processor());
         let measured = load::run(&targets, &plan).await;
         let (spent, client) = (before.spent(), own_processor().saturating_sub(own));
         let run = Run::new(&plan, &context.endpoints, &measured, &spent, client);
-        task.done(&format!("{:.0} operations a second", run.operations_per_second));
+        task.done(&format!("{:.0} operations per second", run.operations_per_second));
         if session.settings.output == Output::Jsonl {
             session.ui.json_line(&run)?;
         }

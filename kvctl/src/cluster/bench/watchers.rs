@@ -19,6 +19,7 @@ use crate::bench::server::{Snapshot, own_processor};
 use crate::error::CommandError;
 use crate::provider::local::process::Record;
 use crate::session::Session;
+use crate::ui::counted;
 
 /// Between two changes.
 const EVERY: Duration = Duration::from_millis(100);
@@ -119,7 +120,7 @@ async fn write(
     (watchers, begun): (usize, Instant),
     heard: &RefCell<Heard>,
 ) -> Result<Document, CommandError> {
-    let task = session.ui.progress().task(format!("{watchers} watchers"));
+    let task = session.ui.progress().task(counted(watchers, "watcher"));
     while heard.borrow().ready < watchers {
         if clock::monotonic_now().duration_since(begun) >= BEGIN_WITHIN {
             let ready = heard.borrow().ready;

@@ -11,6 +11,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::secrets::{self, ADMIN_TOKEN};
+use crate::ui::counted;
 
 /// Shows a new token with its owner and role. It is called before the token is sent to the nodes, which may fail.
 pub(crate) type Reveal<'a> = &'a dyn Fn(&str, Role, &Token) -> Result<(), CommandError>;
@@ -107,7 +108,7 @@ async fn remove(session: &Session, cluster: &Cluster, name: &str, dry_run: bool)
 /// Each term after a comma.
 fn in_words(terms: Terms) -> String {
     let expiry = terms.expiry_text().map(|at| format!(", valid until {at}"));
-    let rate = terms.rate.map(|rate| format!(", for {rate} requests per second on each node"));
+    let rate = terms.rate.map(|rate| format!(", for {} per second on each node", counted(rate, "request")));
     expiry.into_iter().chain(rate).chain(terms.is_unpaced.then(|| ", without pacing".to_owned())).collect()
 }
 

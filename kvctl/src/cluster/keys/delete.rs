@@ -78,7 +78,7 @@ async fn count(session: &Session, mut pages: Pages) -> Result<u64, CommandError>
     let mut count = 0;
     while let Some(items) = pages.next().await? {
         count += items.len() as u64;
-        task.waiting(&format!("{count} keys"));
+        task.waiting(&counted(count, "key"));
     }
     Ok(count)
 }

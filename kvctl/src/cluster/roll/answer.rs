@@ -114,7 +114,7 @@ fn text(journal: &Journal, tally: &Tally, end: &End, seconds: f64) -> String {
                 format!("; slowest: {} {} ({:.1} s)", names.join(" "), gate.word(), took.as_secs_f64())
             });
             let slowest = slowest.unwrap_or_default();
-            vec![format!("{} in {seconds:.0} s; {probes} failed probes{slowest}", nodes(done))]
+            vec![format!("{} in {seconds:.0} s; {}{slowest}", nodes(done), counted(probes, "failed probe"))]
         }
         End::Abandoned => vec![format!("{done} of {all} nodes were restarted; no node is left drained")],
         End::Refused { reasons } => refused(reasons),

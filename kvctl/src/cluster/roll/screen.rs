@@ -8,8 +8,8 @@ use crate::error::CommandError;
 use crate::rolling::event::{Event, News};
 use crate::rolling::observation::Observation;
 use crate::session::Session;
-use crate::ui::Output;
 use crate::ui::progress::{Progress, Task};
+use crate::ui::{Output, counted};
 
 /// Shorter times are not worth telling.
 const WORTH_TELLING_MS: u64 = 100;
@@ -116,7 +116,7 @@ fn facts(observation: &Observation) -> String {
     let clocks: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
     let spread = clocks.iter().max().zip(clocks.iter().min()).map(|(most, least)| (most - least) / 1000 + 1);
     let clocks = spread.map(|millis| format!(", clocks within {millis} ms")).unwrap_or_default();
-    format!("{answering}, {epoch}, {hints} hints{clocks}")
+    format!("{answering}, {epoch}, {}{clocks}", counted(hints, "hint"))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ fn ctrl_c_ends_an_apply_in_an_orderly_way_and_up_goes_on() {
     let mut kvctl = lab.start_until(UP, "CreateNatGateway", 1);
     signal(kvctl.id(), Signal::SIGINT);
     assert_eq!(wait(&mut kvctl, ORDERLY), Some(130));
-    let said = std::fs::read_to_string(lab.bed.file("started")).expect("there");
+    let said = lab.started_output();
     assert!(
         said.contains("terraform apply was interrupted") && said.contains("to continue: kvctl cluster up"),
         "{said}"

@@ -74,7 +74,7 @@ impl Lab {
         }
     }
 
-    fn started_output(&self) -> String {
+    pub(super) fn started_output(&self) -> String {
         std::fs::read_to_string(self.bed.file("started")).unwrap_or_default()
     }
 

@@ -14,6 +14,7 @@ use crate::cluster::aws::terraform::driver::Driver;
 use crate::context::Engine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::ui::counted;
 
 const COMMAND: &str = "kvctl cluster adopt --engine sdk";
 /// Where the command stands once it has begun to change things.
@@ -38,7 +39,8 @@ pub(super) async fn run(driver: &Driver<'_>, dry_run: bool) -> Result<Exit, Comm
     while let Some(AdoptionStep::Tag { plan }) = steps.first() {
         rounds += 1;
         if rounds > MAX_ROUNDS {
-            let message = format!("{} resources do not have the new ManagedBy tag yet", plan.steps.len());
+            let message =
+                format!("the new ManagedBy tag is still missing on {}", counted(plan.steps.len(), "resource"));
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER.hint()));
         }
         done.changed += tag(driver, plan, if rounds == 1 { Stage::Untouched } else { AFTER }).await?;
