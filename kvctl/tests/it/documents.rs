@@ -117,12 +117,32 @@ fn figures_stand_once() {
         if name == "README.md" {
             let headline = document.text.split("\n- ").find(|item| item.contains("(docs/performance.md)"));
             let headline = headline.expect("README names the page");
-            let said = figures.iter().filter(|figure| headline.contains(*figure)).count();
+            let said = figures.iter().filter(|figure| has_figure(headline, figure)).count();
             assert!(said >= 2, "README's headline figures are not those of docs/performance.md: {headline}");
         } else if name != "docs/performance.md" && !name.starts_with("docs/adr") {
-            let twice: Vec<_> = figures.iter().filter(|figure| document.text.contains(*figure)).collect();
+            let twice: Vec<_> = figures.iter().filter(|figure| has_figure(&document.text, figure)).collect();
             assert!(twice.is_empty(), "{name} repeats figures of docs/performance.md: {twice:?}");
         }
+    }
+}
+
+/// Whether the text has this figure on its own, and not only as a part of a longer number.
+fn has_figure(text: &str, figure: &str) -> bool {
+    fn continues(mut outwards: impl Iterator<Item = char>) -> bool {
+        let next = outwards.next().and_then(|c| if " .".contains(c) { outwards.next() } else { Some(c) });
+        next.is_some_and(|c| c.is_ascii_digit())
+    }
+    text.match_indices(figure)
+        .any(|(at, _)| !continues(text[..at].chars().rev()) && !continues(text[at + figure.len()..].chars()))
+}
+
+#[test]
+fn a_part_of_a_longer_number_is_not_a_figure() {
+    for text in ["4 000", "at 4 000. 3 nodes", "24 000 or (4 000)"] {
+        assert!(has_figure(text, "4 000"), "{text}");
+    }
+    for text in ["24 000", "4 000 000", "4 000.5"] {
+        assert!(!has_figure(text, "4 000"), "{text}");
     }
 }
 
