@@ -1,7 +1,7 @@
 //! The group committer: one thread that takes all that waits, applies it as one batch, syncs once, answers all.
 //!
-//! While a sync runs, the next batch gathers by itself, so that batches grow with load. After a batch of several the
-//! thread also pauses for the time of a sync: fewer, larger batches cost far less of a busy processor, and a writer
+//! While a sync runs, the next batch gathers by itself, so that batches grow with load. After a small batch of several
+//! the thread also pauses for the time of a sync: fewer, larger batches cost far less of a busy processor, and a writer
 //! that comes alone never waits. A batch that finds the disk full is refused, and an engine without a log is reopened.
 //! Any other failure is final: after a failed sync the kernel may have dropped the pages and let the next one succeed
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020), so it is never repeated.
@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 
 use protocol::id::{NodeId, PartitionId};
 
-use super::draft::{Draft, Mutation, Outcome, Published};
+use super::draft::{Draft, Outcome, Published};
 use super::engine::{self, Batch};
 use super::hint::{Ledger, Limits};
 use super::in_flight::Waiter;
+use super::mutation::Mutation;
 use super::queue::Operation;
 use super::shared::Shared;
 use super::tally::Tally;
@@ -29,8 +30,9 @@ use crate::runtime::worker::{self, Worker};
 /// How often the numbers of records are saved with a batch.
 const SAVE_TOTALS_EVERY: Duration = Duration::from_secs(1);
 
-/// Operations in a batch from which the committer lets the next one gather: writers come together, so more will.
-const GATHER_FROM: usize = 4;
+/// The operations in a batch after which the committer lets the next one gather. Writers come together, so more will.
+/// A larger batch already shares the cost of its sync well, and a pause would only delay its writers.
+const GATHER_AFTER: std::ops::Range<usize> = 4..64;
 
 /// Longest such pause: about the sync of a slow disk, and little beside what a loaded node takes anyway.
 const GATHER_AT_MOST: Duration = Duration::from_millis(1);
@@ -95,14 +97,14 @@ impl Worker for Committer {
             self.sync(batch);
         } else if let Some(operations) = self.shared.queue.take() {
             self.shared.set_busy(true);
-            self.taken = operations.len();
+            self.taken = operations.iter().map(|it| it.mutation.operations()).sum();
             self.apply(operations);
         } else {
             self.close();
             return false;
         }
         if self.unsynced.is_none() {
-            if self.taken >= GATHER_FROM {
+            if GATHER_AFTER.contains(&self.taken) {
                 clock::pause_thread(self.shared.counters.last_sync().min(GATHER_AT_MOST));
             }
             self.shared.set_busy(false);
@@ -203,7 +205,8 @@ impl Committer {
             return self.give_up(&error, answers);
         }
         self.shared.acknowledged.note(number);
-        self.shared.counters.committed(answers.len(), bytes, started.elapsed());
+        let operations = answers.iter().map(|(it, _)| it.mutation.operations()).sum();
+        self.shared.counters.committed(operations, bytes, started.elapsed());
         self.publish(published);
         self.answer(answers);
     }
@@ -213,17 +216,13 @@ impl Committer {
         let age_micros = u64::try_from(shared.config.hint_age.as_micros()).unwrap_or(u64::MAX);
         let limits = Limits { bytes: shared.config.hint_bytes_per_target, age_micros };
         let mut draft = Draft::new(&*shared.store, &self.ledger, limits, clock::wall_micros(), self.marks);
-        draft.reserve(operations.len());
+        draft.reserve(operations.iter().map(|it| it.mutation.operations()).sum());
         let (mut answers, mut durable) = (Answers::with_capacity(operations.len()), Answers::new());
         for operation in operations {
             match draft.add(&operation.mutation) {
                 Ok(Outcome::InBatch) => answers.push((operation, Ok(()))),
                 Ok(Outcome::Durable) => durable.push((operation, Ok(()))),
-                Err(error) => {
-                    // The count starts a scrub. Without one, a job that retries this change would fail for a day.
-                    shared.counters.damaged_reads.fetch_add(u64::from(error == WriteError::Damaged), Ordering::Relaxed);
-                    answers.push((operation, Err(error)));
-                }
+                Err(error) => answers.push((operation, Err(error))),
             }
         }
         for (target, partition) in std::mem::take(&mut *shared.unhinted.lock()) {
@@ -233,6 +232,8 @@ impl Committer {
         }
         let (mut batch, published) = draft.finish();
         self.marks = published.marks;
+        // The count starts a scrub. Without one, a job that retries such a change would fail for a day.
+        shared.counters.damaged_reads.fetch_add(published.damaged, Ordering::Relaxed);
         self.answer(durable);
         self.add_totals(&mut batch, &published);
         (batch, published, answers)

@@ -6,103 +6,24 @@
 
 mod vote;
 
-use std::collections::HashMap;
-
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use hashbrown::HashMap;
 use protocol::id::{NodeId, PartitionId};
 use protocol::record::{Content, Record, Value, Version};
+use protocol::register::Reply;
 use protocol::register::acceptor::Acceptor;
 use protocol::stamp::Stamp;
 
+use super::chunk::JoinError;
 use super::digests::Restamped;
 use super::engine::{self, Batch, Store};
 use super::hint::{Ledger, Limits, Target};
+use super::mutation::{Encoded, Mutation, Part, Replies};
 use super::tally::Change;
-use super::{WriteError, chunk, keyspace, record};
+use super::{WriteError, chunk, keyspace, summary};
 use crate::runtime::safeguard::Safeguard;
 pub use vote::VotesBefore;
 pub(super) use vote::{Ask, Vote};
-
-/// A record in its stored form, made by the thread that submits it.
-pub(super) struct Encoded {
-    pub(super) row: Bytes,
-    pub(super) version: Version,
-    head: Bytes,
-    fingerprint: u64,
-    chunks: Vec<(Bytes, Bytes)>,
-    chunked_bytes: usize,
-}
-
-impl Encoded {
-    /// The stored form of a record under this row.
-    pub(super) fn new(row: Bytes, record: &Record) -> Self {
-        let chunked_bytes = match &record.content {
-            Content::Value(value) if record::is_chunked(value) => value.bytes.len(),
-            _ => 0,
-        };
-        let head = record::encode(&row, record);
-        let chunks = chunk::split(&row, record);
-        let fingerprint = record::fingerprint(&head);
-        Self { version: record.version(), head, fingerprint, chunks, chunked_bytes, row }
-    }
-
-    /// Bytes it takes as stored, as hints are counted.
-    pub(super) fn size(&self) -> usize {
-        self.row.len() + self.head.len() + self.chunked_bytes
-    }
-}
-
-/// A change that the committer can make.
-pub(super) enum Mutation {
-    /// Merge a record.
-    Write(Encoded),
-    /// Merge several records.
-    WriteMany(Vec<Encoded>),
-    /// Keep a record for a target.
-    Hint { target: NodeId, partition: PartitionId, record: Encoded },
-    /// Remove hints that still have the stamp that was delivered.
-    RemoveHints { target: NodeId, delivered: Vec<(Bytes, Stamp)> },
-    /// Mark a partition dirty, or clean.
-    Dirty { target: NodeId, partition: PartitionId },
-    /// Forget the mark, unless a mark was made since the target had this many.
-    Clean { target: NodeId, partition: PartitionId, marks: u64 },
-    /// Put a document, or remove it.
-    Document { name: String, bytes: Option<Bytes> },
-    /// Vote on a conditional write.
-    Vote(Vote),
-    /// Remove records and votes of a partition that moved away.
-    Forget { rows: Vec<Bytes> },
-    /// Keep only the stamps of values that had ended by this wall time.
-    Empty { rows: Vec<Bytes>, ended_by: u64 },
-    /// Remove deleted keys that still have the stamp given, and the votes on them if they are older than that.
-    Drop { tombstones: Vec<(Bytes, Stamp)>, votes_before: VotesBefore },
-}
-
-impl Mutation {
-    /// What it counts against the queue's bounds: writes and bytes.
-    pub(super) fn weight(&self) -> (usize, usize) {
-        match self {
-            Self::Write(write) => (1, write.size()),
-            Self::WriteMany(writes) => (writes.len(), writes.iter().map(Encoded::size).sum()),
-            Self::Hint { record, .. } => (1, record.size()),
-            Self::RemoveHints { delivered, .. } => (1, delivered.iter().map(|(row, _)| row.len()).sum()),
-            Self::Dirty { .. } | Self::Clean { .. } => (1, 0),
-            Self::Document { bytes, .. } => (1, bytes.as_ref().map_or(0, Bytes::len)),
-            Self::Vote(vote) => (1, vote.size()),
-            Self::Drop { tombstones, .. } => (1, tombstones.iter().map(|(row, _)| row.len()).sum()),
-            Self::Forget { rows } | Self::Empty { rows, .. } => (1, rows.iter().map(Bytes::len).sum()),
-        }
-    }
-
-    /// The records whose stamps are in flight while this is.
-    pub(super) fn writes(&self) -> &[Encoded] {
-        match self {
-            Self::Write(write) => std::slice::from_ref(write),
-            Self::WriteMany(writes) => writes,
-            _ => &[],
-        }
-    }
-}
 
 /// What a change came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,6 +32,13 @@ pub(super) enum Outcome {
     InBatch,
     /// What is durable already covers it.
     Durable,
+}
+
+impl Outcome {
+    /// The outcome of two changes together.
+    fn and(self, other: Self) -> Self {
+        if self == Self::InBatch { self } else { other }
+    }
 }
 
 /// What to publish once the batch is durable.
@@ -136,6 +64,8 @@ pub(super) struct Published {
     pub(super) emptied: u64,
     /// Deleted keys that were forgotten.
     pub(super) forgotten: u64,
+    /// Changes that met a corrupt record.
+    pub(super) damaged: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -157,6 +87,8 @@ pub(super) struct Draft<'a> {
     earlier: HashMap<Bytes, Option<Stored>>,
     /// What votes of this batch have made of the state of their keys.
     acceptors: HashMap<Bytes, Acceptor>,
+    /// For the heads of votes.
+    buffer: BytesMut,
     batch: Batch,
     published: Published,
 }
@@ -164,41 +96,55 @@ pub(super) struct Draft<'a> {
 impl<'a> Draft<'a> {
     /// An empty batch; `now_micros` is wall time, for the age of hints, `marks` those published by the batch before.
     pub(super) fn new(store: &'a dyn Store, ledger: &'a Ledger, limits: Limits, now_micros: u64, marks: u64) -> Self {
-        let (earlier, acceptors, batch) = Default::default();
+        let (earlier, acceptors, buffer, batch) = Default::default();
         let published = Published { marks, ..Published::default() };
-        Self { store, ledger, limits, now_micros, earlier, acceptors, batch, published }
+        Self { store, ledger, limits, now_micros, earlier, acceptors, buffer, batch, published }
     }
 
     /// Makes room for so many changes at once; growing step by step hashes every row twice more.
     pub(super) fn reserve(&mut self, changes: usize) {
         self.earlier.reserve(changes);
+        self.batch.reserve(changes + 1);
         self.published.changes.reserve(changes);
         self.published.restamped.reserve(changes);
     }
 
     /// Adds a change. After an error other changes stay valid; of several writes in one, some may have been added.
     pub(super) fn add(&mut self, mutation: &Mutation) -> Result<Outcome, WriteError> {
-        match mutation {
+        let outcome = match mutation {
             Mutation::Write(write) => self.merge(write),
             Mutation::WriteMany(writes) => {
-                let mut all = Outcome::Durable;
-                for write in writes {
-                    if self.merge(write)? == Outcome::InBatch {
-                        all = Outcome::InBatch;
-                    }
-                }
-                Ok(all)
+                writes.iter().try_fold(Outcome::Durable, |all, write| Ok(all.and(self.merge(write)?)))
             }
             Mutation::Hint { target, partition, record } => self.hint(*target, *partition, record),
             Mutation::RemoveHints { target, delivered } => self.remove_hints(*target, delivered),
             Mutation::Dirty { target, partition } => Ok(self.mark(*target, *partition)),
             Mutation::Clean { target, partition, marks } => Ok(self.clean(*target, *partition, *marks)),
             Mutation::Document { name, bytes } => self.document(name, bytes.as_ref()),
-            Mutation::Vote(vote) => self.vote(vote),
+            Mutation::Vote(vote) => self.vote(vote).map(|(_, outcome)| outcome),
+            Mutation::Requests { parts, replies, .. } => Ok(self.requests(parts, replies)),
             Mutation::Forget { rows } => self.forget(rows),
             Mutation::Empty { rows, ended_by } => self.empty(rows, *ended_by),
             Mutation::Drop { tombstones, votes_before } => self.drop_tombstones(tombstones, *votes_before),
-        }
+        };
+        self.published.damaged += u64::from(outcome == Err(WriteError::Damaged));
+        outcome
+    }
+
+    fn requests(&mut self, parts: &[Part], replies: &Replies) -> Outcome {
+        let mut all = Outcome::Durable;
+        let reply_to = |part: &Part| {
+            let result = match part {
+                Part::Write(write) => self.merge(write).map(|outcome| (Reply::Written, outcome)),
+                Part::Vote(vote) => self.vote(vote),
+            };
+            // A part that failed may have left a change in the batch.
+            all = all.and(result.as_ref().map_or(Outcome::InBatch, |(_, outcome)| *outcome));
+            self.published.damaged += u64::from(matches!(result, Err(WriteError::Damaged)));
+            result.map(|(reply, _)| reply)
+        };
+        *replies.lock() = parts.iter().map(reply_to).collect();
+        all
     }
 
     /// The batch, and what to publish once it is durable.
@@ -351,17 +297,14 @@ impl<'a> Draft<'a> {
         if let Some(earlier) = self.earlier.get(row) {
             return Ok(*earlier);
         }
-        let Some(stored) = self.store.get(row).map_err(failed)? else { return Ok(None) };
-        let head = record::decode(row, &stored).map_err(|_damage| WriteError::Damaged)?;
-        let size = (row.len() + stored.len() + head.chunked_bytes) as u64;
-        let fingerprint = record::fingerprint(&stored);
-        Ok(Some(Stored {
-            version: head.version,
-            chunked_bytes: head.chunked_bytes,
+        let stored = |summary::Summary { version, chunked_bytes, size, fingerprint }| Stored {
+            version,
+            chunked_bytes,
             size,
             fingerprint,
             in_batch: false,
-        }))
+        };
+        Ok(summary::of(self.store, row).map_err(unreadable)?.map(stored))
     }
 
     fn replace(&mut self, before: Option<Stored>, with: &Encoded) {
@@ -401,6 +344,13 @@ impl<'a> Draft<'a> {
             self.batch.join();
             self.batch.remove(chunk);
         }
+    }
+}
+
+fn unreadable(error: JoinError) -> WriteError {
+    match error {
+        JoinError::Damaged => WriteError::Damaged,
+        JoinError::Engine(error) => failed(error),
     }
 }
 

@@ -15,6 +15,11 @@ pub trait Store: Send + Sync + 'static {
     /// The value of a row; also one that was applied but not yet synced.
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error>;
 
+    /// Like [`Store::get`], but calls `look` with the value if there is one, which may save a copy. It must not block.
+    fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8], Source)) -> Result<(), Error> {
+        self.get(row).map(|found| found.into_iter().for_each(|value| look(&value, Source::Engine)))
+    }
+
     /// Applies all changes in order. A crash before the next sync leaves some first of them and none behind; if they
     /// [belong together](Batch::join), all or none. On an error call [`Store::reopen`] before reading on: some may be
     /// visible and yet lost after a crash.
@@ -35,6 +40,15 @@ pub trait Store: Send + Sync + 'static {
 
     /// Releases the files; all later calls fail with [`Error::Closed`].
     fn close(&self);
+}
+
+/// Where [`Store::peek`] found a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// In the engine, so it may be corrupt.
+    Engine,
+    /// In a table of the log: this process wrote it, or has verified the checksum of its entry.
+    Log,
 }
 
 /// Why an engine did not do as asked.
@@ -72,6 +86,10 @@ pub struct Batch {
 }
 
 impl Batch {
+    pub(super) fn reserve(&mut self, changes: usize) {
+        self.changes.reserve(changes);
+    }
+
     /// Sets a row.
     pub fn put(&mut self, row: Bytes, value: Bytes) {
         self.bytes += row.len() + value.len();

@@ -7,6 +7,7 @@
 mod hints;
 mod joined;
 mod pages;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -19,17 +20,16 @@ use parking_lot::Mutex;
 use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Version, version_of};
-use protocol::register::Reply;
-use protocol::register::acceptor::{Ballot, Proposal};
+pub(crate) use requests::Change;
 
 use joined::Joined;
 
 use super::commit::{Committer, fail};
 use super::directory::{self, Held};
 use super::disk_guard::DiskGuard;
-use super::draft::{Ask, Encoded, Mutation, Vote};
 use super::engine;
 use super::hint;
+use super::mutation::{Encoded, Mutation};
 use super::quarantine::{self, PutAside};
 use super::queue::{Done, Kind, Operation, Refused};
 use super::recovery::{engine_in_use, open_engine, open_error};
@@ -37,7 +37,7 @@ use super::scrub::Scrub;
 use super::shared::Shared;
 use super::statistics::Statistics;
 use super::{Config, Engine, MAX_DOCUMENT_BYTES, MAX_DOCUMENT_NAME_BYTES, MAX_VALUE_BYTES};
-use super::{OpenError, Origin, ReadError, WriteError, counter, keyspace, proposal};
+use super::{OpenError, Origin, ReadError, WriteError, counter, keyspace};
 use crate::runtime::worker;
 
 /// Most bytes of one operation made of several writes, so that a batch stays bounded.
@@ -102,11 +102,8 @@ impl Storage {
         origin: Origin,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) {
-        if origin == Origin::Client && matches!(record.content, Content::Value(_)) && self.disk_full() {
-            self.shared().counters.refused_disk_full.fetch_add(1, Ordering::Relaxed);
-            return done(Err(WriteError::BelowFloor));
-        }
-        match encode(keyspace::record_row(partition, key), record) {
+        let admitted = self.admit(Some(record), origin == Origin::Client && self.disk_full(), 0);
+        match admitted.map(|()| Encoded::new(keyspace::record_row(partition, key), record)) {
             Ok(write) => self.submit(Mutation::Write(write), Kind::External, Some(Box::new(done))),
             Err(error) => done(Err(error)),
         }
@@ -133,35 +130,6 @@ impl Storage {
             let done: Done = Box::new(move |outcome| joined.one(outcome));
             self.submit(Mutation::WriteMany(writes), Kind::External, Some(done));
         }
-    }
-
-    /// Votes on a conditional write: for a proposal, or with none prepares the ballot. Answered once that is durable.
-    pub fn vote(
-        &self,
-        partition: PartitionId,
-        key: &Key,
-        ballot: Ballot,
-        proposal: Option<Proposal>,
-        done: impl FnOnce(Result<Reply, WriteError>) + Send + 'static,
-    ) {
-        let record = proposal.as_ref().and_then(|proposal| proposal.record.as_ref());
-        if record.is_some_and(|record| matches!(record.content, Content::Value(_))) && self.disk_full() {
-            self.shared().counters.refused_disk_full.fetch_add(1, Ordering::Relaxed);
-            return done(Err(WriteError::BelowFloor));
-        }
-        let bytes = record.map_or(0, Record::value_bytes) + proposal::MAX_OVERHEAD_BYTES;
-        if bytes > MAX_VALUE_BYTES {
-            return done(Err(WriteError::TooLarge { bytes, max: MAX_VALUE_BYTES }));
-        }
-        let ask = match proposal {
-            None => Ask::Prepare(ballot),
-            Some(proposal) => Ask::Accept(ballot, proposal),
-        };
-        let (vote, answer) = Vote::new(partition, key, ask);
-        let done = move |outcome: Result<(), WriteError>| {
-            done(outcome.and_then(|()| answer.lock().take().ok_or(WriteError::Closed)));
-        };
-        self.submit(Mutation::Vote(vote), Kind::External, Some(Box::new(done)));
     }
 
     /// Reads the durable record of a key; usually answered before this returns.
@@ -323,11 +291,20 @@ impl Storage {
         &self.inner.shared
     }
 
+    /// Refuses a value if the disk is full, or if it is too long with this overhead.
+    fn admit(&self, record: Option<&Record>, is_full: bool, overhead_bytes: usize) -> Result<(), WriteError> {
+        if is_full && record.is_some_and(|record| matches!(record.content, Content::Value(_))) {
+            self.shared().counters.refused_disk_full.fetch_add(1, Ordering::Relaxed);
+            return Err(WriteError::BelowFloor);
+        }
+        check_length(record.map_or(0, Record::value_bytes) + overhead_bytes)
+    }
+
     fn submit(&self, mutation: Mutation, kind: Kind, done: Option<Done>) {
         let shared = self.shared();
         // Before the queue has it, else it could be done before it began.
         for write in mutation.writes() {
-            shared.in_flight.submit(write.row.clone(), write.version);
+            shared.in_flight.submit(&write.row, write.version);
         }
         let Err(refused) = shared.queue.push(Operation { mutation, done }, kind) else { return };
         let Refused { operation, error } = *refused;
@@ -336,7 +313,7 @@ impl Storage {
             shared.in_flight.withdraw(&write.row, write.version.stamp, &mut woken);
         }
         if error == WriteError::Overloaded {
-            shared.counters.refused_overloaded.fetch_add(1, Ordering::Relaxed);
+            shared.counters.refused_overloaded.fetch_add(operation.mutation.operations() as u64, Ordering::Relaxed);
         }
         if let Some(done) = operation.done {
             done(Err(error));
@@ -378,12 +355,11 @@ fn split(writes: Vec<Encoded>) -> Vec<Vec<Encoded>> {
 }
 
 fn encode(row: Bytes, record: &Record) -> Result<Encoded, WriteError> {
-    match &record.content {
-        Content::Value(value) if value.bytes.len() > MAX_VALUE_BYTES => {
-            Err(WriteError::TooLarge { bytes: value.bytes.len(), max: MAX_VALUE_BYTES })
-        }
-        _ => Ok(Encoded::new(row, record)),
-    }
+    check_length(record.value_bytes()).map(|()| Encoded::new(row, record))
+}
+
+fn check_length(bytes: usize) -> Result<(), WriteError> {
+    if bytes > MAX_VALUE_BYTES { Err(WriteError::TooLarge { bytes, max: MAX_VALUE_BYTES }) } else { Ok(()) }
 }
 
 fn latest_version(shared: &Shared, row: &[u8]) -> Result<Version, ReadError> {

@@ -4,13 +4,15 @@
 //! back. A reader looks here after it read the engine: if the stamp it saw is in flight, it is called back after
 //! the sync that covers it; a stamp that is not in flight is durable. It stores no values.
 
-use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use hashbrown::{DefaultHashBuilder, HashTable};
+use parking_lot::{Mutex, MutexGuard};
 use protocol::record::Version;
 use protocol::stamp::Stamp;
+use smallvec::SmallVec;
 
 /// Enough that threads on every core of a large machine rarely meet on one lock.
 const SHARDS: usize = 32;
@@ -20,42 +22,55 @@ pub(super) type Waiter = Box<dyn FnOnce(Result<(), Arc<str>>) + Send>;
 
 /// The table. Its size is bounded by the committer's queue.
 pub(super) struct InFlight {
-    shards: [Mutex<HashMap<Bytes, Entry>>; SHARDS],
+    shards: [Mutex<HashTable<Entry>>; SHARDS],
+    hasher: DefaultHashBuilder,
 }
 
-#[derive(Default)]
 struct Entry {
+    row: Bytes,
     /// One per submission; a stamp may occur twice. Nearly always just one.
-    versions: Vec<Version>,
+    versions: SmallVec<[Version; 1]>,
     waiters: Vec<(Stamp, Waiter)>,
+}
+
+impl Entry {
+    fn has(&self, stamp: Stamp) -> bool {
+        self.versions.iter().any(|version| version.stamp == stamp)
+    }
 }
 
 impl InFlight {
     /// Nothing in flight.
     pub(super) fn new() -> Self {
-        Self { shards: std::array::from_fn(|_| Mutex::new(HashMap::new())) }
+        Self { shards: Default::default(), hasher: DefaultHashBuilder::default() }
     }
 
-    fn shard(&self, row: &[u8]) -> &Mutex<HashMap<Bytes, Entry>> {
-        &self.shards[crc32fast::hash(row) as usize % SHARDS]
+    /// A row's shard and hash. The shard comes from bits of the hash that the table does not use.
+    fn shard(&self, row: &[u8]) -> (MutexGuard<'_, HashTable<Entry>>, u64) {
+        let hash = self.hasher.hash_one(row);
+        (self.shards[(hash >> 32) as usize % SHARDS].lock(), hash)
     }
 
     /// Notes a submission.
-    pub(super) fn submit(&self, row: Bytes, version: Version) {
-        self.shard(&row).lock().entry(row).or_default().versions.push(version);
+    pub(super) fn submit(&self, row: &Bytes, version: Version) {
+        let (mut shard, hash) = self.shard(row);
+        let entry = shard.entry(hash, |entry| entry.row == row, |entry| self.hasher.hash_one(&entry.row[..]));
+        let empty = || Entry { row: row.clone(), versions: SmallVec::new(), waiters: Vec::new() };
+        entry.or_insert_with(empty).get_mut().versions.push(version);
     }
 
     /// The highest version in flight for a row; [`Version::NONE`] if there is none.
     pub(super) fn highest(&self, row: &[u8]) -> Version {
-        let shard = self.shard(row).lock();
-        let versions = shard.get(row).map(|entry| entry.versions.iter().copied());
+        let (shard, hash) = self.shard(row);
+        let versions = shard.find(hash, |entry| entry.row == row).map(|entry| entry.versions.iter().copied());
         versions.and_then(|versions| versions.max_by_key(|version| version.stamp)).unwrap_or(Version::NONE)
     }
 
     /// Hands the waiter over if this stamp is in flight; gives it back if not.
     pub(super) fn wait_for(&self, row: &[u8], stamp: Stamp, waiter: Waiter) -> Result<(), Waiter> {
-        match self.shard(row).lock().get_mut(row) {
-            Some(entry) if entry.versions.iter().any(|version| version.stamp == stamp) => {
+        let (mut shard, hash) = self.shard(row);
+        match shard.find_mut(hash, |entry| entry.row == row) {
+            Some(entry) if entry.has(stamp) => {
                 entry.waiters.push((stamp, waiter));
                 Ok(())
             }
@@ -65,8 +80,8 @@ impl InFlight {
 
     /// Whether this stamp is in flight.
     pub(super) fn contains(&self, row: &[u8], stamp: Stamp) -> bool {
-        let shard = self.shard(row).lock();
-        shard.get(row).is_some_and(|entry| entry.versions.iter().any(|version| version.stamp == stamp))
+        let (shard, hash) = self.shard(row);
+        shard.find(hash, |entry| entry.row == row).is_some_and(|entry| entry.has(stamp))
     }
 
     /// Takes one submission out whose batch has ended, and moves those who wait for its stamp to `woken`.
@@ -81,17 +96,18 @@ impl InFlight {
     }
 
     fn take_out(&self, row: &[u8], stamp: Stamp, ended: bool, woken: &mut Vec<Waiter>) {
-        let mut shard = self.shard(row).lock();
-        let Some(entry) = shard.get_mut(row) else { return };
+        let (mut shard, hash) = self.shard(row);
+        let Ok(mut found) = shard.find_entry(hash, |entry| entry.row == row) else { return };
+        let entry = found.get_mut();
         if let Some(at) = entry.versions.iter().position(|version| version.stamp == stamp) {
             entry.versions.swap_remove(at);
         }
-        if !ended && entry.versions.iter().any(|version| version.stamp == stamp) {
+        if !ended && entry.has(stamp) {
             return;
         }
         woken.extend(entry.waiters.extract_if(.., |(waits_for, _)| *waits_for == stamp).map(|(_, waiter)| waiter));
         if entry.versions.is_empty() {
-            shard.remove(row);
+            found.remove();
         }
     }
 }
@@ -109,8 +125,8 @@ mod tests {
     fn only_the_stamp_waited_for_wakes_its_waiter() {
         let table = InFlight::new();
         let row = Bytes::from_static(b"row");
-        table.submit(row.clone(), version(1));
-        table.submit(row.clone(), version(2));
+        table.submit(&row, version(1));
+        table.submit(&row, version(2));
         assert_eq!(table.highest(&row), version(2));
         let called = Arc::new(AtomicU32::new(0));
         let waiter = |called: &Arc<AtomicU32>| {
@@ -123,7 +139,7 @@ mod tests {
         assert!(table.wait_for(&row, version(3).stamp, waiter(&called)).is_err());
         let mut woken = Vec::new();
         table.finish(&row, version(1).stamp, &mut woken);
-        table.submit(row.clone(), version(2));
+        table.submit(&row, version(2));
         table.withdraw(&row, version(2).stamp, &mut woken);
         assert!(woken.is_empty() && !table.contains(&row, version(1).stamp));
         table.finish(&row, version(2).stamp, &mut woken);

@@ -13,7 +13,7 @@
 //!
 //! Numbers are big-endian, so that byte order is numeric order. These bytes are a stability boundary.
 
-use bytes::{BufMut, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
 use protocol::id::{NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::stamp::Stamp;
@@ -35,12 +35,19 @@ pub(super) type Range = (Vec<u8>, Vec<u8>);
 
 /// The row of a record's head.
 pub(super) fn record_row(partition: PartitionId, key: &Key) -> Bytes {
-    let key = key.as_bytes();
-    let mut row = Vec::with_capacity(3 + key.len());
-    row.push(RECORD);
-    row.put_u16(partition.0);
-    row.extend_from_slice(key);
-    row.into()
+    [&record_prefix(partition)[..], key.as_bytes()].concat().into()
+}
+
+/// The same, cut from an empty buffer.
+pub(super) fn record_row_in(buffer: &mut BytesMut, partition: PartitionId, key: &Key) -> Bytes {
+    buffer.extend_from_slice(&record_prefix(partition));
+    buffer.extend_from_slice(key.as_bytes());
+    buffer.split().freeze()
+}
+
+fn record_prefix(partition: PartitionId) -> [u8; KEY_OFFSET] {
+    let [high, low] = partition.0.to_be_bytes();
+    [RECORD, high, low]
 }
 
 /// The row of the votes on the key whose record stands in this row.
@@ -192,7 +199,7 @@ pub(super) fn parse_hint_counter(row: &[u8]) -> Option<NodeId> {
 }
 
 /// Appends a stamp in its ordered form.
-pub(super) fn put_stamp(out: &mut Vec<u8>, stamp: Stamp) {
+pub(super) fn put_stamp(out: &mut impl BufMut, stamp: Stamp) {
     out.put_u64(stamp.time);
     out.put_u64(stamp.writer);
     out.put_u32(stamp.rmw);

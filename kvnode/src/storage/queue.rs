@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use parking_lot::{Condvar, Mutex};
 
 use super::WriteError;
-use super::draft::Mutation;
+use super::mutation::Mutation;
 
 /// Most bytes in one batch, unless a single operation is larger: well under an engine segment, which a batch must
 /// not span, and about what a disk takes in the time of a few syncs.
@@ -103,10 +103,11 @@ impl Queue {
             self.ready.wait(&mut state);
         }
         state.committer_idle = false;
-        let mut bytes = 0;
+        let (mut operations, mut bytes) = (0, 0);
         let mut taken = Vec::with_capacity(state.waiting.len().min(MAX_BATCH_OPERATIONS));
-        while taken.len() < MAX_BATCH_OPERATIONS && bytes < MAX_BATCH_BYTES {
+        while operations < MAX_BATCH_OPERATIONS && bytes < MAX_BATCH_BYTES {
             let Some(operation) = state.waiting.pop_front() else { break };
+            operations += operation.mutation.operations();
             bytes += operation.mutation.weight().1;
             taken.push(operation);
         }

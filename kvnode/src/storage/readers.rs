@@ -115,8 +115,7 @@ impl Shared {
     pub(super) fn may_miss(&self, row: &[u8]) -> bool {
         self.readers.is_wary() && {
             let (slot, hash) = self.readers.slot(row);
-            slot.load(Ordering::Relaxed) != hash
-                && self.disk.as_ref().is_some_and(|disk| disk.wal.recent(row).is_none())
+            slot.load(Ordering::Relaxed) != hash && self.disk.as_ref().is_some_and(|disk| !disk.wal.knows(row))
         }
     }
 

@@ -9,7 +9,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
 use protocol::reader::{ReadError, Reader};
 use protocol::record::{Content, Record, Value, Version};
 use protocol::stamp::Stamp;
@@ -53,26 +53,34 @@ pub(super) struct Head {
     value: Range<usize>,
 }
 
-/// The stored form of a record under this row. A long value leaves only its length here.
-pub(super) fn encode(row: &[u8], record: &Record) -> Bytes {
-    let (mut flags, mut body) = (0, 0);
-    if let Content::Value(value) = &record.content {
-        body = if is_chunked(value) { 4 } else { value.bytes.len() };
-    }
-    let mut out = Vec::with_capacity(6 + 20 + 8 + 1 + Value::MAX_CONTENT_TYPE_BYTES.min(64) + body);
-    out.extend_from_slice(&[FORMAT, 0, 0, 0, 0, 0]);
-    put_stamp(&mut out, record.stamp);
-    match &record.content {
-        Content::Tombstone => flags |= TOMBSTONE,
-        Content::Value(value) => flags |= encode_value(&mut out, value),
-    }
-    out[1] = flags;
-    let checksum = checksum(row, &out);
-    out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
-    out.into()
+/// An upper bound for the length of a record's head.
+pub(super) fn max_bytes(record: &Record) -> usize {
+    let Content::Value(value) = &record.content else { return FINGERPRINT_BYTES };
+    let body = if is_chunked(value) { 4 } else { value.bytes.len() };
+    FINGERPRINT_BYTES + 8 + value.content_type.as_ref().map_or(0, |text| 1 + text.len()) + body
 }
 
-fn encode_value(out: &mut Vec<u8>, value: &Value) -> u8 {
+/// The stored form of a record under this row. A long value leaves only its length here.
+pub(super) fn encode(row: &[u8], record: &Record) -> Bytes {
+    let mut out = BytesMut::with_capacity(max_bytes(record));
+    encode_into(&mut out, row, record);
+    out.freeze()
+}
+
+/// The same, into an empty buffer.
+pub(super) fn encode_into(out: &mut BytesMut, row: &[u8], record: &Record) {
+    out.reserve(max_bytes(record));
+    out.extend_from_slice(&[FORMAT, 0, 0, 0, 0, 0]);
+    put_stamp(out, record.stamp);
+    out[1] = match &record.content {
+        Content::Tombstone => TOMBSTONE,
+        Content::Value(value) => encode_value(out, value),
+    };
+    let checksum = checksum(row, out);
+    out[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
+}
+
+fn encode_value(out: &mut BytesMut, value: &Value) -> u8 {
     let mut flags = 0;
     if let Some(at) = value.expires_at {
         flags |= EXPIRES;
@@ -109,7 +117,8 @@ pub(super) fn decode(row: &[u8], stored: &[u8]) -> Result<Head, Damage> {
     decode_checked(stored)
 }
 
-fn decode_checked(stored: &[u8]) -> Result<Head, Damage> {
+/// Reads a head whose bytes are known to be intact.
+pub(super) fn decode_checked(stored: &[u8]) -> Result<Head, Damage> {
     let mut reader = Reader::<_, Damage>::new(stored);
     let [format, flags] = reader.array("format")?;
     let _checksum = reader.u32("checksum")?;

@@ -31,7 +31,7 @@ use super::recovery::{Disk, Opened};
 use super::scrub::Applied;
 use super::statistics::Counters;
 use super::tally::Tally;
-use super::{Config, ReadError, record};
+use super::{Config, ReadError, record, summary};
 use crate::runtime::clock;
 
 /// Damaged hints remembered for one target. More would say nothing new: whoever has so many needs another disk.
@@ -139,12 +139,8 @@ impl Shared {
 
     /// What the engine shows of a record's version: perhaps not yet durable.
     pub(super) fn visible_version(&self, row: &[u8]) -> Result<Version, ReadError> {
-        let stored = self.store.get(row).map_err(|error| self.read_error(JoinError::Engine(error)))?;
-        match stored.map(|stored| record::decode(row, &stored)) {
-            None => Ok(Version::NONE),
-            Some(Ok(head)) => Ok(head.version),
-            Some(Err(_damage)) => Err(self.read_error(JoinError::Damaged)),
-        }
+        let head = summary::of(&*self.store, row).map_err(|error| self.read_error(error))?;
+        Ok(head.map_or(Version::NONE, |head| head.version))
     }
 
     /// Calls `done` with the value once the stamp that was read with it is durable: usually at once.

@@ -16,6 +16,7 @@ mod loss;
 mod model;
 mod power_cut;
 mod reclaim;
+mod requests;
 mod unreadable;
 mod votes;
 

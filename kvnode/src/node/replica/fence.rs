@@ -12,6 +12,7 @@ use protocol::key::Key;
 use protocol::record::Record;
 use protocol::register::{Refusal, Reply, Request};
 use protocol::ring::rebuild::admits;
+use protocol::stamp::Stamp;
 
 use super::local;
 use super::state::Replica;
@@ -60,16 +61,29 @@ pub(in crate::node) fn carry_out(
         Request::Write { key, record, .. } => Some((key.clone(), record.stamp)),
         _ => None,
     };
-    let later = Arc::clone(replica);
-    local::carry_out(&replica.storage, request, origin, move |reply| {
-        if let (Reply::Written, Some((key, stamp))) = (&reply, &written) {
-            later.feed.note(key, *stamp);
+    let (later, admitted) = (Arc::clone(replica), Admitted { epoch, partition, written });
+    local::carry_out(&replica.storage, request, origin, move |reply| done(admitted.confirm(&later, reply)));
+}
+
+/// A request that has passed the first check.
+pub(super) struct Admitted {
+    pub(super) epoch: EpochNumber,
+    pub(super) partition: PartitionId,
+    /// The key and stamp of a write.
+    pub(super) written: Option<(Key, Stamp)>,
+}
+
+impl Admitted {
+    /// Adds a durable write to the change feed, and applies the second check to the store's reply.
+    pub(super) fn confirm(self, replica: &Replica, reply: Reply) -> Reply {
+        if let (Reply::Written, Some((key, stamp))) = (&reply, &self.written) {
+            replica.feed.note(key, *stamp);
         }
-        done(match (reply, later.holds(epoch, partition)) {
+        match (reply, replica.holds(self.epoch, self.partition)) {
             (reply @ Reply::Refused(_), _) | (reply, Ok(())) => reply,
             (_, Err(refusal)) => Reply::Refused(refusal),
-        });
-    });
+        }
+    }
 }
 
 /// Merges a batch of hinted or repaired records, with the same two checks as a single write.

@@ -29,20 +29,22 @@ pub(in crate::node) fn carry_out(
         Request::LatestVersion { partition, key } => storage.read_latest_version(partition, &key, move |result| {
             done(result.map_or_else(|error| refused_read(&error), Reply::Version));
         }),
-        Request::Prepare { partition, key, ballot } => storage.vote(partition, &key, ballot, None, move |result| {
-            done(result.unwrap_or_else(|error| Reply::Refused(refusal_of(&error))));
-        }),
+        Request::Prepare { partition, key, ballot } => {
+            storage.vote(partition, &key, ballot, None, move |result| done(reply_of(result)));
+        }
         Request::Accept { partition, key, ballot, proposal } => {
-            storage.vote(partition, &key, ballot, Some(proposal), move |result| {
-                done(result.unwrap_or_else(|error| Reply::Refused(refusal_of(&error))));
-            });
+            storage.vote(partition, &key, ballot, Some(proposal), move |result| done(reply_of(result)));
         }
         Request::Write { partition, key, record } => {
-            storage.write(partition, &key, &record, origin, move |result| {
-                done(result.map_or_else(|error| Reply::Refused(refusal_of(&error)), |()| Reply::Written));
-            });
+            storage
+                .write(partition, &key, &record, origin, move |result| done(reply_of(result.map(|()| Reply::Written))));
         }
     }
+}
+
+/// The reply to a write or a vote.
+pub(super) fn reply_of(result: Result<Reply, WriteError>) -> Reply {
+    result.unwrap_or_else(|error| Reply::Refused(refusal_of(&error)))
 }
 
 fn refused_read(_error: &ReadError) -> Reply {

@@ -1,7 +1,7 @@
 //! Executes the requests of a shared message, and collects their replies into one.
 //!
 //! Each request passes the fence, the disk guard and the change feed on its own, as a client's request, and gets its
-//! own reply. Replies that would make the message too large are left out, and the coordinator asks for them again.
+//! own reply. Its writes and votes go to the store as one operation. Replies that would make the message too large are left out, and the coordinator asks for them again.
 
 use std::sync::Arc;
 
@@ -10,9 +10,10 @@ use protocol::id::EpochNumber;
 use protocol::record::Record;
 use protocol::register::{Reply, Request};
 
-use super::fence;
+use super::fence::{self, Admitted};
+use super::local;
 use super::state::Replica;
-use crate::storage::Origin;
+use crate::storage::{Change, Origin};
 
 /// The largest value that is read or written through a shared message. A larger one gains nothing from sharing.
 pub(in crate::node) const MAX_VALUE_BYTES: usize = 16 << 10;
@@ -37,18 +38,67 @@ where
     }
     let collected = Collected { replies: vec![None; missing], missing, read_bytes: 0, done: Some(done) };
     let collected = Arc::new(Mutex::new(collected));
+    let _same_ring = replica.pin_epoch();
+    let (mut changes, mut admitted) = (Vec::new(), Vec::new());
     for (index, (epoch, request)) in requests.into_iter().enumerate() {
-        if matches!(request, Request::Read { .. }) && collected.lock().read_bytes >= MAX_READ_BYTES {
-            collect(&collected, index, None);
+        let (partition, key, change) = match request {
+            Request::Write { partition, key, record } => (partition, key, Change::Write(record)),
+            Request::Prepare { partition, key, ballot } => (partition, key, Change::Vote(ballot, None)),
+            Request::Accept { partition, key, ballot, proposal } => {
+                (partition, key, Change::Vote(ballot, Some(proposal)))
+            }
+            Request::Read { .. } if collected.lock().read_bytes >= MAX_READ_BYTES => {
+                collect(&collected, [(index, None)]);
+                continue;
+            }
+            lookup => {
+                let collected = Arc::clone(&collected);
+                let done = move |reply| collect(&collected, [(index, Some(reply))]);
+                fence::carry_out(replica, epoch, lookup, Origin::Client, done);
+                continue;
+            }
+        };
+        if let Err(refusal) = replica.holds(epoch, partition) {
+            collect(&collected, [(index, Some(Reply::Refused(refusal)))]);
             continue;
         }
-        let collected = Arc::clone(&collected);
-        fence::carry_out(replica, epoch, request, Origin::Client, move |reply| collect(&collected, index, Some(reply)));
+        if changes.is_empty() {
+            changes.reserve(missing - index);
+            admitted.reserve(missing - index);
+        }
+        let written = if let Change::Write(record) = &change { Some((key.clone(), record.stamp)) } else { None };
+        admitted.push((index, Admitted { epoch, partition, written }));
+        changes.push((partition, key, change));
+    }
+    if changes.is_empty() {
+        return;
+    }
+    let later = Arc::clone(replica);
+    replica.storage.change_all(changes, move |results| {
+        let replies = admitted
+            .into_iter()
+            .zip(results)
+            .map(|((index, admitted), result)| (index, Some(admitted.confirm(&later, local::reply_of(result)))));
+        collect(&collected, replies);
+    });
+}
+
+fn collect<F: FnOnce(Vec<Option<Reply>>)>(
+    collected: &Mutex<Collected<F>>,
+    replies: impl IntoIterator<Item = (usize, Option<Reply>)>,
+) {
+    let mut all = collected.lock();
+    replies.into_iter().for_each(|(index, reply)| add(&mut all, index, reply));
+    if all.missing == 0 {
+        let (replies, done) = (std::mem::take(&mut all.replies), all.done.take());
+        drop(all);
+        if let Some(done) = done {
+            done(replies);
+        }
     }
 }
 
-fn collect<F: FnOnce(Vec<Option<Reply>>)>(collected: &Mutex<Collected<F>>, index: usize, reply: Option<Reply>) {
-    let mut all = collected.lock();
+fn add<F>(all: &mut Collected<F>, index: usize, reply: Option<Reply>) {
     let (record, max_bytes) = match &reply {
         Some(Reply::Record(record)) => (record.as_ref(), MAX_VALUE_BYTES),
         // Asking for a promise again costs a ballot, so it may have any size while there is room.
@@ -60,11 +110,4 @@ fn collect<F: FnOnce(Vec<Option<Reply>>)>(collected: &Mutex<Collected<F>>, index
     all.read_bytes += bytes;
     all.replies[index] = reply.filter(|_| fits);
     all.missing -= 1;
-    if all.missing == 0 {
-        let (replies, done) = (std::mem::take(&mut all.replies), all.done.take());
-        drop(all);
-        if let Some(done) = done {
-            done(replies);
-        }
-    }
 }

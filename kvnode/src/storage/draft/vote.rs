@@ -3,26 +3,24 @@
 //! The newest version that a promise tells is that of the record as of this batch, never one that a crash could take
 //! back. A proposed value is let go once the record itself is written. The rules are `protocol`'s.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use parking_lot::Mutex;
-use protocol::id::{EpochNumber, PartitionId};
-use protocol::key::Key;
+use protocol::id::EpochNumber;
 use protocol::record::{Content, Record, Value, Version};
 use protocol::register::Reply;
 use protocol::register::acceptor::{Acceptor, Ballot, Outbid, Proposal};
 use protocol::stamp::Stamp;
 
 use super::super::{WriteError, chunk, keyspace, proposal, record};
-use super::{Draft, Encoded, Outcome, Stored, failed};
+use super::{Draft, Encoded, Outcome, Stored, failed, unreadable};
 use crate::runtime::safeguard::Safeguard;
+
+/// Room for the heads of a few dozen votes.
+const BUFFER_BYTES: usize = 8 << 10;
 
 /// A vote asked of this replica.
 pub(in crate::storage) struct Vote {
     record_row: Bytes,
     ask: Ask,
-    answer: Answer,
 }
 
 /// What is asked.
@@ -44,19 +42,13 @@ pub struct VotesBefore {
     pub micros: u64,
 }
 
-/// Where the answer is found once the batch is durable.
-pub(in crate::storage) type Answer = Arc<Mutex<Option<Reply>>>;
-
 impl Vote {
-    /// A vote, and where its answer will be.
-    pub(in crate::storage) fn new(partition: PartitionId, key: &Key, ask: Ask) -> (Self, Answer) {
-        let answer = Answer::default();
-        let record_row = keyspace::record_row(partition, key);
-        (Self { record_row, ask, answer: Arc::clone(&answer) }, answer)
+    pub(in crate::storage) fn new(record_row: Bytes, ask: Ask) -> Self {
+        Self { record_row, ask }
     }
 
     /// Bytes it adds to the queue.
-    pub(super) fn size(&self) -> usize {
+    pub(in crate::storage) fn size(&self) -> usize {
         let proposal = match &self.ask {
             Ask::Prepare(_) => None,
             Ask::Accept(_, proposal) => Some(proposal),
@@ -68,15 +60,16 @@ impl Vote {
 }
 
 impl Draft<'_> {
-    pub(super) fn vote(&mut self, vote: &Vote) -> Result<Outcome, WriteError> {
+    pub(super) fn vote(&mut self, vote: &Vote) -> Result<(Reply, Outcome), WriteError> {
         let stored = self.stored(&vote.record_row)?;
         let newest = stored.map_or(Version::NONE, |stored| stored.version);
         let row = keyspace::proposal_row(&vote.record_row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
         // The zero ballot only asks whether the key has votes. If it has, the ballot is outbid below.
         if matches!(vote.ask, Ask::Prepare(Ballot::ZERO)) && acceptor == Acceptor::NEW {
-            *vote.answer.lock() = Some(Reply::Promised { newest, accepted: None });
-            return Ok(if stored.is_some_and(|stored| stored.in_batch) { Outcome::InBatch } else { Outcome::Durable });
+            let outcome =
+                if stored.is_some_and(|stored| stored.in_batch) { Outcome::InBatch } else { Outcome::Durable };
+            return Ok((Reply::Promised { newest, accepted: None }, outcome));
         }
         if matches!(vote.ask, Ask::Accept(..)) && !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;
@@ -93,15 +86,10 @@ impl Draft<'_> {
                 Ok(Reply::Accepted)
             }
         };
-        let (reply, outcome) = match voted {
-            Ok(reply) => {
-                self.keep(row, acceptor)?;
-                (reply, Outcome::InBatch)
-            }
-            Err(Outbid { promised }) => (Reply::Outbid { promised }, Outcome::Durable),
-        };
-        *vote.answer.lock() = Some(reply);
-        Ok(outcome)
+        match voted {
+            Ok(reply) => self.keep(row, acceptor).map(|()| (reply, Outcome::InBatch)),
+            Err(Outbid { promised }) => Ok((Reply::Outbid { promised }, Outcome::Durable)),
+        }
     }
 
     /// Forgets deleted keys together with the votes on them. What changed since they were looked up stays.
@@ -157,11 +145,7 @@ impl Draft<'_> {
         let Some(stored) = self.store.get(row).map_err(failed)? else { return Ok(None) };
         let damaged = |_damage| WriteError::Damaged;
         let head = record::decode(row, &stored).map_err(damaged)?;
-        let chunks = chunk::join(self.store, row, head.version.stamp, head.chunked_bytes);
-        let chunks = chunks.map_err(|error| match error {
-            chunk::JoinError::Damaged => WriteError::Damaged,
-            chunk::JoinError::Engine(error) => failed(error),
-        })?;
+        let chunks = chunk::join(self.store, row, head.version.stamp, head.chunked_bytes).map_err(unreadable)?;
         match head.into_record(&stored, chunks).map_err(damaged)?.content {
             Content::Value(value) => proposal::decode(value.bytes).map(Some).ok_or(WriteError::Damaged),
             Content::Tombstone => Err(WriteError::Damaged),
@@ -174,7 +158,11 @@ impl Draft<'_> {
         let time = before.map_or(0, |stored| stored.version.stamp.time) + 1;
         let value = Value { bytes: proposal::encode(&acceptor), content_type: None, expires_at: None };
         let record = Record { stamp: Stamp { time, ..Stamp::ZERO }, content: Content::Value(value) };
-        self.replace(before, &Encoded::new(row.clone(), &record));
+        if self.buffer.capacity() < Encoded::shared_bytes(&record) {
+            self.buffer.reserve(BUFFER_BYTES);
+        }
+        let encoded = Encoded::new_in(&mut self.buffer, row.clone(), &record);
+        self.replace(before, &encoded);
         self.acceptors.insert(row, acceptor);
         Ok(())
     }

@@ -12,8 +12,8 @@ use protocol::stamp::Stamp;
 
 use super::{Storage, encode};
 use crate::storage::chunk::JoinError;
-use crate::storage::draft::Mutation;
 use crate::storage::hint::{HintCount, HintPage};
+use crate::storage::mutation::Mutation;
 use crate::storage::queue::{Kind, Operation};
 use crate::storage::{ReadError, keyspace, scan};
 

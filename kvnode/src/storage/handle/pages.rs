@@ -12,7 +12,8 @@ use protocol::record::{Content, Record, Version};
 
 use super::Storage;
 use super::joined::Joined;
-use crate::storage::draft::{Ask, Mutation, Vote, VotesBefore};
+use crate::storage::draft::{Ask, Vote, VotesBefore};
+use crate::storage::mutation::Mutation;
 use crate::storage::queue::Kind;
 use crate::storage::scan::{self, OnCorrupt, PageOptions, Query, Rows, ScanPage};
 use crate::storage::{ReadError, WriteError, digests, keyspace, proposal, record};
@@ -104,7 +105,7 @@ impl Storage {
         let decode = |(partition, key, record): (PartitionId, Key, Record)| {
             let Content::Value(value) = record.content else { return Err(WriteError::Damaged) };
             let acceptor = proposal::decode(value.bytes).ok_or(WriteError::Damaged)?;
-            Ok(Vote::new(partition, &key, Ask::TakeOver(acceptor)).0)
+            Ok(Vote::new(keyspace::record_row(partition, &key), Ask::TakeOver(acceptor)))
         };
         let votes: Vec<Vote> = match votes.into_iter().map(decode).collect() {
             Ok(votes) => votes,

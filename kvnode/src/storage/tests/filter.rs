@@ -10,7 +10,7 @@ fn wal(storage: &Storage) -> &Arc<Wal> {
 }
 
 fn is_filter_used(storage: &Storage) -> bool {
-    wal(storage).recent(&keyspace::record_row(P, &key("absent"))) == Some(None)
+    wal(storage).knows(&keyspace::record_row(P, &key("absent")))
 }
 
 #[test]

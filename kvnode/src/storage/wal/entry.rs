@@ -30,8 +30,8 @@ struct Header {
     checksum: u32,
 }
 
-/// Batches are a few MiB at most.
-fn short(length: usize) -> u32 {
+/// Batches and tables are some MiB at most.
+pub(super) fn short(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
 

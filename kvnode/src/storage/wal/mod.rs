@@ -8,10 +8,13 @@
 //! names the last entry that need not be replayed. A write that fails for lack of space leaves nothing visible, and
 //! every other error is final. Locks are taken in the order `files`, `flush`, `signal`, `tables`.
 
+mod arena;
 mod entry;
 mod files;
 mod filter;
 mod flush;
+mod merged;
+mod order;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -27,9 +30,11 @@ use self::files::Files;
 pub(super) use self::filter::Filter;
 pub(super) use self::flush::Flusher;
 use self::flush::{Progress, Signal};
-use self::table::{Merged, Table};
+use self::merged::Merged;
+pub(super) use self::table::MAX_COPIED_BYTES;
+use self::table::Table;
 use super::disk_guard::DiskGuard;
-use super::engine::{Batch, Error, Rows, Store};
+use super::engine::{Batch, Error, Rows, Source, Store};
 use super::tally;
 use crate::runtime::wal_file;
 
@@ -155,11 +160,28 @@ impl Wal {
         Ok(())
     }
 
-    /// What the tables and the filter know of a row; `None` if the engine must be asked.
-    pub(super) fn recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
+    /// Whether the tables or the filter know a row, so that reading it does not reach the engine.
+    pub(super) fn knows(&self, row: &[u8]) -> bool {
+        self.peek_recent(row, &mut |_| {})
+    }
+
+    fn peek_recent(&self, row: &[u8], look: &mut dyn FnMut(&[u8])) -> bool {
+        let Tables { active, frozen } = &*self.tables.read();
+        active.peek(row, look) || frozen.as_ref().is_some_and(|it| it.peek(row, look)) || self.filter.excludes(row)
+    }
+
+    fn get_recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
         let tables = self.tables.read();
         let changed = tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row));
         changed.or_else(|| self.filter.excludes(row).then_some(None))
+    }
+
+    fn get_stored(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.engine.get(row).inspect_err(|error| {
+            if matches!(error, Error::Damaged { .. }) {
+                *self.unreadable.lock() = Some(Bytes::copy_from_slice(row));
+            }
+        })
     }
 
     /// Whether the last lookup that met corruption in the engine meets it again. A scan can miss that corruption: it
@@ -211,11 +233,17 @@ impl Wal {
 impl Store for Arc<Wal> {
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
         self.unless_ended()?;
-        self.recent(row).map_or_else(|| self.engine.get(row), Ok).inspect_err(|error| {
-            if matches!(error, Error::Damaged { .. }) {
-                *self.unreadable.lock() = Some(Bytes::copy_from_slice(row));
-            }
-        })
+        self.get_recent(row).map_or_else(|| self.get_stored(row), Ok)
+    }
+
+    fn peek(&self, row: &[u8], look: &mut dyn FnMut(&[u8], Source)) -> Result<(), Error> {
+        self.unless_ended()?;
+        if !self.peek_recent(row, &mut |value| look(value, Source::Log))
+            && let Some(value) = self.get_stored(row)?
+        {
+            look(&value, Source::Engine);
+        }
+        Ok(())
     }
 
     /// The batch must begin with the tally of the next batch. It is atomic, whether it is joined or not.

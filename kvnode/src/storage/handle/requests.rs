@@ -1,0 +1,84 @@
+//! The writes and votes that a coordinator sends together, as one operation of the committer.
+//!
+//! They share one buffer, one place in the queue and one completion, but each has its own reply. Whatever is allocated
+//! here is freed on the committer's thread, which makes each allocation several times as expensive as usual.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use protocol::id::PartitionId;
+use protocol::key::Key;
+use protocol::record::Record;
+use protocol::register::Reply;
+use protocol::register::acceptor::{Ballot, Proposal};
+
+use super::Storage;
+use crate::storage::draft::{Ask, Vote};
+use crate::storage::mutation::{Encoded, Mutation, Part, Replies};
+use crate::storage::queue::Kind;
+use crate::storage::{WriteError, keyspace, proposal};
+
+/// A client's change of one key.
+pub(crate) enum Change {
+    /// As [`Storage::write`].
+    Write(Record),
+    /// As [`Storage::vote`].
+    Vote(Ballot, Option<Proposal>),
+}
+
+impl Storage {
+    /// Votes on a conditional write: for a proposal, or with none prepares the ballot. Answered once that is durable.
+    pub fn vote(
+        &self,
+        partition: PartitionId,
+        key: &Key,
+        ballot: Ballot,
+        proposal: Option<Proposal>,
+        done: impl FnOnce(Result<Reply, WriteError>) + Send + 'static,
+    ) {
+        let changes = vec![(partition, key.clone(), Change::Vote(ballot, proposal))];
+        self.change_all(changes, move |mut replies| done(replies.pop().unwrap_or(Err(WriteError::Closed))));
+    }
+
+    /// Makes the changes in one batch, and calls `done` with a reply for each once they are durable.
+    pub(crate) fn change_all(
+        &self,
+        changes: Vec<(PartitionId, Key, Change)>,
+        done: impl FnOnce(Vec<Result<Reply, WriteError>>) + Send + 'static,
+    ) {
+        let buffered = |(_, key, change): &(_, Key, Change)| {
+            let head = if let Change::Write(record) = change { Encoded::shared_bytes(record) } else { 0 };
+            keyspace::KEY_OFFSET + key.as_bytes().len() + head
+        };
+        let (mut buffer, is_full) = (BytesMut::with_capacity(changes.iter().map(buffered).sum()), self.disk_full());
+        let (mut parts, mut refused) = (Vec::with_capacity(changes.len()), Vec::new());
+        for (index, (partition, key, change)) in changes.into_iter().enumerate() {
+            let row = keyspace::record_row_in(&mut buffer, partition, &key);
+            let part = match change {
+                Change::Write(record) => self
+                    .admit(Some(&record), is_full, 0)
+                    .map(|()| Part::Write(Encoded::new_in(&mut buffer, row, &record))),
+                Change::Vote(ballot, None) => Ok(Part::Vote(Vote::new(row, Ask::Prepare(ballot)))),
+                Change::Vote(ballot, Some(proposal)) => self
+                    .admit(proposal.record.as_ref(), is_full, proposal::MAX_OVERHEAD_BYTES)
+                    .map(|()| Part::Vote(Vote::new(row, Ask::Accept(ballot, proposal)))),
+            };
+            match part {
+                Ok(part) => parts.push(part),
+                Err(error) => refused.push((index, error)),
+            }
+        }
+        let (count, replies) = (parts.len(), Replies::default());
+        let left = Arc::clone(&replies);
+        let done = move |outcome: Result<(), WriteError>| {
+            let mut all = outcome.map_or_else(|error| vec![Err(error); count], |()| std::mem::take(&mut *left.lock()));
+            refused.into_iter().for_each(|(index, error)| all.insert(index, Err(error)));
+            done(all);
+        };
+        if parts.is_empty() {
+            return done(Ok(()));
+        }
+        let bytes = parts.iter().map(Part::size).sum();
+        self.submit(Mutation::Requests { parts, bytes, replies }, Kind::External, Some(Box::new(done)));
+    }
+}

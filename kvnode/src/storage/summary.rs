@@ -1,0 +1,31 @@
+//! The lookup of a record's version, which every write and every quorum read makes on several replicas.
+
+use protocol::record::Version;
+
+use super::chunk::JoinError;
+use super::engine::{Source, Store};
+use super::record::{Head, decode, decode_checked, fingerprint};
+
+/// What comparing and replacing a head needs.
+#[derive(Clone, Copy)]
+pub(super) struct Summary {
+    pub(super) version: Version,
+    pub(super) chunked_bytes: usize,
+    /// Bytes of the row, the head and the chunks.
+    pub(super) size: u64,
+    pub(super) fingerprint: u64,
+}
+
+/// Looks a head up without copying it. Of a head in the log only the first bytes are read.
+pub(super) fn of(store: &dyn Store, row: &[u8]) -> Result<Option<Summary>, JoinError> {
+    let mut found = None;
+    let mut look = |stored: &[u8], source| {
+        let head = if source == Source::Log { decode_checked(stored) } else { decode(row, stored) };
+        found = Some(head.map(|Head { version, chunked_bytes, .. }| {
+            let size = (row.len() + stored.len() + chunked_bytes) as u64;
+            Summary { version, chunked_bytes, size, fingerprint: fingerprint(stored) }
+        }));
+    };
+    store.peek(row, &mut look).map_err(JoinError::Engine)?;
+    found.transpose().map_err(|_damage| JoinError::Damaged)
+}

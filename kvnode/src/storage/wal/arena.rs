@@ -1,0 +1,44 @@
+//! Memory for the rows and short values of a table. It is allocated in large blocks and freed all at once.
+
+const BLOCK_BYTES: usize = 64 << 10;
+
+/// A place in an [`Arena`].
+#[derive(Clone, Copy, Default)]
+pub(super) struct Span {
+    block: u32,
+    start: u32,
+    length: u32,
+}
+
+impl Span {
+    pub(super) fn len(self) -> usize {
+        self.length as usize
+    }
+
+    fn range(self) -> std::ops::Range<usize> {
+        self.start as usize..self.start as usize + self.len()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Arena(Vec<Vec<u8>>);
+
+impl Arena {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Span {
+        if self.0.last().is_none_or(|block| block.capacity() - block.len() < bytes.len()) {
+            self.0.push(Vec::with_capacity(BLOCK_BYTES.max(bytes.len())));
+        }
+        let (short, last) = (super::entry::short, self.0.len() - 1);
+        let span = Span { block: short(last), start: short(self.0[last].len()), length: short(bytes.len()) };
+        self.0[last].extend_from_slice(bytes);
+        span
+    }
+
+    pub(super) fn get(&self, span: Span) -> &[u8] {
+        &self.0[span.block as usize][span.range()]
+    }
+
+    pub(super) fn get_mut(&mut self, span: Span) -> &mut [u8] {
+        &mut self.0[span.block as usize][span.range()]
+    }
+}

@@ -1,0 +1,63 @@
+//! The scan that merges the log's tables with the engine.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::entry::Change;
+use super::table::Table;
+use crate::storage::engine::{Error, Rows};
+
+/// The rows of an engine with the changes of tables over them.
+pub(super) struct Merged<'a> {
+    /// The newest first, each with its next change.
+    tables: Vec<(Arc<Table>, Option<Change>)>,
+    engine: std::iter::Fuse<Rows<'a>>,
+    stored: Option<(Bytes, Bytes)>,
+    end: Vec<u8>,
+}
+
+impl<'a> Merged<'a> {
+    /// `engine` must have been opened after the tables were taken, or it could miss the rows of a table between them.
+    pub(super) fn new(tables: impl Iterator<Item = Arc<Table>>, engine: Rows<'a>, start: &[u8], end: &[u8]) -> Self {
+        let with_first = |table: Arc<Table>| {
+            let first = table.first(Bound::Included(start));
+            (table, first)
+        };
+        Self { tables: tables.map(with_first).collect(), engine: engine.fuse(), stored: None, end: end.to_vec() }
+    }
+}
+
+impl Iterator for Merged<'_> {
+    type Item = Result<(Bytes, Bytes), Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if self.stored.is_none() {
+                match self.engine.next().transpose() {
+                    Ok(stored) => self.stored = stored,
+                    Err(error) => {
+                        self.tables.clear();
+                        return Some(Err(error));
+                    }
+                }
+            }
+            // Of equal rows `min_by_key` returns the first, which is the newest.
+            let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|change| &change.0);
+            let is_next = |row: &Bytes| row[..] < self.end[..] && self.stored.as_ref().is_none_or(|it| *row <= it.0);
+            let Some((row, value)) = change.filter(|(row, _)| is_next(row)).cloned() else {
+                return self.stored.take().map(Ok);
+            };
+            self.stored.take_if(|stored| stored.0 == row);
+            for (table, next) in &mut self.tables {
+                if next.as_ref().is_some_and(|next| next.0 == row) {
+                    *next = table.first(Bound::Excluded(&row[..]));
+                }
+            }
+            if let Some(value) = value {
+                return Some(Ok((row, value)));
+            }
+        }
+    }
+}
