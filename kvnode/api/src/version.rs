@@ -9,21 +9,30 @@ use crate::types::{BatchResult, ListItem};
 
 /// The hexadecimal digits of each part of an ETag. Only a state inside a batch of updates has the last part.
 const WIDTHS: [usize; 4] = [16, 16, 8, 2];
+const DIGITS: usize = WIDTHS[0] + WIDTHS[1] + WIDTHS[2] + WIDTHS[3];
 
 /// The version of an ETag with its quotes: 42 hexadecimal digits. `None` if kvstore did not issue the ETag.
 #[must_use]
 pub fn of_etag(etag: &str) -> Option<String> {
-    let mut parts = etag.strip_prefix('"')?.strip_suffix('"')?.split('-');
-    let all = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or("0")];
-    let mut version = String::with_capacity(WIDTHS.iter().sum());
+    digits_of(etag).and_then(|digits| String::from_utf8(digits.to_vec()).ok())
+}
+
+/// It works on bytes and allocates nothing, because a listing calls it for each key.
+fn digits_of(etag: &str) -> Option<[u8; DIGITS]> {
+    let mut parts = etag.strip_prefix('"')?.strip_suffix('"')?.as_bytes().split(|byte| *byte == b'-');
+    let all = [parts.next()?, parts.next()?, parts.next()?, parts.next().unwrap_or(b"0")];
+    let (mut digits, mut end) = ([b'0'; DIGITS], 0);
     for (part, width) in all.into_iter().zip(WIDTHS) {
-        if part.is_empty() || !part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
+        if !(1..=width).contains(&part.len()) {
             return None;
         }
-        version.push_str(&"0000000000000000"[..width.checked_sub(part.len())?]);
-        version.push_str(part);
+        end += width;
+        digits[end - part.len()..end].copy_from_slice(part);
     }
-    parts.next().is_none().then_some(version)
+    // Without an early exit, this compiles to a few vector instructions.
+    let is_hexadecimal =
+        digits.iter().fold(true, |all, byte| all & (byte.is_ascii_digit() | (b'a'..=b'f').contains(byte)));
+    (is_hexadecimal && parts.next().is_none()).then_some(digits)
 }
 
 /// Implements the traits for a type that derives them with `remote = "Self"`.
@@ -36,10 +45,12 @@ macro_rules! with_version {
                     #[serde(flatten, serialize_with = $fields)]
                     fields: &'a $name,
                     #[serde(skip_serializing_if = "Option::is_none")]
-                    version: Option<String>,
+                    version: Option<&'a str>,
                 }
                 let etag: fn(&Self) -> Option<&str> = $etag;
-                Versioned { fields: self, version: etag(self).and_then(of_etag) }.serialize(serializer)
+                let digits = etag(self).and_then(digits_of);
+                let version = digits.as_ref().and_then(|digits| str::from_utf8(digits).ok());
+                Versioned { fields: self, version }.serialize(serializer)
             }
         }
 

@@ -33,15 +33,14 @@ pub(super) fn failed_as<S: NodeService>(api: &Api<S>, operation: Operation, fail
 /// `"time-writer-rmw"` with its quotes.
 pub(super) fn etag_of(stamp: Stamp) -> String {
     // `format!` would take a tenth of the time of a listing.
-    let mut etag = String::with_capacity(48);
-    for (separator, number) in [('"', stamp.time), ('-', stamp.writer), ('-', stamp.rmw.into())] {
+    let mut etag = Vec::with_capacity(48);
+    for (separator, number) in [(b'"', stamp.time), (b'-', stamp.writer), (b'-', stamp.rmw.into())] {
+        let digits: [u8; 16] = std::array::from_fn(|at| b"0123456789abcdef"[(number >> (60 - 4 * at) & 15) as usize]);
         etag.push(separator);
-        let digits = (number.max(1).ilog2() / 4 + 1) as usize;
-        let digit = |place: usize| char::from(b"0123456789abcdef"[(number >> (4 * place) & 15) as usize]);
-        etag.extend((0..digits).rev().map(digit));
+        etag.extend_from_slice(&digits[(number | 1).leading_zeros() as usize / 4..]);
     }
-    etag.push('"');
-    etag
+    etag.push(b'"');
+    String::from_utf8(etag).unwrap_or_default()
 }
 
 /// Whether a list of ETags has a weak one.
