@@ -81,6 +81,7 @@ impl Task {
         let mut due = self.due.lock();
         if !self.quiet && now >= *due {
             *due = now + HEARTBEAT;
+            let what = what.trim_start_matches("waiting for ");
             let colon = if what.is_empty() { "" } else { ": " };
             super::say(&format!("   {}  still waiting{colon}{what} ({seconds} s)", self.label));
         }
