@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::pace::Pace;
+use super::pace::{Floor, Pace};
 use super::pool::Pool;
 use super::rate::Rate;
 use super::transfers::Lanes;
@@ -168,6 +168,7 @@ pub(super) struct State {
     pub(super) turn_queue: tokio::sync::Mutex<()>,
     pub(super) finished: Notify,
     pub(super) rests_until: Mutex<Option<Instant>>,
+    pub(super) floor: Mutex<Floor>,
     /// When its next large body may be read while it is paced.
     pub(super) next_upload: Mutex<Option<Instant>>,
     watchers: AtomicUsize,

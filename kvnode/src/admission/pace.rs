@@ -26,6 +26,10 @@ const OPEN: f64 = 1024.0;
 const SMALLEST: f64 = 1.0 / 32.0;
 /// Small requests still run for a quarter of the time. Even one after another, they can keep two cores busy.
 const SMALLEST_FOR_SMALL: f64 = 0.25;
+/// A paced token may start a small request this often, whatever its window.
+const FLOOR_INTERVAL: Duration = Duration::from_millis(4);
+/// It may make up for the starts that it missed during this time, because timers fire late on a busy node.
+const FLOOR_CATCH_UP: Duration = Duration::from_millis(32);
 /// A request is slow if it takes this multiple of the idle p99. The node sees only a part of a client's latency: not the
 /// wait before it reads the request.
 const SLOW: f64 = 1.5;
@@ -130,6 +134,32 @@ impl Pace {
             self.window =
                 (self.window.min(others) * limit.div_duration_f64(took).clamp(DEEPEST_CUT, CUT)).max(SMALLEST);
         }
+    }
+}
+
+/// The least rate of a paced token's small requests.
+///
+/// A ring change or a slow disk shrinks the window too, although no token is to blame. Requests then wait more than they
+/// work, and running them one at a time would starve the token without helping the others.
+#[derive(Debug, Default)]
+pub(super) struct Floor {
+    due_at: Duration,
+}
+
+impl Floor {
+    /// The time until a small request may start beyond the window.
+    pub(super) fn wait(&self, now: Duration) -> Duration {
+        self.due_at.saturating_sub(now)
+    }
+
+    /// Counts a start. One within the window counts too, so the floor adds nothing to a token that is above it.
+    pub(super) fn count(&mut self, now: Duration) {
+        self.due_at = self.due_at.clamp(now.saturating_sub(FLOOR_CATCH_UP), now) + FLOOR_INTERVAL;
+    }
+
+    /// Keeps small requests from cutting short the rest after a large one.
+    pub(super) fn suspend_until(&mut self, end: Duration) {
+        self.due_at = self.due_at.max(end);
     }
 }
 
@@ -245,6 +275,27 @@ mod tests {
             slack -= gap;
         }
         assert_eq!(upload_gap(1.0, 1 << 20, slack), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_floor_is_a_rate_that_survives_late_timers_and_saves_up_little() {
+        let starts_at = |floor: &mut Floor, millis| {
+            let now = Duration::from_millis(millis);
+            std::iter::from_fn(|| floor.wait(now).is_zero().then(|| floor.count(now))).take(1000).count()
+        };
+        for tick in [1, 5, 20] {
+            let mut floor = Floor::default();
+            assert_eq!(starts_at(&mut floor, 60_000), 9, "after an idle minute");
+            assert_eq!((1..=1000 / tick).map(|n| starts_at(&mut floor, 60_000 + n * tick)).sum::<usize>(), 250);
+        }
+        let mut floor = Floor::default();
+        for millis in 0..1000 {
+            floor.count(Duration::from_millis(millis));
+            assert_eq!(starts_at(&mut floor, millis + 1), 0, "the window allows more than the floor");
+        }
+        assert_eq!(starts_at(&mut floor, 1003), 1, "and that leaves no debt");
+        floor.suspend_until(Duration::from_secs(2));
+        assert_eq!([1999, 2000].map(|millis| starts_at(&mut floor, millis)), [0, 1]);
     }
 
     #[test]

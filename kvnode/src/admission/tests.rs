@@ -74,6 +74,27 @@ async fn a_paced_token_runs_one_large_request_at_a_time_and_a_light_one_never_wa
 }
 
 #[tokio::test]
+async fn slow_requests_of_a_paced_token_do_not_block_its_next_small_one() {
+    let capacity = Capacity::new(1000, 100);
+    let (busy, light) = (capacity.open_account(), capacity.open_account());
+    let now = clock::monotonic_now();
+    let start = |account: &Arc<Account>, work, began| {
+        let mut ticket = Ticket::new(Arc::clone(account));
+        ticket.start(work, began, now + LONG).now_or_never().and_then(Result::ok).map(|()| ticket)
+    };
+    drop(start(&light, Work::Read, now + LONG));
+    let _unfinished = [(); 8].map(|()| start(&busy, Work::Write, now).expect("nothing is paced yet"));
+    for _ in 0..8 {
+        drop(start(&light, Work::Read, now - Duration::from_secs(1)));
+    }
+    assert!(start(&busy, Work::Bulk, now).is_none(), "the window is full");
+    let beyond_the_window = start(&busy, Work::Write, now);
+    assert!(beyond_the_window.is_some());
+    busy.state.floor.lock().suspend_until(LONG);
+    assert!(start(&busy, Work::Write, now).is_none(), "it starts no more than the floor allows");
+}
+
+#[tokio::test]
 async fn a_token_with_all_connections_makes_room_for_another_and_for_probes() {
     let (table, capacity, now) = (Connections::new(32, LONG), Capacity::new(0, 0), clock::monotonic_now());
     let (greedy, other) = (capacity.open_account(), capacity.open_account());

@@ -210,10 +210,15 @@ impl Ticket {
             let now = clock::monotonic_now();
             let running = f64::from(u32::try_from(state.running.load(Ordering::SeqCst)).unwrap_or(u32::MAX));
             let rests_until = state.rests_until.lock().filter(|until| *until > now);
-            if rests_until.is_none() && running + 1.0 <= window.max(1.0) {
+            let (age, mut wake_at) = (account.capacity.age(now), rests_until.unwrap_or(now + RECHECK));
+            if work != Work::Bulk && !state.was_bulk.load(Ordering::Relaxed) {
+                wake_at = wake_at.min(now + state.floor.lock().wait(age));
+            }
+            if wake_at == now || (rests_until.is_none() && running + 1.0 <= window.max(1.0)) {
+                state.floor.lock().count(age);
                 break;
             }
-            clock::until(rests_until.unwrap_or(now + RECHECK), finished).await;
+            clock::until(wake_at, finished).await;
         }
         self.run();
         self.turn = Some(Turn { work, began: clock::monotonic_now(), response_bytes: 0, beside: None });
@@ -260,7 +265,12 @@ impl Ticket {
         {
             let now = clock::monotonic_now();
             let rest = pace::rest(window, turn.work, now.saturating_duration_since(turn.began), turn.response_bytes);
-            *state.rests_until.lock() = Some(now + rest);
+            if is_bulk {
+                state.floor.lock().suspend_until(capacity.age(now) + rest);
+            }
+            let mut rests_until = state.rests_until.lock();
+            // Small requests overlap, and one of them must not shorten the rest after a large one.
+            *rests_until = rests_until.filter(|_| !is_bulk).max(Some(now + rest));
         }
         let own = state.running.fetch_sub(1, Ordering::SeqCst);
         let others = capacity.running.fetch_sub(1, Ordering::Relaxed).saturating_sub(own);
