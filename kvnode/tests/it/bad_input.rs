@@ -219,7 +219,8 @@ async fn a_certificate_of_another_authority_opens_nothing() {
     assert_remembered(&cluster).await;
 }
 
-async fn tls_stream(cluster: &Cluster) -> Option<tokio_rustls::client::TlsStream<TcpStream>> {
+/// A connection to the API of the first node.
+pub(crate) async fn tls_stream(cluster: &Cluster) -> Option<tokio_rustls::client::TlsStream<TcpStream>> {
     let stream = TcpStream::connect(cluster.nodes[0].address(8080)).await.ok()?;
     let host = ServerName::from(std::net::IpAddr::from(cluster.nodes[0].host));
     tokio_rustls::TlsConnector::from(Arc::new(client_config(&cluster.ca_pem(), None))).connect(host, stream).await.ok()

@@ -5,12 +5,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvclient::{Consistency, Error, Options, PutOptions};
+use kvnode::api::tokens::Role;
 use kvnode::api::types::{NodeState, Outcome};
 use kvnode::runtime::clock;
 use kvnode::runtime::tasks::Tasks;
 use nix::sys::signal::Signal;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
+use super::bad_input::tls_stream;
 use super::cluster::{Cluster, PATIENCE, eventually};
 use super::workload::{Stop, Writer, Written, options, verify};
 
@@ -163,29 +166,33 @@ async fn with_two_nodes_dead_quorums_refuse_and_single_reads_work() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_node_answers_its_clients_and_stays_a_replica_until_then() {
     let mut cluster = Cluster::start().await;
-    // A paused node keeps a write of all replicas waiting, and leaves the other two to make every quorum.
+    // With one node paused, every quorum needs the stopping node.
     cluster.pause(2);
-    let client = cluster.client(1);
-    let (tasks, (done, waiting)) = (Tasks::new(), tokio::sync::oneshot::channel());
-    tasks.spawn_to_end("waiting write", async move {
-        let options = Options { consistency: Some(Consistency::All), timeout: Some(Duration::from_secs(3)) };
-        let put = PutOptions { options, ..PutOptions::default() };
-        drop(done.send(client.put(b"waiting", "x".into(), &put).await));
-    });
-    eventually("the write to be under way", PATIENCE, async || {
-        let found = cluster.client(0).get(b"waiting", one()).await;
-        if matches!(found, Ok(Some(_))) { Ok(()) } else { Err(format!("{found:?}")) }
-    })
-    .await;
-    let mut stopping = cluster.nodes[1].process.take().expect("it runs");
+    // An unfinished upload keeps the node draining until the test sends the body.
+    let mut upload = tls_stream(&cluster).await.expect("a connection");
+    let head = format!(
+        "PUT /v1/kv/waiting HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {}\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n",
+        cluster.token(Role::Write)
+    );
+    let mut exchange = async |sent: &str| {
+        upload.write_all(sent.as_bytes()).await.expect("sent");
+        upload.flush().await.expect("sent");
+        let (mut received, deadline) = (String::new(), clock::monotonic_now() + PATIENCE);
+        while !received.ends_with("\r\n\r\n") {
+            received.push(clock::until(deadline, upload.read_u8()).await.expect("in time").expect("a response").into());
+        }
+        received
+    };
+    assert_eq!(exchange(&head).await, "HTTP/1.1 100 Continue\r\n\r\n");
+    let mut stopping = cluster.nodes[0].process.take().expect("it runs");
     stopping.signal(Signal::SIGTERM);
-    eventually("the drain to be told", PATIENCE, async || match cluster.state_seen(0, "b1").await {
+    eventually("the drain to be announced", PATIENCE, async || match cluster.state_seen(1, "a1").await {
         Some(NodeState::Draining) => Ok(()),
         other => Err(format!("{other:?}")),
     })
     .await;
-    cluster.client(0).put(b"meanwhile", "y".into(), &PutOptions::default()).await.expect("two replicas still answer");
-    let answer = waiting.await.expect("sent").expect_err("one replica is paused");
-    assert_eq!(answer.problem().map(|problem| problem.outcome), Some(Outcome::Unknown), "{answer}");
+    cluster.client(1).put(b"meanwhile", "y".into(), &PutOptions::default()).await.expect("two replicas still answer");
+    let response = exchange("x").await;
+    assert!(response.starts_with("HTTP/1.1 201") && response.contains("connection: close"), "{response}");
     assert!(stopping.ended_within(PATIENCE).await.is_some_and(|status| status.success()));
 }
