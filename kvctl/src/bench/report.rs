@@ -11,7 +11,6 @@ use load::{Measured, Plan};
 use serde::Serialize;
 
 use super::server::Spent;
-use crate::ui::counted;
 use crate::ui::table::{bytes, table};
 
 /// One run.
@@ -165,7 +164,8 @@ pub fn render(runs: &[Run]) -> String {
     for run in runs {
         let kinds: Vec<String> = run.errors_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         if !kinds.is_empty() {
-            text.push_str(&format!("\nerrors at {}: {}", counted(run.connections, "connection"), kinds.join(", ")));
+            let noun = if run.connections == 1 { "connection" } else { "connections" };
+            text.push_str(&format!("\nerrors at {} {noun}: {}", run.connections, kinds.join(", ")));
             let gaps = &run.longest_gap.without_endpoint;
             let gaps: Vec<String> = gaps.iter().map(|(endpoint, gap)| format!("{endpoint} {gap:.0} ms")).collect();
             text.push_str(&format!("\nlongest stall of the clients not connected to: {}", gaps.join(", ")));

@@ -1,4 +1,6 @@
 //! The lookup of a record's version, which every write and every quorum read makes on several replicas.
+//!
+//! It never reads chunks, so it does not notice a corrupt one.
 
 use protocol::record::Version;
 

@@ -1,7 +1,8 @@
 //! Executes the requests of a shared message, and collects their replies into one.
 //!
 //! Each request passes the fence, the disk guard and the change feed on its own, as a client's request, and gets its
-//! own reply. Its writes and votes go to the store as one operation. Replies that would make the message too large are left out, and the coordinator asks for them again.
+//! own reply. Its writes and votes go to the store as one operation. Replies that would make the message too large are
+//! left out, and the coordinator asks for them again.
 
 use std::sync::Arc;
 

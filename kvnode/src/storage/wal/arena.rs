@@ -1,4 +1,6 @@
 //! Memory for the rows and short values of a table. It is allocated in large blocks and freed all at once.
+//!
+//! A block never moves or grows, so no write has to copy what the table holds already.
 
 const BLOCK_BYTES: usize = 64 << 10;
 

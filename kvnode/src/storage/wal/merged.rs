@@ -1,4 +1,6 @@
 //! The scan that merges the log's tables with the engine.
+//!
+//! The newest change of a row wins, and a removal hides the row. The scan holds no lock between two rows.
 
 use std::ops::Bound;
 use std::sync::Arc;
