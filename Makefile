@@ -28,7 +28,7 @@ dist: ## programs for machines without a compiler, in target/dist: archives, Deb
 test: ## everything: formatting, lints, licences, unit, property and model tests, real clusters, AWS emulated, machines
 	sh .ci/test.sh
 
-test-deep: ## what takes too long for that: about six hours, or some parts of it (PARTS="machines upgrade")
+test-deep: ## what takes too long for that: about eight hours, or some parts of it (PARTS="machines upgrade")
 	sh .ci/deep.sh $(PARTS)
 
 test-real-aws: ## a cluster's whole life in YOUR AWS account; shows the cost and asks first (docs/aws/testing.md)

@@ -2,8 +2,8 @@
 # `make test-deep`: what takes too long for `make test`, by part. Without a word all parts run, one after another; words
 # name parts: `sh .ci/deep.sh machines upgrade`. Minutes are those of two cores, with everything compiled.
 #
-#   storage     power cuts, kills and flipped bits, many rounds           6   kvnode/src/storage
-#   simulation  every engine of infra over thousands of seeds            10   infra/src/apply
+#   storage     power cuts, kills and flipped bits, many rounds          16   kvnode/src/storage
+#   simulation  every engine of infra over thousands of seeds            17   infra/src/apply
 #   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
 #   histories   a minute of kills and pauses, counters raised 1 000 times  6  kvnode/src/node
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
@@ -16,7 +16,7 @@
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
-#   machines    everything that user data and playbooks meet on machines  20  infra/src/user_data, playbooks
+#   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
 #   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers

@@ -1,7 +1,7 @@
 //! The group committer: one thread that takes all that waits, applies it as one batch, syncs once, answers all.
 //!
-//! While a sync runs, the next batch gathers by itself, so that batches grow with load. After a small batch of several
-//! the thread also pauses for the time of a sync: fewer, larger batches cost far less of a busy processor, and a writer
+//! While a sync runs, the next batch gathers by itself, so that batches grow with load. After a batch of a few writes
+//! the thread also pauses for the time of a sync: fewer, larger batches cost far less CPU time, and a writer
 //! that comes alone never waits. A batch that finds the disk full is refused, and an engine without a log is reopened.
 //! Any other failure is final: after a failed sync the kernel may have dropped the pages and let the next one succeed
 //! (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020), so it is never repeated.

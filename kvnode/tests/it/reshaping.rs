@@ -188,7 +188,7 @@ async fn reshape(keys: usize, with_kills: bool) -> Vec<String> {
     let (stop, tasks, mut known) = (Stop::default(), Tasks::new(), BTreeMap::new());
     let recorder = start_judged(&cluster, &stop, &tasks);
     for id in 0..CLIENTS {
-        // With another token than the judged clients', the nodes would pace most of this load away.
+        // With a token of its own, this load would be paced in favour of the clients whose history is checked.
         let client = cluster.client_within(id % 2, Role::Admin, PATIENCE);
         tasks.spawn_to_end("client", work(client, id, Arc::clone(&seen), stop.clone()));
     }

@@ -82,8 +82,8 @@ fn every_change_counts_against_the_queue() {
 
 #[test]
 fn a_full_disk_refuses_values_and_takes_the_tombstones_beside_them() {
-    let folder = tempfile::tempdir().expect("folder");
-    let config = Config { free_floor: Floor { most_bytes: u64::MAX, percent: 100 }, ..Config::new(folder.path()) };
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = Config { free_floor: Floor { most_bytes: u64::MAX, percent: 100 }, ..Config::new(directory.path()) };
     let storage = Storage::open(config).expect("opens");
     let replies = change(&storage, vec![("a", put(1, 1)), ("b", Change::Write(tombstone(1)))]);
     assert_eq!(replies, [Err(WriteError::BelowFloor), Ok(Reply::Written)]);
