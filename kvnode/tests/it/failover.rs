@@ -196,3 +196,26 @@ async fn a_stopping_node_answers_its_clients_and_stays_a_replica_until_then() {
     assert!(response.starts_with("HTTP/1.1 201") && response.contains("connection: close"), "{response}");
     assert!(stopping.ended_within(PATIENCE).await.is_some_and(|status| status.success()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_waits_for_a_replica_gets_its_response_from_a_stopping_node() {
+    let mut cluster = Cluster::start().await;
+    cluster.pause(2);
+    let client = cluster.client(1);
+    let options = Options { consistency: Some(Consistency::All), timeout: Some(Duration::from_secs(3)) };
+    let put = PutOptions { options, ..PutOptions::default() };
+    let mut stopping = cluster.nodes[1].process.take().expect("it runs");
+    let stop_during_the_write = async {
+        eventually("the write to reach another replica", PATIENCE, async || {
+            let found = cluster.client(0).get(b"waiting", one()).await;
+            if matches!(found, Ok(Some(_))) { Ok(()) } else { Err(format!("{found:?}")) }
+        })
+        .await;
+        stopping.signal(Signal::SIGTERM);
+    };
+    let (response, ()) = tokio::join!(client.put(b"waiting", "x".into(), &put), stop_during_the_write);
+    // A connection that was closed without a response gives an error that has no problem document.
+    let error = response.expect_err("one replica is paused");
+    assert_eq!(error.problem().map(|problem| problem.outcome), Some(Outcome::Unknown), "{error}");
+    assert!(stopping.ended_within(PATIENCE).await.is_some_and(|status| status.success()));
+}
