@@ -16,10 +16,11 @@ pub fn expired<'a>(entries: &'a [Entry], new: &Entry, keep: usize) -> Vec<&'a En
 }
 
 /// Whether a new backup makes an old one dispensable. In doubt it does not: a cluster that was lost and created again
-/// under its old name must not expire the backups that would bring its data back.
+/// under its old name must not expire the backups that would bring its data back. A backup without an id, as release
+/// 0.2.0 wrote them, may be one of those.
 #[must_use]
 pub fn replaces(new: &Series, old: &Series) -> bool {
-    new.cluster == old.cluster && new.prefix == old.prefix && (old.id.is_none() || old.id == new.id)
+    new == old
 }
 
 #[cfg(test)]
@@ -36,16 +37,18 @@ mod tests {
 
     #[test]
     fn the_oldest_of_the_series_expire() {
-        let names = ["prod a - 3", "prod - - 1", "prod a - 2"];
-        check(&names, "prod a - 4", 2, &["prod - - 1", "prod a - 2"]);
+        let names = ["prod a - 3", "prod a - 1", "prod a - 2"];
+        check(&names, "prod a - 4", 2, &["prod a - 1", "prod a - 2"]);
         check(&names, "prod a - 4", 4, &[]);
-        check(&names, "prod a - 4", 0, &["prod - - 1", "prod a - 2", "prod a - 3"]);
+        check(&names, "prod a - 4", 0, &["prod a - 1", "prod a - 2", "prod a - 3"]);
+        check(&["prod - - 1"], "prod - - 2", 1, &["prod - - 1"]);
     }
 
     #[test]
     fn other_clusters_other_prefixes_and_newer_backups_stay() {
         check(&["test b - 1", "prod b - 1", "prod a shop/ 1", "prod a - 9"], "prod a - 5", 1, &[]);
         check(&["prod a - 1"], "prod - - 5", 1, &[]);
+        check(&["prod - - 1"], "prod a - 5", 1, &[]);
         check(&["prod a - 1"], "prod a shop/ 5", 1, &[]);
     }
 }
