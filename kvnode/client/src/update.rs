@@ -84,7 +84,7 @@ impl Client {
     }
 
     /// Replaces the value of a key by `change(value)` atomically, and returns the new value. None stands for a missing
-    /// key on both sides. `change` runs again after each conflict. The new value has no TTL.
+    /// key on both sides. `change` runs again after each conflict. The value keeps its content type and its expiry time.
     pub async fn update(
         &self,
         key: &[u8],
@@ -94,13 +94,18 @@ impl Client {
         while clock::monotonic_now() < deadline {
             let found = self.get(key, Options::default()).await.map_err(WriteError::NotApplied)?;
             let value = change(found.as_ref().map(|found| &found.value[..])).map(Bytes::from);
+            let has_ttl = found.as_ref().is_some_and(|found| found.expires_at.is_some());
             let (when, content_type) = match found {
                 Some(found) => (When::Is(found.etag), found.content_type),
                 None if value.is_none() => return Ok(None),
                 None => (When::Absent, None),
             };
             let put = PutOptions { content_type, ..PutOptions::default() };
-            if let Changed::Done(_) = self.compare_and_set(key, &when, value.clone(), &put).await? {
+            let changed = match value.clone() {
+                Some(value) if has_ttl => self.put_keeping_ttl(key, value, &put, Some(&when)).await?,
+                value => self.compare_and_set(key, &when, value, &put).await?,
+            };
+            if let Changed::Done(_) = changed {
                 return Ok(value);
             }
             clock::sleep(pause.mul_f64(rand::random())).await;

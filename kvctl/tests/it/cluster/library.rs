@@ -101,6 +101,19 @@ async fn updates_locks_and_mirrors_survive_a_killed_node() {
 }
 
 #[tokio::test]
+async fn an_update_keeps_the_expiry_time() {
+    let local = Local::started();
+    let client = client(&local);
+    local.succeeds("-q kv put session old --ttl 1h");
+    let read = async || client.get(b"session", Options::default()).await.expect("read");
+    let before = read().await.and_then(|found| found.expires_at).expect("an expiry time");
+    client.update(b"session", |_| Some(b"new".to_vec())).await.expect("updated");
+    assert_eq!(read().await.map(|found| (found.value, found.expires_at)), Some(("new".into(), Some(before))));
+    client.update(b"session", |_| None).await.expect("deleted");
+    assert!(read().await.is_none());
+}
+
+#[tokio::test]
 async fn without_a_quorum_the_lock_is_lost_and_writes_are_unknown() {
     let local = Local::started();
     let (pids, (endpoints, ca_pem, token)) = (local.pids(), local.credentials());
