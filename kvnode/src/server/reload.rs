@@ -121,6 +121,7 @@ fn differences(old: &Entry, new: &Entry) -> String {
         (old.prefix() != new.prefix(), "prefix"),
         (old.terms().expires_at != new.terms().expires_at, "expiry"),
         (old.terms().rate != new.terms().rate, "rate"),
+        (old.terms().is_unpaced != new.terms().is_unpaced, "pacing"),
     ];
     parts.iter().filter(|(differs, _)| *differs).map(|(_, part)| *part).collect::<Vec<_>>().join(" and ")
 }

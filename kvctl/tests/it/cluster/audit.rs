@@ -33,7 +33,7 @@ fn admin_actions_prefix_deletes_and_refused_tokens_are_logged() {
     local.exits(15, &format!("{stranger} kv get private-key"));
     local.exits(15, &format!("{shop} kv get private-key"));
     delete_without_the_header(&local);
-    local.succeeds("token rotate bob --end-old");
+    local.succeeds("token rotate bob --end-old --pacing off");
     local.succeeds("token revoke shop");
     local.succeeds("certs renew --node b1");
 
@@ -46,7 +46,7 @@ fn admin_actions_prefix_deletes_and_refused_tokens_are_logged() {
         "(unknown) get denied ",
         "shop get denied ",
         "(reload) token-add ok alice (admin)",
-        "(reload) token-change ok bob (secret)",
+        "(reload) token-change ok bob (secret and pacing)",
         "(reload) token-remove ok shop",
         "(reload) certificate-change ok expires at 2",
     ];
