@@ -203,7 +203,9 @@ impl Session {
             let message = format!(
                 "the load balancer of {name} forwards only key requests, but {what} needs a connection to the nodes"
             );
-            return Err(CommandError::usage(message).hint("to check its AWS resources: kvctl cluster status"));
+            return Err(
+                CommandError::usage(message).hint("use a kvctl with AWS support, which opens tunnels: make aws")
+            );
         }
         self.client_of(&context, timeout)
     }

@@ -122,8 +122,10 @@ pub(crate) enum TerraformStep {
 /// The part of the API that a command calls. In AWS it decides whether tunnels are needed, and how many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access<'a> {
-    /// Every node of the named context, or of the current one.
+    /// The nodes of the named context, or of the current one. In a large cluster, some of them are enough.
     Nodes(Option<&'a str>),
+    /// Every node, because each has work of its own to do.
+    EachNode,
     /// Any one node.
     AnyNode,
     /// Only keys, which a load balancer forwards.

@@ -42,9 +42,9 @@ use crate::session::Session;
 /// # Errors
 /// As the command says.
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    // These address each node themselves, which works through ssh but not through the tunnels of AWS.
-    let asks_each_node = matches!(command, Command::Repair(_) | Command::Compact(_) | Command::Bench(_));
-    if let Some(access) = access(command).or(asks_each_node.then_some(Access::Nodes(None))) {
+    // In AWS the benchmark measures the load balancer, so it opens tunnels only through ssh.
+    let is_bench = matches!(command, Command::Bench(_));
+    if let Some(access) = access(command).or(is_bench.then_some(Access::EachNode)) {
         dispatch::open_ssh_tunnels(session, access).await;
     }
     // Held until the command has ended.
@@ -101,6 +101,7 @@ fn access(command: &Command) -> Option<Access<'_>> {
     match command {
         Command::Top(_) => Some(Access::Nodes(None)),
         Command::Dashboard(dashboard) => Some(Access::Nodes(dashboard.name.as_deref())),
+        Command::Repair(_) | Command::Compact(_) => Some(Access::EachNode),
         Command::Node(node::Command::Shell(_)) => None,
         Command::Node(_) | Command::Ring(_) => Some(Access::AnyNode),
         Command::Backup(backup) if backup.schedule.is_some() => None,

@@ -28,8 +28,11 @@ pub(crate) async fn open(session: &Session, access: Access<'_>) -> Result<Option
     if access == Access::Keys && accepts(session, &context).await {
         return Ok(None);
     }
-    let count = if matches!(access, Access::Nodes(_)) { sessions::MOST } else { SOME };
-    let tunnels = sessions::tunnels(session, &name, count).await?;
+    let tunnels = match access {
+        Access::EachNode => sessions::to_each_node(session, &name).await?,
+        Access::Nodes(_) => sessions::tunnels(session, &name, sessions::MOST).await?,
+        Access::AnyNode | Access::Keys => sessions::tunnels(session, &name, SOME).await?,
+    };
     session.ui.note(format!("connecting to {name} through AWS Systems Manager"));
     session.reach_through(tunnels.endpoints());
     Ok(Some(tunnels))

@@ -25,7 +25,7 @@ use crate::state::secrets::ca_file;
 
 /// What certificates call a node of that name.
 const DOMAIN: &str = "kvnode.internal";
-/// Most tunnels at once: each is a process. Of further nodes the others tell.
+/// The most tunnels for a command that does not need every node. Each tunnel is a process.
 pub(crate) const MOST: usize = 12;
 
 /// Ports of this machine that lead to the APIs of nodes, for as long as this is there.
@@ -99,6 +99,23 @@ pub(crate) async fn tunnels(session: &Session, cluster: &str, count: usize) -> R
     let target = resolve(session, Some(cluster), &Layout::default())?;
     let (plugin, connected) = begin(session, &target).await?;
     open_some(&plugin, &instances(session, &target, &connected).await?, &target, count).await
+}
+
+/// Opens a tunnel to every node that responds, [`MOST`] at a time.
+///
+/// # Errors
+/// The plugin is missing, AWS cannot be asked, or no tunnel opens.
+pub(super) async fn to_each_node(session: &Session, cluster: &str) -> Result<Tunnels, CommandError> {
+    let target = resolve(session, Some(cluster), &Layout::default())?;
+    let (plugin, connected) = begin(session, &target).await?;
+    let instances = instances(session, &target, &connected).await?;
+    let (mut all, mut silent) = (Vec::new(), Vec::new());
+    for nodes in target.network.nodes().iter().collect::<Vec<_>>().chunks(MOST) {
+        let (tunnels, failed) = open(&plugin, &instances, nodes, target.network.ports().api).await;
+        all.extend(tunnels.open);
+        silent.extend(failed);
+    }
+    if all.is_empty() { Err(failure::of_silent(Exit::Error, &silent)) } else { Ok(Tunnels { open: all }) }
 }
 
 async fn open_some(

@@ -25,7 +25,7 @@ pub(crate) async fn open_ssh_tunnels(session: &Session, access: Access<'_>) {
         _ => session.context().ok().map(|(_, context)| context),
     };
     if let Some(context) = context.filter(|context| context.provider == hosts::PROVIDER) {
-        hosts::open_for_context(session, &context.cluster, matches!(access, Access::Nodes(_))).await;
+        hosts::open_for_context(session, &context.cluster, matches!(access, Access::Nodes(_) | Access::EachNode)).await;
     }
 }
 

@@ -40,18 +40,28 @@ pub(crate) async fn client_of_ring(session: &Session, timeout: Duration, what: &
 /// Looks up the nodes of the ring, for something that each of them has to do.
 pub(super) async fn nodes_of_ring(session: &Session, what: &str, timeout: Duration) -> Result<Nodes, CommandError> {
     let members = client_of_ring(session, timeout, what).await?.nodes().await?;
-    let (_, context) = session.context()?;
     let (there, away): (Vec<_>, Vec<_>) = members
         .into_iter()
         .filter(|node| node.in_ring)
         .partition(|node| matches!(node.state, NodeState::Alive | NodeState::Draining | NodeState::Suspect));
-    let asked = there.into_iter().map(|node| {
-        let mut alone = context.clone();
-        alone.endpoints = vec![format!("https://{}", node.api)];
-        Ok((node.name, session.client_of(&alone, timeout)?))
-    });
+    let asked = there.iter().map(|node| Ok((node.name.clone(), client_of_member(session, node, timeout)?)));
     let clients = asked.collect::<Result<_, CommandError>>()?;
     Ok(Nodes { clients, away: away.into_iter().map(|node| node.name).collect() })
+}
+
+/// A client that reaches only this member.
+fn client_of_member(session: &Session, member: &NodeDocument, timeout: Duration) -> Result<Client, CommandError> {
+    let client = client_of(session, &member.api, timeout)?;
+    if session.context()?.1.aws.is_none() {
+        return Ok(client);
+    }
+    // In AWS a client has all tunnels as its endpoints, and each host name starts with the name of its node.
+    let start = format!("https://{}.", member.name);
+    let is_its_tunnel = |client: &Client| client.endpoints().iter().all(|endpoint| endpoint.starts_with(&start));
+    client.each_endpoint().into_iter().find(is_its_tunnel).ok_or_else(|| {
+        CommandError::failed(format!("{} is running, but no tunnel to it could be opened", member.name))
+            .hint(format!("nothing was changed; to check its SSM agent: kvctl node shell {}", member.name))
+    })
 }
 
 /// What the running members report about themselves, by id. Members of an older release are asked directly, and left out if
@@ -66,16 +76,16 @@ pub(crate) async fn reports(
         matches!(member.state, NodeState::Dead | NodeState::Left)
             || assessed.iter().any(|node| node.id == member.id && (node.report.is_some() || !node.reachable))
     };
-    let clients = members.iter().filter(|member| !is_settled(member)).map(|member| client_of(session, &member.api));
-    let clients = clients.collect::<Result<Vec<_>, _>>()?;
+    let asked = members.iter().filter(|member| !is_settled(member));
+    let clients = asked.map(|member| client_of(session, &member.api, REPORT_TIMEOUT)).collect::<Result<Vec<_>, _>>()?;
     // Through a tunnel another node may respond, so each report goes by the id in it.
     let views = join_all(clients.iter().map(Client::cluster)).await.into_iter().flatten();
     let older = views.map(|view| (view.this_node.id.clone(), older::report(&view, "")));
     Ok(older.chain(assessed.into_iter().filter_map(|node| Some((node.id, node.report?)))).collect())
 }
 
-fn client_of(session: &Session, api: &str) -> Result<Client, CommandError> {
-    session.client_of(&Context { endpoints: vec![format!("https://{api}")], ..session.context()?.1 }, REPORT_TIMEOUT)
+fn client_of(session: &Session, api: &str, timeout: Duration) -> Result<Client, CommandError> {
+    session.client_of(&Context { endpoints: vec![format!("https://{api}")], ..session.context()?.1 }, timeout)
 }
 
 /// Has a node that sends clients away take them again. Does nothing if it is not draining.
@@ -87,7 +97,7 @@ pub(crate) async fn take_clients_again(session: &Session, client: &Client, name:
     let Some(member) = members.iter().find(|node| node.name == name && node.state == NodeState::Draining) else {
         return Ok(());
     };
-    for candidate in client_of(session, &member.api)?.each_endpoint() {
+    for candidate in client_of(session, &member.api, REPORT_TIMEOUT)?.each_endpoint() {
         if candidate.cluster().await.is_ok_and(|view| view.this_node.id == member.id) {
             candidate.set_draining(false).await?;
             session.ui.note(format!("{name} serves clients again"));

@@ -59,6 +59,24 @@ fn commands_on_nodes_and_the_ring_reach_a_cluster_in_aws() {
 }
 
 #[test]
+fn repair_and_compact_reach_each_node_through_its_own_tunnel() {
+    let Some((_turn, bed)) = with_addresses() else { return };
+    let cluster = Cluster::start(&bed);
+    let report = |line: &str| serde_json::from_str::<Value>(&cluster.kvctl(line, 0).stdout).expect("JSON");
+    let of_nodes = |report: &Value, field: &str| -> Vec<Option<u64>> {
+        report["nodes"].as_array().expect("nodes").iter().map(|node| node[field].as_u64()).collect()
+    };
+    cluster.kvctl("kv delete gone --consistency all", 0);
+    // A node numbers its repairs, so a node that was asked in place of another would skip numbers.
+    let (first, second) = (report("repair -o json"), report("repair -o json"));
+    let next: Vec<_> =
+        of_nodes(&first, "number").into_iter().map(|number| Some(number.expect("a number") + 1)).collect();
+    assert_eq!((next.len(), of_nodes(&second, "number")), (3, next), "{first} {second}");
+    let compacted = report("compact --reclaim -o json");
+    assert_eq!(of_nodes(&compacted, "tombstones_before"), [Some(1); 3], "{compacted}");
+}
+
+#[test]
 fn zones_and_nodes_come_go_and_come_again_wherever_up_is_killed() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
