@@ -270,6 +270,23 @@ mod tests {
     }
 
     #[test]
+    fn the_stored_bytes_are_stable() {
+        let (mut proposal, mut history) = (Proposal::NONE, History::of(&Proposal::NONE, 7));
+        history.record(&result(8, 9), 10, 0);
+        history.store(&mut proposal, 11);
+        let in_hex = |Decided { id, stamp, .. }: &Decided| {
+            format!("{:032x} {:016x} {:016x} {:08x}", id.0, stamp.time, stamp.writer, stamp.rmw)
+        };
+        let expected = [
+            "6b7673746f726520686973746f727931 000000000000000b 0000000000000007 00000003",
+            "00000000000000010000000000000000 0000000000000000 0001000000000000 00000000",
+            "00000000000800000000000000090000 0000000000010000 000a020000000000 00000100",
+            "000000000000020000000304ffffffff fffffffb00000000 0000000600000000 00000000",
+        ];
+        assert_eq!(proposal.decided.iter().map(in_hex).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
     fn sessions_evict_nothing_and_evictions_leave_the_window() {
         let mut history = History::default();
         for number in 0..1000 {

@@ -226,8 +226,7 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn messages_come_back_and_no_part_of_one_is_read() {
+    fn samples() -> [Message; 7] {
         let (name, verdict) = (Name { slot: 1, sequence: 2 }, Verdict::of(Ending::Overflow, Stamp::ZERO));
         let entries = vec![Entry { name, serial: 3, seconds: 4, verdict }];
         let run = |effect| {
@@ -235,7 +234,7 @@ mod tests {
             let (key, work) = (Key::parse("k").expect("a key"), Work::Update(update));
             Message::Run(Run { until: 6, epoch: EpochNumber(7), key, consistency: Consistency::All, work })
         };
-        for message in [
+        [
             run(Effect::Increment(-1)),
             run(Effect::Renew),
             run(Effect::Replace(Value { bytes: "v".into(), content_type: None, expires_at: None })),
@@ -243,7 +242,26 @@ mod tests {
             Message::Learn(News { lineage: 8, covers: (1, 3), entries: entries.clone() }),
             Message::Recall(Sought { lineage: 8, range: (1, 3), slots: vec![1] }),
             Message::Recalled(Recalled { covered: vec![(1, 3)], entries }),
-        ] {
+        ]
+    }
+
+    #[test]
+    fn the_bytes_of_each_message_are_stable() {
+        let lines = samples().map(|message| hex::encode(message.encode().expect("small")));
+        insta::assert_snapshot!(lines.join("\n"), @r"
+        01000000000000000600000000000000070100016b02ffffffffffffffff0000000000000005010000000000000000000000000000000100000000000000020102
+        01000000000000000600000000000000070100016b030000000000000005010000000000000000000000000000000100000000000000020102
+        01000000000000000600000000000000070100016b040100000001760000000000000005010000000000000000000000000000000100000000000000020102
+        0206000000000000000000000000000000000000000000000000000000000000000000000000000001026131
+        0300000000000000080000000000000001000000000000000300010000000000000000000000000000000100000000000000020000000000000003000000040600000000000000000000000000000000000000000000000000000000000000000000000000
+        04000000000000000800000000000000010000000000000003000100000000000000000000000000000001
+        0500010000000000000001000000000000000300010000000000000000000000000000000100000000000000020000000000000003000000040600000000000000000000000000000000000000000000000000000000000000000000000000
+        ");
+    }
+
+    #[test]
+    fn messages_come_back_and_no_part_of_one_is_read() {
+        for message in samples() {
             let bytes = message.encode().expect("small");
             assert!((0..bytes.len()).all(|length| Message::decode(bytes.slice(..length)).is_err()));
             assert_eq!(Message::decode(bytes), Ok(message));
