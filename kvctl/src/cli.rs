@@ -249,7 +249,7 @@ mod tests {
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)
               --accept-risk         Move data even to a node that is down or too small
               --timeout <DURATION>  Time limit for the whole command [default: 60s; on hosts 30m, in aws 45m
-                                    for each stage]
+                                    for each stage, with Terraform 60m]
               --engine <ENGINE>     Tool that manages the AWS resources: sdk (kvctl itself) or terraform
                                     [default: from the context, else sdk] (aws)
               --terraform <PATH>    Path to the terraform binary [env: KVCTL_TERRAFORM] [default: in PATH]

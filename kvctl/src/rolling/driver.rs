@@ -106,7 +106,7 @@ pub enum LeaseRefused {
         until: String,
     },
     /// Too few nodes answered to tell.
-    #[error("{granted} of {needed} nodes granted the lease: {why}")]
+    #[error("too few nodes granted the maintenance lease ({granted}, but it needs {needed}): {why}")]
     TooFew {
         /// How many did.
         granted: usize,

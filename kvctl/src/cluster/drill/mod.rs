@@ -177,7 +177,7 @@ async fn refuse_unsafe(machines: &impl Breaking, plan: &Plan<'_>) -> Result<(), 
         let observation = machines.observe().await;
         let mut reasons = forbids(&observation, &plan.nodes, false, consent, &limits);
         if plan.drill.accept_outage {
-            reasons.retain(|reason| !matches!(reason, UnsafeReason::Quorum { .. } | UnsafeReason::Copies { .. }));
+            reasons.retain(|reason| !is_outage(reason));
         }
         if reasons.is_empty() {
             return Ok(());
@@ -185,11 +185,20 @@ async fn refuse_unsafe(machines: &impl Breaking, plan: &Plan<'_>) -> Result<(), 
         if !reasons.iter().all(UnsafeReason::may_pass) || clock::monotonic_now() >= deadline {
             let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
             let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
-            return Err(CommandError::new(Exit::Refused, message)
-                .hint("nothing was changed; to run the drill despite the outage: --accept-outage"));
+            let hint = if reasons.iter().all(is_outage) {
+                "nothing was changed; to run the drill despite the outage: --accept-outage"
+            } else {
+                "nothing was changed; a drill needs a healthy cluster: kvctl cluster status"
+            };
+            return Err(CommandError::new(Exit::Refused, message).hint(hint));
         }
         clock::sleep(POLL).await;
     }
+}
+
+/// Whether `--accept-outage` overrides the reason.
+const fn is_outage(reason: &UnsafeReason) -> bool {
+    matches!(reason, UnsafeReason::Quorum { .. } | UnsafeReason::Copies { .. })
 }
 
 /// Before, during, after. Whatever happens, what was broken is repaired.

@@ -28,7 +28,7 @@ pub struct Down {
     /// How long nodes get to flush and exit before they are killed
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::duration)]
     pub grace: Duration,
-    /// Time limit for the whole command [default in aws: 45m]
+    /// Time limit for the whole command [default in aws: 45m, with Terraform 60m]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     pub timeout: Option<Duration>,
     /// Specification file that identifies the cluster (hosts, aws)

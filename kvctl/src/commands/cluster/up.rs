@@ -39,7 +39,7 @@ pub struct Up {
     /// Move data even to a node that is down or too small
     #[arg(long)]
     pub accept_risk: bool,
-    /// Time limit for the whole command [default: 60s; on hosts 30m, in aws 45m for each stage]
+    /// Time limit for the whole command [default: 60s; on hosts 30m, in aws 45m for each stage, with Terraform 60m]
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     pub timeout: Option<Duration>,
     /// What makes it.

@@ -101,11 +101,14 @@ mod tests {
         check("gg-", "Majority");
         check("ggh", "Majority");
         check("gggh--", "ann holds this cluster's maintenance lease until noon");
-        check("g--", "1 of 2 nodes granted the lease: n1: refused; n2: refused");
-        check("ggg---", "3 of 4 nodes granted the lease: n3: refused; n4: refused; n5: refused");
+        check("g--", "too few nodes granted the maintenance lease (1, but it needs 2): n1: refused; n2: refused");
+        check(
+            "ggg---",
+            "too few nodes granted the maintenance lease (3, but it needs 4): n3: refused; n4: refused; n5: refused",
+        );
         check("guu", "Majority");
         check("huu", "ann holds this cluster's maintenance lease until noon");
-        check("-uu", "0 of 1 nodes granted the lease: n0: refused");
+        check("-uu", "too few nodes granted the maintenance lease (0, but it needs 1): n0: refused");
         check("uuu", "NobodyKnows");
     }
 

@@ -72,5 +72,7 @@ fn drills_refuse_what_costs_a_quorum(local: &Local) {
     local.kill([&pids["a1"]]);
     let reported = local.exits(13, &format!("drill zone-loss b {SHORT}"));
     assert!(reported.contains("a1") && reported.contains("nothing was changed"), "{reported}");
+    let insisted = local.exits(13, &format!("drill zone-loss b {SHORT} --accept-outage"));
+    assert!(insisted.contains("needs a healthy cluster") && !insisted.contains("--accept-outage"), "{insisted}");
     assert_eq!(local.pids()["b1"], pids["b1"]);
 }
