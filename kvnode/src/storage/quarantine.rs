@@ -1,7 +1,7 @@
 //! Quarantine for stores that cannot prove that they kept every acknowledged write. They are moved, never deleted.
 //!
 //! A corrupt, rolled-back or cloned store may have lost its promises, so it must not vote. It is renamed to
-//! `put-aside/DATE` in the data directory, and `put-aside/DATE.json` records the time and the reason. That note is
+//! `put-aside/TIME` in the data directory, and `put-aside/TIME.json` records the time and the reason. That note is
 //! first written under a temporary name, so the next start completes an interrupted move and never mistakes an empty
 //! store for the old one. At most three stores are kept, so that a restart loop cannot fill the disk; after that the
 //! node refuses to start.

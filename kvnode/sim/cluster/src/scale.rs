@@ -89,9 +89,9 @@ impl fmt::Display for Figures {
         writeln!(f, "planning the first ring           {:.1?}", self.first_ring)?;
         writeln!(f, "planning three more nodes         {:.1?}, {} first moves", self.next_ring, self.moves)?;
         writeln!(f, "a voter's check of that plan      {:.1?}", self.voter_check)?;
-        writeln!(f, "ring document at rest             {} bytes", self.document_at_rest)?;
-        writeln!(f, "ring document with these moves    {} bytes", self.document_moving)?;
-        writeln!(f, "gossip at rest                    {} bytes per node and second", self.idle_rate)?;
+        writeln!(f, "encoded epoch of a stable ring    {} bytes", self.document_at_rest)?;
+        writeln!(f, "encoded epoch with these moves    {} bytes", self.document_moving)?;
+        writeln!(f, "gossip in an idle cluster         {} bytes per node and second", self.idle_rate)?;
         writeln!(f, "gossip in the {BURST:?} after an epoch  {} bytes per node and second", self.burst_rate)?;
         writeln!(f, "an epoch is everywhere after      {:.0?}", self.spread)
     }

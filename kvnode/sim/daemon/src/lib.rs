@@ -1,8 +1,8 @@
 //! The sources of kvnode, compiled a second time against the simulated world.
 //!
 //! The `extern crate` lines replace `std` and the dependencies that do I/O, so kvnode needs no feature or `cfg` for the
-//! simulator. Only three of its files are replaced: `mod.rs`, `clock.rs` and `worker.rs` of `runtime`. Its command line
-//! and the log writer are left out.
+//! simulator. Only four of its files are replaced: `mod.rs`, `clock.rs` and `worker.rs` of `runtime`, and the file of the
+//! write-ahead log. Its command line and the log writer are left out.
 
 // The unit tests in these sources belong to kvnode, and `cargo test --lib` builds a library even with `test = false`.
 #![cfg(not(test))]

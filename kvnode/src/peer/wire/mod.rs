@@ -45,7 +45,7 @@ pub const REPORTS: u16 = 4;
 pub const MANY: u16 = 4;
 /// The first layout with atomic updates, and with proposals that need no prepare.
 pub const UPDATES: u16 = 4;
-/// The oldest layout this release still speaks: that of the release before it.
+/// The oldest layout this release still speaks, that of release 0.1.0.
 pub const OLDEST_WIRE_VERSION: u16 = 1;
 
 /// The newest layout both ends speak; none if they have no common one.
