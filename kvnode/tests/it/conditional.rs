@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::cluster::{Cluster, sample_or};
 use super::rebalance::{at_rest, change, names};
-use super::workload::options;
+use super::workload::{hurried, options};
 
 const CLIENTS: usize = 16;
 const COUNTER: &[u8] = b"counter";
@@ -40,7 +40,7 @@ async fn count(nodes: Vec<Client>, first: usize, begun: Arc<AtomicUsize>, patien
     while begun.fetch_add(1, Ordering::Relaxed) < increments() {
         let start = clock::monotonic_now();
         for node in nodes.by_ref() {
-            let Ok(found) = node.get(COUNTER, options()).await else {
+            let Ok(found) = node.get(COUNTER, hurried()).await else {
                 clock::sleep(Duration::from_millis(5)).await;
                 continue;
             };

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::bad_input::tls_stream;
 use super::cluster::{Cluster, PATIENCE, eventually};
-use super::workload::{Stop, Writer, Written, options, verify};
+use super::workload::{Stop, TIMEOUT, Writer, Written, options, verify};
 
 /// Writers per remaining node.
 const WRITERS: usize = 4;
@@ -207,7 +207,7 @@ async fn a_write_that_waits_for_a_replica_gets_its_response_from_a_stopping_node
     let mut stopping = cluster.nodes[1].process.take().expect("it runs");
     let stop_during_the_write = async {
         eventually("the write to reach another replica", PATIENCE, async || {
-            let found = cluster.client(0).get(b"waiting", one()).await;
+            let found = cluster.client(0).get(b"waiting", Options { timeout: Some(TIMEOUT), ..one() }).await;
             if matches!(found, Ok(Some(_))) { Ok(()) } else { Err(format!("{found:?}")) }
         })
         .await;

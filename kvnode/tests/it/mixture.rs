@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::workload::{AFTER_ERROR, Stop, TIMEOUT, history_clock, options, perform, put_options};
+use super::workload::{AFTER_ERROR, Stop, TIMEOUT, history_clock, hurried, hurried_put, perform};
 
 const PLAIN_KEYS: u32 = 6;
 const BRIEF_KEYS: u32 = 4;
@@ -169,7 +169,7 @@ impl Mixed {
     /// The value and its `ETag`.
     async fn get_through(&mut self, node: usize, key: &str) -> Result<Option<(ValueId, String)>, Error> {
         let (ticket, begun) = self.session.begin(key, Kind::Get { observed: None });
-        let found = self.nodes[node].get(key.as_bytes(), options()).await?;
+        let found = self.nodes[node].get(key.as_bytes(), hurried()).await?;
         let found = found.map(|found| (value_of(&found.value), found.etag));
         if let Some((value, etag)) = &found {
             self.shared.etags.lock().insert((key.to_owned(), etag.clone()), *value);
@@ -189,7 +189,7 @@ impl Mixed {
             None => Kind::Put { value },
         };
         let (ticket, begun) = self.session.begin(key, kind(self.shared.now(), u64::MAX));
-        let put = PutOptions { ttl, ..put_options() };
+        let put = PutOptions { ttl, ..hurried_put() };
         let result = self.nodes[node].put(key.as_bytes(), body_of(value).into(), &put).await;
         let now = self.shared.now();
         if let Ok(receipt) = &result {
@@ -239,8 +239,8 @@ impl Mixed {
             let node = self.any_node();
             let node = &self.nodes[node];
             let result = match new {
-                Some(value) => node.put_if(key.as_bytes(), body_of(value).into(), &put_options(), when, name).await,
-                None => node.delete_if(key.as_bytes(), options(), when, name).await,
+                Some(value) => node.put_if(key.as_bytes(), body_of(value).into(), &hurried_put(), when, name).await,
+                None => node.delete_if(key.as_bytes(), hurried(), when, name).await,
             };
             match result {
                 Ok(changed) => return Ok(changed),

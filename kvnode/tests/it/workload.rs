@@ -22,14 +22,25 @@ pub(crate) const TIMEOUT: Duration = Duration::from_millis(1000);
 /// Pause after a refused operation, so that clients of a dead node do not spin.
 pub(crate) const AFTER_ERROR: Duration = Duration::from_millis(5);
 
-/// Options with the short time limit.
+/// Options for a request whose latency is not what the test checks. It outlasts a pause of a busy disk, and ends before
+/// the client's own 4 s.
 pub(crate) fn options() -> Options {
+    Options { consistency: None, timeout: Some(Duration::from_millis(3500)) }
+}
+
+/// The same for a put.
+pub(crate) fn put_options() -> PutOptions {
+    PutOptions { options: options(), ..PutOptions::default() }
+}
+
+/// Options with the short time limit, for workloads that run during faults.
+pub(crate) fn hurried() -> Options {
     Options { consistency: None, timeout: Some(TIMEOUT) }
 }
 
-/// Put options with the short time limit.
-pub(crate) fn put_options() -> PutOptions {
-    PutOptions { options: options(), ..PutOptions::default() }
+/// The same for a put.
+pub(crate) fn hurried_put() -> PutOptions {
+    PutOptions { options: hurried(), ..PutOptions::default() }
 }
 
 /// Tells clients to stop. Cheap to clone; clones share it.
@@ -58,9 +69,9 @@ pub(crate) fn history_clock() -> Clock {
 pub(crate) async fn perform(session: &Session, node: &Client, key: &str, kind: Kind) -> bool {
     let request = async {
         match kind {
-            Kind::Get { .. } => Ok(node.get(key.as_bytes(), options()).await?.map(|found| found.value)),
-            Kind::Put { value } => node.put(key.as_bytes(), body_of(value).into(), &put_options()).await.map(|_| None),
-            Kind::Delete => node.delete(key.as_bytes(), options()).await.map(|_| None),
+            Kind::Get { .. } => Ok(node.get(key.as_bytes(), hurried()).await?.map(|found| found.value)),
+            Kind::Put { value } => node.put(key.as_bytes(), body_of(value).into(), &hurried_put()).await.map(|_| None),
+            Kind::Delete => node.delete(key.as_bytes(), hurried()).await.map(|_| None),
             Kind::PutUntil { .. } | Kind::Swap { .. } => unreachable!("`mixture` records these itself"),
         }
     };
@@ -167,8 +178,8 @@ impl Writer {
     async fn write_twice(&self, written: &mut Written, key: &str, value: Option<&str>) -> bool {
         for turn in 0..2 {
             let result = match value {
-                Some(value) => self.client.put(key.as_bytes(), value.to_owned().into(), &put_options()).await,
-                None => self.client.delete(key.as_bytes(), options()).await,
+                Some(value) => self.client.put(key.as_bytes(), value.to_owned().into(), &hurried_put()).await,
+                None => self.client.delete(key.as_bytes(), hurried()).await,
             };
             let Err(error) = result else { return true };
             if !self.stop.reported() {

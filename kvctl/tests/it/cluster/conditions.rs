@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kvclient::types::ConditionKind::{self, *};
 use kvclient::{Client, Config};
-use kvctl::provider::local::process::Record;
+use kvctl::provider::local::process::{Record, Stat};
 use kvnode::runtime::clock;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -191,8 +191,11 @@ impl Bed {
     fn kill(&self, node: &str) {
         let pid = self.record(node).pid;
         self.local.kill([&pid]);
-        // Its ports and its lock are released only with its last thread.
-        eventually("its threads end", || fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1);
+        // Its ports and its lock are released only with its last thread, which may be the main thread.
+        eventually("its threads end", || {
+            let threads = fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
+            threads <= 1 && Stat::of(pid).is_none_or(|stat| stat.state == 'Z')
+        });
     }
 
     /// Starts a stopped node as an operator would by hand, with some flags changed, and records it for kvctl.
@@ -207,8 +210,11 @@ impl Bed {
         let log = File::options().append(true).open(directory.join("log")).expect("its log");
         let mut command = Command::new(&record.program);
         command.args(&record.arguments).envs(environment.iter().copied()).stdout(Stdio::null()).stderr(log);
-        let child = command.spawn().expect("kvnode starts");
-        let started = Record::of_running(child.id()).expect("it runs");
+        let mut child = command.spawn().expect("kvnode starts");
+        let started = Record::of_running(child.id()).unwrap_or_else(|| {
+            let log = fs::read_to_string(directory.join("log")).unwrap_or_default();
+            panic!("{node} does not run ({:?}); its log:\n{log}", child.try_wait())
+        });
         Record { program: record.program, arguments: record.arguments, ..started }
             .save(&directory.join("process.json"))
             .expect("saved");
