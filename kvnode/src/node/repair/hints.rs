@@ -261,7 +261,7 @@ async fn send_in_parts(
         repair.storage.count_refused_hints(outcome.refused.len() as u64);
         tracing::warn!(
             %target, records = outcome.refused.len(),
-            "a node rejects some hints, perhaps because its records are corrupt; delivery of the rest continues"
+            "a node rejects some hints, because their partitions are moving or its store cannot write them; delivery of the rest continues"
         );
     }
     outcome
