@@ -150,6 +150,8 @@ pub(super) struct Presence {
     local: Arc<LocalIdentity>,
     id: NodeId,
     writer: u64,
+    /// Whether this connection has carried a ping.
+    pinged: bool,
 }
 
 impl Presence {
@@ -157,11 +159,12 @@ impl Presence {
     pub(super) fn note(local: &Arc<LocalIdentity>, id: NodeId, process: Option<Process>) -> Option<(Self, Vec<Other>)> {
         let (claim, process) = (local.claim()?, process?);
         let others = claim.registry.lock().greeted(claim.now(), id, process);
-        Some((Self { local: Arc::clone(local), id, writer: process.writer }, others))
+        Some((Self { local: Arc::clone(local), id, writer: process.writer, pinged: false }, others))
     }
 
     /// Its ping came.
-    pub(super) fn heard(&self, ping: u64) {
+    pub(super) fn heard(&mut self, ping: u64) {
+        self.pinged = true;
         if let Some(claim) = self.local.claim() {
             claim.registry.lock().heard(claim.now(), self.id, self.writer, ping.checked_sub(1));
         }
@@ -171,7 +174,38 @@ impl Presence {
 impl Drop for Presence {
     fn drop(&mut self) {
         if let Some(claim) = self.local.claim() {
-            claim.registry.lock().closed(self.id, self.writer);
+            let mut registry = claim.registry.lock();
+            if self.pinged {
+                registry.forget_pings(self.id, self.writer);
+            }
+            registry.closed(self.id, self.writer);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pings_stop_counting_when_their_connection_ends() {
+        let (id, address) = (NodeId::from_bits(7), ([127, 0, 0, 1], 7946).into());
+        let process = |writer| Process { writer, start: writer, batch: 0, began_micros: 0, address };
+        let hour = |number: u64| MonotonicTime::from_start(Duration::from_secs(3600 * number));
+        let claim = Claim::new(Lineage { past: Vec::new(), own: process(9) }, Box::new(|| 0), Registry::default());
+        let identity = PeerIdentity { name: "a1".parse().expect("a name"), id: NodeId::from_bits(1) };
+        let local = Arc::new(LocalIdentity::new(identity, None).claiming(claim));
+        let registry = &local.claim().expect("a claim").registry;
+        let sign_at = |number| registry.lock().greeted(hour(number), id, process(2))[0].sign;
+
+        let [mut pinging, silent, _still_open] =
+            [(); 3].map(|()| Presence::note(&local, id, Some(process(1))).expect("both have a process").0);
+        pinging.heard(0);
+        assert_eq!(sign_at(1), Sign::Connected);
+        registry.lock().heard(hour(2), id, 1, None);
+        drop(silent);
+        assert_eq!(sign_at(3), Sign::Alive);
+        drop(pinging);
+        assert_eq!(sign_at(4), Sign::Connected);
     }
 }

@@ -437,7 +437,7 @@ impl<S: PeerService> Handler<State> for Answerer<S> {
         let (id, remaining, body) = match frame {
             Frame::Request { id, remaining, body, .. } => (id, remaining, body),
             Frame::Ping { id } => {
-                if let Some(presence) = &self.presence {
+                if let Some(presence) = &mut self.presence {
                     presence.heard(id);
                 }
                 self.port.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));

@@ -28,7 +28,7 @@ use super::cluster::{Cluster, PATIENCE, eventually, turn};
 use super::conditional::count_under;
 use super::mixture::{Mixed, Shared};
 use super::nemesis::{Fault, Nemesis, all_in_sync, offset_file};
-use super::network::{self, Network};
+use super::network::{self, Network, Switch};
 
 const NAME: &str = "faults::histories_under_every_fault_are_linearizable";
 /// Set for the process in the clients' namespace: where the nodes are.
@@ -54,10 +54,34 @@ const CLIENT_PATIENCE: Duration = Duration::from_millis(1500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn histories_under_every_fault_are_linearizable() {
+    on_a_network(NAME, async |library, places| println!("{}", run(library, places).await)).await;
+}
+
+/// The kernel retransmits a killed process's pings once the partition heals, after its successor has connected.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_killed_in_a_partition_is_not_its_own_duplicate() {
+    on_a_network("faults::a_node_killed_in_a_partition_is_not_its_own_duplicate", async |library, places| {
+        let (mut cluster, switch) = (start(library, places).await, Switch::new());
+        let (victim, others) = (cluster.nodes[0].host, &cluster.nodes[1..]);
+        let pairs: Vec<_> = others.iter().flat_map(|other| [(victim, other.host), (other.host, victim)]).collect();
+        switch.cut(&pairs);
+        // Long enough for a ping to each peer, and then for the retransmissions to be seconds apart.
+        clock::sleep(Duration::from_millis(2100)).await;
+        cluster.kill(0);
+        clock::sleep(Duration::from_millis(3400)).await;
+        switch.restore();
+        cluster.start_node(0);
+        cluster.settled().await;
+    })
+    .await;
+}
+
+/// Runs the test of this name again in the clients' network namespace, and `test` only there.
+#[expect(clippy::print_stdout, reason = "figures for whoever runs the test")]
+async fn on_a_network(name: &str, test: impl AsyncFnOnce(&Path, &str)) {
     let Some(library) = clocks::library() else { return };
     if let Ok(places) = std::env::var(PLACES) {
-        println!("{}", run(&library, &places).await);
-        return;
+        return test(&library, &places).await;
     }
     let lacking = network::lacking();
     if !lacking.is_empty() {
@@ -71,7 +95,7 @@ async fn histories_under_every_fault_are_linearizable() {
     let output = Command::new(&entrance[0])
         .args(&entrance[1..])
         .arg(std::env::current_exe().expect("this program"))
-        .args([NAME, "--exact", "--nocapture"])
+        .args([name, "--exact", "--nocapture"])
         .env(PLACES, network.places())
         .output()
         .expect("it runs");

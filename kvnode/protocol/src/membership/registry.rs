@@ -16,6 +16,9 @@ pub const MAX_NODES: usize = 4096;
 pub const MAX_PROCESSES: usize = 4;
 /// What arrives this soon after a process greeted may have been sent by a predecessor before it ended.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
+/// A ping counts only if its connection stays open for this long. The kernel keeps retransmitting what a killed process
+/// had sent into a network partition, and resets the connection when the reply arrives.
+const CONFIRMED_AFTER: Duration = Duration::from_millis(200);
 /// Batches after which it is worth writing down how far a store has come. Writing it down is a batch itself: if one were
 /// enough, idle nodes would make each other write for ever.
 const NOTED_BATCHES: u64 = 64;
@@ -26,7 +29,8 @@ struct Met {
     process: Process,
     /// When it greeted first; none if that was before this node's own start.
     first: Option<MonotonicTime>,
-    heard: Option<MonotonicTime>,
+    /// When it last pinged, and when before that. They are at least [`CONFIRMED_AFTER`] apart, so one of them counts.
+    heard: [Option<MonotonicTime>; 2],
     connections: u32,
     /// Place in the order in which processes began to serve.
     served: Option<u64>,
@@ -49,7 +53,7 @@ impl Registry {
         let met = |process: Process| Met {
             process,
             first: None,
-            heard: None,
+            heard: [None; 2],
             connections: 0,
             served: Some(0),
             noted: process.batch,
@@ -77,21 +81,23 @@ impl Registry {
         }
         let all = self.nodes.entry(id).or_default();
         if !all.iter().any(|met| met.process.writer == process.writer) && all.len() < MAX_PROCESSES {
-            all.push(Met { process, first: None, heard: None, connections: 0, served: None, noted: 0 });
+            all.push(Met { process, first: None, heard: [None; 2], connections: 0, served: None, noted: 0 });
         }
         let mut since = now;
         if let Some(met) = all.iter_mut().find(|met| met.process.writer == process.writer) {
             met.connections += 1;
             since = *met.first.get_or_insert(now);
         }
-        others(all, process.writer, since)
+        others(all, process.writer, since, now)
     }
 
     /// A process says that it lives, and, once it serves, how far its store has come.
     pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64, batch: Option<u64>) {
         let Some(all) = self.nodes.get_mut(&id) else { return };
         let Some(met) = all.iter_mut().find(|met| met.process.writer == writer) else { return };
-        met.heard = Some(now);
+        if met.heard[0].is_none_or(|last| now >= last + CONFIRMED_AFTER) {
+            met.heard = [Some(now), met.heard[0]];
+        }
         let Some(batch) = batch else { return };
         met.process.batch = met.process.batch.max(batch);
         if met.served.is_none() || met.process.batch >= met.noted.saturating_add(NOTED_BATCHES) {
@@ -102,6 +108,13 @@ impl Registry {
             met.served = Some(self.serials);
         }
         tidy(all);
+    }
+
+    /// Discards a process's pings, because a connection that carried some has ended. They may have been retransmitted
+    /// after the process died, while another of its connections still looks open. A live process pings again within 2 s.
+    pub fn forget_pings(&mut self, id: NodeId, writer: u64) {
+        let all = self.nodes.get_mut(&id).into_iter().flatten();
+        all.filter(|met| met.process.writer == writer).for_each(|met| met.heard = [None; 2]);
     }
 
     /// A connection that a process greeted on has ended.
@@ -117,10 +130,10 @@ impl Registry {
     }
 }
 
-fn others(all: &[Met], writer: u64, since: MonotonicTime) -> Vec<Other> {
+fn others(all: &[Met], writer: u64, since: MonotonicTime, now: MonotonicTime) -> Vec<Other> {
     let others = all.iter().filter(|met| met.process.writer != writer);
     let reported = others.map(|met| {
-        let spoke = met.heard.is_some_and(|heard| heard >= since + IN_FLIGHT);
+        let spoke = met.heard.into_iter().flatten().any(|at| at >= since + IN_FLIGHT && now >= at + CONFIRMED_AFTER);
         let sign = match met.connections {
             0 => Sign::Gone,
             _ if spoke => Sign::Alive,

@@ -238,6 +238,28 @@ fn of_two_that_start_at_once_one_stays() {
     assert_eq!(world.serving(), [0]);
 }
 
+#[test]
+fn a_ping_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
+    for delay in 0..PATIENCE {
+        let mut world = World::new();
+        world.start(0, ALL);
+        world.wait(3);
+        // It is killed while it is cut off, so the peer still sees two open connections.
+        let (killed, now) = (world.running.remove(0).lineage.own, world.time());
+        world.peers[0].greeted(now, ID, killed);
+        world.start(0, ALL);
+        (0..delay).for_each(|_| world.step());
+        // One of them delivers a ping, and is reset by the reply.
+        let now = world.time();
+        world.peers[0].heard(now, ID, killed.writer, None);
+        world.step();
+        world.peers[0].forget_pings(ID, killed.writer);
+        world.peers[0].closed(ID, killed.writer);
+        world.wait(8);
+        assert_eq!(world.serving(), [0], "the ping arrived {delay} steps after the restart");
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Act {
     Start(usize, [bool; PEERS]),
