@@ -77,7 +77,7 @@ async fn a_node_killed_in_a_partition_is_not_its_own_duplicate() {
 }
 
 /// Runs the test of this name again in the clients' network namespace, and `test` only there.
-#[expect(clippy::print_stdout, reason = "figures for whoever runs the test")]
+#[expect(clippy::print_stdout, reason = "shows the output of the inner run")]
 async fn on_a_network(name: &str, test: impl AsyncFnOnce(&Path, &str)) {
     let Some(library) = clocks::library() else { return };
     if let Ok(places) = std::env::var(PLACES) {
