@@ -99,8 +99,11 @@ async fn on_a_network(name: &str, test: impl AsyncFnOnce(&Path, &str)) {
         .env(PLACES, network.places())
         .output()
         .expect("it runs");
-    println!("{}", String::from_utf8_lossy(&output.stdout));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    println!("{stdout}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    // A name that matches no test also exits with 0.
+    assert!(stdout.contains(" 1 passed"), "no test is called {name}");
 }
 
 /// Six nodes whose clocks can be bent, with a ring.
