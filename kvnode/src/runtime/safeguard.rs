@@ -8,6 +8,8 @@
 pub enum Safeguard {
     /// A partition that is stale or not rebuilt yet vouches for no hint, and is not pushed.
     FencedHints,
+    /// A partition that returns to a node is emptied before the node serves it.
+    EmptiedOnReturn,
     /// A copy that has too few intact sources skips corrupt records.
     CopyPastCorrupt,
     /// Values expire only by a clock that another node has confirmed.

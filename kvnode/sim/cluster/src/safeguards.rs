@@ -7,8 +7,9 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, Detail, Violation};
 
-const ALL: [Safeguard; 29] = [
+const ALL: [Safeguard; 30] = [
     Safeguard::FencedHints,
+    Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
     Safeguard::ConfirmedClocks,
     Safeguard::SettledExpiry,

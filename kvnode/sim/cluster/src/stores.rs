@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use kvsim_daemon::rows::{self, Row};
 use kvsim_world::disk::{Changes, StoreId};
-use protocol::id::{EpochNumber, NodeId};
+use protocol::id::{EpochNumber, NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Version};
@@ -28,6 +28,8 @@ struct Store {
     id: Option<NodeId>,
     ring: Option<Arc<RingEpoch>>,
     progress: Option<Progress>,
+    /// The partitions that the node will empty before it serves them.
+    stale: BTreeSet<PartitionId>,
     records: BTreeMap<Key, Version>,
     /// The stamps of accepted proposals that still hold their record.
     proposed: BTreeMap<Key, Stamp>,
@@ -130,7 +132,11 @@ impl Stores {
                     None
                 }
                 Row::Votes(key, votes) => self.on_votes(sim, at, &key, votes),
-                Row::Document(name, Some(bytes)) => self.on_document(sim, at, &name, &bytes),
+                Row::Document(name, Some(bytes)) => {
+                    let moment = self.on_document(sim, at, &name, &bytes);
+                    self.check_served_values(sim, at);
+                    moment
+                }
                 Row::Hint => Some(Moment::Hint),
                 Row::Document(_, None) | Row::Other => None,
             };
@@ -148,6 +154,9 @@ impl Stores {
         match name {
             "node-id" => store.id = String::from_utf8_lossy(bytes).parse().ok(),
             "next-ring-acceptor" => return Some(Moment::RingVote),
+            "stale-partitions" => {
+                store.stale = bytes.as_chunks().0.iter().map(|it| PartitionId(u16::from_be_bytes(*it))).collect();
+            }
             "rebuild-progress" => {
                 store.progress = Progress::from_bytes(bytes).ok();
                 return Some(Moment::Progress);
@@ -189,7 +198,30 @@ impl Stores {
         self.epochs.insert(number, ring);
     }
 
+    /// Whether a node was removed from the ring and has not adopted an epoch that adds it again. Such a node may still
+    /// finish a write that it admitted long ago. It is no replica, and `check_served_values` applies if it returns.
+    fn is_removed(&self, at: StoreId) -> bool {
+        let Some(Store { id: Some(id), ring: Some(own), .. }) = self.stores.get(&at) else { return false };
+        self.epochs.range(own.number()..).any(|(_, later)| later.node(*id).is_none())
+    }
+
+    /// Guarantee 3: no replica serves a partition in which it still holds a value that is older than a dropped tombstone.
+    fn check_served_values(&self, sim: &Sim, at: StoreId) {
+        let store = &self.stores[&at];
+        let (Some(id), Some(ring), false) = (store.id, &store.ring, self.is_removed(at)) else { return };
+        for (key, version) in store.records.iter().filter(|(_, version)| version.is_value) {
+            let (dropped, partition) = (self.keys[key].dropped, ring.partition_of(key));
+            let serves = admits(Some(ring), store.progress.as_ref(), id, ring.number(), partition).is_ok();
+            if version.stamp < dropped && serves && !store.stale.contains(&partition) {
+                let text =
+                    format!("{} serves {} after the tombstone {dropped} was dropped", name_of(at), version.stamp);
+                fail(sim, Rule::Deleted, key, &text);
+            }
+        }
+    }
+
     fn on_record(&mut self, sim: &Sim, at: StoreId, key: &Key, record: &Record) -> Moment {
+        let is_removed = self.is_removed(at);
         let (store, facts) = (self.stores.entry(at).or_default(), self.keys.entry(key.clone()).or_default());
         let (version, stamp) = (record.version(), record.stamp);
         let kind = if version.is_value { "value" } else { "tombstone" };
@@ -199,7 +231,9 @@ impl Stores {
         let before = store.records.insert(key.clone(), version);
         sim.count("expired values reclaimed", u64::from(before.is_some_and(|before| before.stamp == stamp)));
         store.highest.entry(key.clone()).and_modify(|highest| *highest = stamp.max(*highest)).or_insert(stamp);
-        if version.is_value && stamp < facts.dropped {
+        let is_deleted = version.is_value && stamp < facts.dropped;
+        sim.count("deleted values stored by a removed node", u64::from(is_deleted && is_removed));
+        if is_deleted && !is_removed {
             let text = format!("{} stores {stamp} after the tombstone {} was dropped", name_of(at), facts.dropped);
             fail(sim, Rule::Deleted, key, &text);
         }

@@ -25,6 +25,9 @@ pub enum Row {
     Other,
 }
 
+/// The documents that the checks read.
+const DOCUMENTS: [&str; 5] = ["node-id", "ring-epoch", "rebuild-progress", "next-ring-acceptor", "stale-partitions"];
+
 /// The format, a reserved byte and the checksum.
 const CHUNK_HEADER_BYTES: usize = 6;
 
@@ -55,9 +58,7 @@ pub fn decode(row: &Bytes, stored: Option<&Bytes>, batch: &[(Bytes, Option<Bytes
     match (keyspace::key_of_row(row), keyspace::parse_document(row)) {
         (Some(key), _) if keyspace::is_record(row) => Row::Record(key, record()),
         (Some(key), _) => Row::Votes(key, bytes().and_then(proposal::decode)),
-        (_, Some(name @ ("node-id" | "ring-epoch" | "rebuild-progress" | "next-ring-acceptor"))) => {
-            Row::Document(name.to_owned(), bytes())
-        }
+        (_, Some(name)) if DOCUMENTS.contains(&name) => Row::Document(name.to_owned(), bytes()),
         _ if stored.is_some() && keyspace::parse_hint(row).is_some() => Row::Hint,
         _ => Row::Other,
     }

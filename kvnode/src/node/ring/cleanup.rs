@@ -16,6 +16,7 @@ use protocol::ring::rebuild::begin_to_arrive;
 
 use super::state::RingState;
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::storage::ReadError;
 
 /// Document that lists the stale partitions, two bytes each.
@@ -58,23 +59,44 @@ pub(super) fn load(state: &RingState) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// Marks what is left of partitions that come back with an epoch about to be adopted; none if the store failed.
+/// Marks the partitions that return with the next epoch and may hold old data. Returns `None` if the store failed.
+/// The caller holds the `adopting` lock.
 pub(super) async fn mark_stale(state: &Arc<RingState>, next: &RingEpoch) -> Option<()> {
-    let arriving = begin_to_arrive(state.replica.ring().as_deref(), next, state.id);
-    let storage = state.storage.clone();
-    let left = move || arriving.into_iter().filter(|partition| !storage.is_empty(*partition)).collect();
+    let current = state.replica.ring();
+    let arriving = begin_to_arrive(current.as_deref(), next, state.id);
+    if arriving.is_empty() || !Safeguard::EmptiedOnReturn.is_on() {
+        return Some(());
+    }
+    if current.is_some() {
+        await_queued_writes(state).await?;
+    }
+    let (storage, me) = (state.storage.clone(), state.id);
+    // A node that missed its own removal admits writes to its old partitions until the next epoch is installed.
+    let admits_writes = move |partition| current.as_ref().is_some_and(|ring| ring.is_replica(partition, me));
+    let left = move || arriving.into_iter().filter(|it| admits_writes(*it) || !storage.is_empty(*it)).collect();
     let left: BTreeSet<PartitionId> = state.tasks.run_blocking("cleanup", left).await?;
     if left.is_empty() { Some(()) } else { keep_stale(state, &left | &state.replica.stale.load_full()).await }
 }
 
-/// Empties the stale partitions, as must be done before they are copied; none if the ring or the store is in the way.
+/// Empties the stale partitions before they are copied. Returns `None` if the ring changed or the store failed.
 pub(super) async fn remove_stale(state: &Arc<RingState>, ring: &RingEpoch) -> Option<()> {
-    for partition in state.replica.stale.load_full().iter() {
+    let stale = state.replica.stale.load_full();
+    if !stale.is_empty() {
+        let _no_other_ring = state.replica.adopting.lock().await;
+        await_queued_writes(state).await?;
+    }
+    for partition in stale.iter() {
         empty(state, ring, *partition).await?;
         let _no_other_ring = state.replica.adopting.lock().await;
         keep_stale(state, &*state.replica.stale.load_full() - &[*partition].into()).await?;
     }
     Some(())
+}
+
+/// Waits for the writes that earlier epochs admitted, which a scan does not see while they are queued. The store applies
+/// its queue in order, so rewriting the document is a barrier. The caller holds the `adopting` lock.
+async fn await_queued_writes(state: &RingState) -> Option<()> {
+    keep_stale(state, BTreeSet::clone(&state.replica.stale.load_full())).await
 }
 
 /// Durable first: after a restart nothing stale may be served, and nothing emptied that was acknowledged since.
@@ -112,6 +134,7 @@ mod tests {
     use protocol::key::Key;
     use protocol::record::{Content, Record};
     use protocol::register::Refusal;
+    use protocol::ring::samples::epoch;
     use protocol::stamp::Stamp;
 
     use super::*;
@@ -138,12 +161,61 @@ mod tests {
         adopt(&state, next.clone()).await.expect("adopted");
         assert_eq!(after_a_restart(left), (false, Err(Refusal::Rebuilding)));
         assert_eq!(after_a_restart(new), (true, Ok(())));
+        await_served(&state, left).await;
+        assert_eq!(after_a_restart(left), (true, Ok(())));
+    }
+
+    async fn await_served(state: &RingState, partition: PartitionId) {
         let served = async {
-            while state.replica.holds(next.number(), left).is_err() {
+            while state.replica.holds(state.replica.epoch_number(), partition).is_err() {
                 clock::sleep(Duration::from_millis(5)).await;
             }
         };
         clock::until(clock::monotonic_now() + Duration::from_secs(30), served).await.expect("it is emptied");
-        assert_eq!(after_a_restart(left), (true, Ok(())));
+    }
+
+    /// Runs `work` while a write to the partition waits in the queue of a stalled store, and lets the write finish.
+    async fn with_queued_write<T>(state: &RingState, partition: PartitionId, work: impl Future<Output = T>) -> T {
+        let (stalled, has_stalled) = std::sync::mpsc::channel();
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        // Completions run on the committer's thread.
+        state.storage.remove_document("stall", move |_| {
+            stalled.send(()).expect("the test waits");
+            resumed.recv().expect("the test resumes the store");
+        });
+        has_stalled.recv_timeout(Duration::from_secs(30)).expect("the committer stalls");
+        let record = Record { stamp: state.replica.issue_stamp(Stamp::ZERO), content: Content::Tombstone };
+        let records = vec![(partition, Key::parse(b"late".to_vec()).expect("a key"), record)];
+        let (done, written) = tokio::sync::oneshot::channel();
+        state.storage.write_many(records, move |outcome| drop(done.send(outcome)));
+        let finish = async {
+            clock::sleep(Duration::from_millis(200)).await;
+            resume.send(()).expect("the committer waits");
+            written.await.expect("answered").expect("written");
+        };
+        tokio::join!(work, finish).0
+    }
+
+    #[tokio::test]
+    async fn a_write_that_is_queued_when_its_partition_returns_is_not_served() {
+        let (state, [first, next]) = (Arc::clone(&start_alone_as(3, "c").await.ring), rings());
+        let partition = next.moving_to(state.id).next().expect("a move");
+        adopt(&state, first).await.expect("adopted");
+        with_queued_write(&state, partition, adopt(&state, next)).await.expect("adopted");
+        await_served(&state, partition).await;
+        assert!(state.storage.is_empty(partition));
+    }
+
+    /// The node skips the epochs without it, so it admits writes to the partition until the new epoch is installed.
+    #[tokio::test]
+    async fn a_write_that_is_admitted_during_the_adoption_is_not_served() {
+        let (state, [first, next]) = (Arc::clone(&start_alone_as(3, "c").await.ring), rings());
+        let partition = next.moving_to(state.id).next().expect("a move");
+        adopt(&state, epoch(1, first.nodes()[..3].to_vec())).await.expect("adopted");
+        assert_eq!(state.replica.holds(EpochNumber(1), partition), Ok(()));
+        adopt(&state, next.clone()).await.expect("adopted");
+        with_queued_write(&state, partition, remove_stale(&state, &next)).await.expect("emptied");
+        await_served(&state, partition).await;
+        assert!(state.storage.is_empty(partition));
     }
 }

@@ -43,6 +43,19 @@ fn refuted_hints_of_a_stale_partition() {
     check_refuted(Safeguard::FencedHints, Rule::Deleted, &plan);
 }
 
+/// The slow c2 finishes its writes only after it was removed and the tombstones of their keys were dropped.
+#[test]
+fn refuted_a_returning_node_that_serves_its_late_writes() {
+    let stalls = [SECOND, Disk(C2, Fault::Slow), PutCold(A1), Pause(C2), WaitMillis(9000)];
+    let leaves = [Remove(C2), AwaitStableRing, DeleteCold(A1), Compact, WaitMillis(16_000)];
+    let returns = [Resume(C2), Disk(C2, Fault::None), WaitMillis(20_000), Add(C2), AwaitStableRing];
+    let plan = Plan { members: 4, hosts: 4, ..scripted(IDLE, &[stalls, leaves, returns].concat()) };
+    let is_late = |plan: &Plan| assert_passes(plan.clone()).contains_key("deleted values stored by a removed node");
+    let plans = (0..SEEDS).map(|seed| Plan { seed, ..plan.clone() }).filter(is_late);
+    let (_, violations) = refute(Safeguard::EmptiedOnReturn, plans).expect("a late write that is served");
+    assert!(violations[0].rule == Rule::Deleted && violations[0].text.contains("c2 serves"), "{violations:?}");
+}
+
 #[test]
 fn refuted_old_hints_of_a_removed_node() {
     check_refuted(Safeguard::HintsOfReplicasOnly, Rule::Deleted, &removed_with_hints(&[]));
