@@ -24,4 +24,4 @@ if ! $alone true 2>/dev/null; then
 fi
 # Those that drive Terraform wait most of their time: three at once keep two processors busy.
 export RUST_TEST_THREADS="${RUST_TEST_THREADS:-3}"
-exec $alone "$python" -B .ci/loopback.py "$program" "$@"
+exec $bounded $alone "$python" -B .ci/loopback.py "$program" "$@"

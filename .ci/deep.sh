@@ -76,7 +76,7 @@ run() {
         cargo test --locked --profile simulation -p kvsim-cluster --lib -- --ignored
         cargo build --locked --profile simulation -p kvsim-cluster
         # A run uses one thread. xargs fails if any range does.
-        seq 0 500 9500 | xargs -n 1 -P "$(nproc)" target/simulation/kvsim-cluster run --seeds 500 --from
+        seq 0 500 9500 | xargs -n 1 -P "$(nproc)" $bounded target/simulation/kvsim-cluster run --seeds 500 --from
         ;;
     ring) KVSTORE_RING_KEYS=${KVSTORE_RING_KEYS:-1000000} listed ring it optimised --test-threads=1 ;;
     faults)
@@ -168,6 +168,8 @@ for part; do
     for program in $needed; do command -v "$program" >/dev/null || missing="$missing $program"; done
 done
 [ -z "$missing" ] || { echo "nothing was run; install these, or name other parts:$missing" >&2; exit 1; }
+# The longest test program of a part needs about an hour.
+export KVSTORE_TEST_SECONDS="${KVSTORE_TEST_SECONDS:-10800}"
 # A failed part does not stop the run, because the other parts would then need hours again.
 results= status=0
 for part; do

@@ -26,5 +26,7 @@ if [ "${1:-}" = --interpreter ]; then
     echo "$tools/bin/python"
     exit 0
 fi
+. .ci/bounded.sh
 cd "$client"
-exec "$tools/bin/python" -B -m pytest --quiet -ra "$@"
+# shellcheck disable=SC2086  # A command with its options.
+exec $bounded "$tools/bin/python" -B -m pytest --quiet -ra "$@"

@@ -7,6 +7,7 @@
 # order (TF_PLUGIN_MIRROR=registry skips the search); the lock file says which one it must be. What cannot run here is LEFT OUT, which is a failure with CI=true.
 set -eu
 cd "$(dirname "$0")/.."
+. .ci/bounded.sh
 root=$PWD
 work=$root/target/terraform
 steps=${*:-static mock modules checkov real options upgrade}
@@ -159,7 +160,7 @@ emulated() {
         leave_out "terraform on the emulated AWS: no network namespace can be made here ($alone)"
     else
         python=$root/$python
-        PYTHONPATH=$root/kvctl/tests/aws/emulator $alone "$python" -B .ci/loopback.py "$python" -B "$root/terraform/tests/$2" \
+        PYTHONPATH=$root/kvctl/tests/aws/emulator $bounded $alone "$python" -B .ci/loopback.py "$python" -B "$root/terraform/tests/$2" \
             "$root/terraform" "$root/kvctl/tests/aws/emulator/launcher.py" "$work/$1"
     fi
 }
