@@ -4,6 +4,7 @@
 
 mod bit_flips;
 mod cold_reads;
+mod copy;
 mod durability;
 mod ended;
 mod engines;
@@ -32,6 +33,7 @@ use protocol::key::Key;
 use protocol::record::{Content, Record, Value, Version};
 use protocol::stamp::Stamp;
 
+use self::copy::copy_of;
 use super::memory::MemoryStore;
 use super::{Config, Engine, Floor, Origin, ReadError, Scrubbed, Storage, WriteError};
 
@@ -109,26 +111,6 @@ fn check_engines(law: impl Fn(&dyn Fn() -> Storage)) {
 
 fn on_disk(engine: &Engine, folder: &Path) -> Config {
     Config { engine: engine.clone(), free_floor: Floor::NONE, ..Config::new(folder) }
-}
-
-/// A copy of a data folder.
-fn copy_of(original: &Path) -> tempfile::TempDir {
-    let copy = tempfile::tempdir().expect("folder");
-    copy_into(original, copy.path());
-    copy
-}
-
-/// Not by `cp`: until it has started, a child process holds the locks of other tests' stores.
-fn copy_into(from: &Path, to: &Path) {
-    for entry in from.read_dir().expect("folder").map(|entry| entry.expect("entry")) {
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            std::fs::create_dir(&to).expect("folder");
-            copy_into(&entry.path(), &to);
-        } else {
-            std::fs::copy(entry.path(), to).expect("copy");
-        }
-    }
 }
 
 /// Moves the log to the engine, and deletes its files.
