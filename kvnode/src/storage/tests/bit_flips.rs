@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use super::copy::{Entry, list};
 use super::power_cut::{Random, write_all};
 use super::*;
 use crate::storage::OpenError;
@@ -44,14 +45,13 @@ fn fill(config: &Config, batches: u64, longest: u64) -> BTreeMap<Key, Record> {
     expected
 }
 
-/// The files under a folder that are not empty, with their lengths.
-fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
-    let entries = folder.read_dir().expect("folder").map(|entry| entry.expect("entry"));
-    let under = |entry: std::fs::DirEntry| {
-        let found = entry.metadata().expect("there");
-        if found.is_dir() { files(&entry.path()) } else { vec![(entry.path(), found.len())] }
+/// The files under a directory that are not empty, with their lengths.
+fn files(directory: &Path) -> Vec<(PathBuf, u64)> {
+    let not_empty = |(path, entry)| match entry {
+        Entry::File { length, .. } if length > 0 => Some((directory.join(path), length)),
+        _ => None,
     };
-    entries.flat_map(under).filter(|(_, bytes)| *bytes > 0).collect()
+    list(directory, Path::new("")).expect("listed").into_iter().filter_map(not_empty).collect()
 }
 
 /// Flips a bit or cuts the end off; most often of a log or a table, where nearly all bytes are.

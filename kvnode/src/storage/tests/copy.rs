@@ -16,7 +16,7 @@ use tempfile::TempDir;
 const ATTEMPTS: usize = 1000;
 
 #[derive(PartialEq)]
-enum Entry {
+pub(super) enum Entry {
     Directory,
     File { inode: u64, length: u64, modified: SystemTime },
 }
@@ -53,7 +53,8 @@ fn attempt(original: &Path, after_listing: impl FnOnce()) -> io::Result<Option<T
     Ok((list(original, Path::new(""))? == before).then_some(copy))
 }
 
-fn list(root: &Path, directory: &Path) -> io::Result<Listing> {
+/// Lists everything under `directory`, which is relative to `root`.
+pub(super) fn list(root: &Path, directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::new();
     for entry in root.join(directory).read_dir()? {
         let entry = entry?;
