@@ -122,7 +122,7 @@ run() {
     page) listed page it cargo test --workspace --locked --test it -- ;;
     fuzz) sh .ci/fuzz.sh ;;
     arm)
-        sh .ci/dist/arm.sh
+        $bounded sh .ci/dist/arm.sh
         sh .ci/hosts.sh
         cargo test --workspace --locked --test it --no-run
         listed arm machine cargo test --workspace --locked --test machine -- --show-output
@@ -132,7 +132,7 @@ run() {
         # The programs of the tests: those that are shipped take much longer to compile, and are packed the same way.
         cargo test --workspace --locked --test it --no-run
         sh .ci/dist.sh target/debug target/dist-tried
-        sh .ci/dist/try.sh target/dist-tried
+        $bounded sh .ci/dist/try.sh target/dist-tried
         ;;
     *) exit 2 ;;
     esac

@@ -103,7 +103,8 @@ mocked() {
     module=$1
     shift
     step "test $module $*"
-    terraform -chdir="$copy/$module" test -no-color "$@" >"$work/test.log" 2>&1 || { cat "$work/test.log" >&2; exit 1; }
+    $bounded terraform -chdir="$copy/$module" test -no-color "$@" >"$work/test.log" 2>&1 ||
+        { cat "$work/test.log" >&2; exit 1; }
     # A filter that matches no file is a success to Terraform.
     tail -n 1 "$work/test.log" | grep '^Success! [1-9]'
 }

@@ -16,6 +16,8 @@ use super::workload::{hurried, options};
 
 const CLIENTS: usize = 16;
 const COUNTER: &[u8] = b"counter";
+/// A client gives up if one increment takes this long, so that a stuck cluster fails the test instead of hanging it.
+const LONGEST_INCREMENT: Duration = Duration::from_secs(300);
 
 /// By all clients together.
 fn increments() -> usize {
@@ -40,6 +42,11 @@ async fn count(nodes: Vec<Client>, first: usize, begun: Arc<AtomicUsize>, patien
     while begun.fetch_add(1, Ordering::Relaxed) < increments() {
         let start = clock::monotonic_now();
         for node in nodes.by_ref() {
+            if start.elapsed() >= LONGEST_INCREMENT {
+                // This ends the other clients and any nemesis that waits for progress.
+                begun.fetch_max(increments(), Ordering::Relaxed);
+                return Counted { longest: start.elapsed(), ..counted };
+            }
             let Ok(found) = node.get(COUNTER, hurried()).await else {
                 clock::sleep(Duration::from_millis(5)).await;
                 continue;
@@ -83,6 +90,7 @@ async fn count_together(
     while let Some(counted) = reports.recv().await {
         all.push(counted);
     }
+    assert_eq!(sum(&all, |one| one.done), increments(), "a client gave up after {LONGEST_INCREMENT:?}: {all:?}");
     all
 }
 

@@ -85,6 +85,8 @@ fn cut_power(engine: &Engine) {
             cut = copy_of(folder.path());
             wal.flush_rows_only();
             files = vec![engine_file.to_owned()];
+            let next_journal = folder.path().join("fjall/db/1.jnl");
+            assert!(!next_journal.exists(), "round {round}: fjall has left the journal that this test tears");
         }
         for file in files {
             let [before, after] =
