@@ -43,7 +43,7 @@ impl Disk {
     }
 
     /// The link that udev makes of the NVMe serial number.
-    fn link(&self) -> String {
+    pub(crate) fn link(&self) -> String {
         format!("/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_{}", self.id.replace('-', ""))
     }
 
@@ -57,6 +57,12 @@ impl Disk {
     pub(crate) fn binds(&self) -> Vec<String> {
         // Under its own name too: systemd takes a mounted device that it does not know for one that is gone.
         vec![self.device.clone(), format!("{}:{}", self.device, self.link())]
+    }
+
+    /// Overwrites the primary superblock of the volume's ext4 file system, which must not be mounted.
+    pub(crate) fn erase_superblock(&self) {
+        let device = File::options().write(true).open(&self.device).expect("the device");
+        device.write_all_at(&[0; 1024], 1024).and_then(|()| device.sync_all()).expect("written");
     }
 
     /// A checksum of everything on the volume.

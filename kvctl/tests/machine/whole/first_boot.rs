@@ -48,7 +48,7 @@ fn fail_during(account: &mut Account, up: Command, (node, step): (&str, &str), r
 }
 
 /// Lets the machines run until a node's boot log contains `text`.
-fn await_log(account: &mut Account, node: &str, text: &str) {
+pub(super) fn await_log(account: &mut Account, node: &str, text: &str) {
     wait_until(|| {
         account.hypervisor.follow(&account.lab);
         let log = boot_log(&account.hypervisor, node);

@@ -99,6 +99,15 @@ impl Hypervisor {
         self.guests.values().find(|guest| guest.node == node)
     }
 
+    /// The data volume that is attached to a running node.
+    pub(super) fn volume_of(&self, node: &str) -> String {
+        self.guest(node).and_then(|guest| guest.volume.clone()).expect("a node with its volume")
+    }
+
+    pub(super) fn disk(&self, volume: &str) -> &Disk {
+        &self.disks[volume]
+    }
+
     /// Makes the machines and disks what the emulator says.
     pub(super) fn follow(&mut self, lab: &Lab) {
         let world = self.world();

@@ -9,6 +9,7 @@ mod existing;
 mod first_boot;
 mod graviton;
 mod hypervisor;
+mod unreadable_volume;
 
 use std::fs::File;
 use std::path::PathBuf;
