@@ -17,6 +17,7 @@ use super::hypervisor::{Guest, Hypervisor, OVERRIDES};
 use crate::ONE_AT_A_TIME;
 use crate::lab::wait_until;
 
+pub(super) const UP: &str = "cluster up -f cluster.yaml --yes";
 /// Fails as soon as the file `/fail` exists.
 const BROKEN: &str = "until [ -e /fail ]; do sleep 1; done; echo 'Input/output error' >&2; exit 1";
 const HANGS: &str = "/usr/sbin/mkfs.ext4 \"$@\" && echo 'mkfs hangs' && exec sleep 3600";
@@ -113,21 +114,25 @@ fn scenario(engine: &str, zones: &str, [with_agent, agentless, crashing]: [&'sta
     assert_eq!(world.denied, [""; 0]);
 }
 
-#[test]
-fn a_failed_boot_stops_a_change_of_the_instance_type_and_the_next_up_completes_it() {
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    if !is_possible() {
-        return;
-    }
-    const UP: &str = "cluster up -f cluster.yaml --yes";
+/// A running cluster that stores `greeting`, and whose next [`UP`] replaces every instance.
+pub(super) fn cluster_with_a_pending_instance_change() -> Account {
     let mut account = Account::new(HASTE);
     let file = account.lab.folder.join("cluster.yaml");
     std::fs::write(&file, "provider: aws\nvolume_gib: 1\n").expect("written");
     account.enforce_policy(&[]);
     account.kvctl(UP, 0);
     account.kvctl("kv put greeting hello", 0);
-
     std::fs::write(&file, "provider: aws\nvolume_gib: 1\ninstance_type: m6i.xlarge\n").expect("written");
+    account
+}
+
+#[test]
+fn a_failed_boot_stops_a_change_of_the_instance_type_and_the_next_up_completes_it() {
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    if !is_possible() {
+        return;
+    }
+    let mut account = cluster_with_a_pending_instance_change();
     account.hypervisor.overrides.insert("a1", ("useradd", BROKEN));
     let change = account.kvctl_command(UP);
     fail_during(&mut account, change, ("a1", "user"), |_| true);

@@ -4,13 +4,11 @@
 
 use std::sync::PoisonError;
 
-use super::HASTE;
 use super::account::{Account, is_possible, tests_directory};
-use super::first_boot::await_log;
+use super::first_boot::{UP, await_log, cluster_with_a_pending_instance_change};
 use crate::lab::wait_until;
 use crate::{ONE_AT_A_TIME, emulator, needs};
 
-const UP: &str = "cluster up -f cluster.yaml --yes";
 const FORMATTED: &str = "made a file system";
 
 /// Runs `up`, and corrupts the volume of `node` between its old instance and its new one. Returns the volume's id.
@@ -56,13 +54,7 @@ fn the_runbook_repairs_one_volume_and_erases_another() {
     if !is_possible() {
         return;
     }
-    let mut account = Account::new(HASTE);
-    let file = account.lab.folder.join("cluster.yaml");
-    std::fs::write(&file, "provider: aws\nvolume_gib: 1\n").expect("written");
-    account.enforce_policy(&[]);
-    account.kvctl(UP, 0);
-    account.kvctl("kv put greeting hello", 0);
-    std::fs::write(&file, "provider: aws\nvolume_gib: 1\ninstance_type: m6i.xlarge\n").expect("written");
+    let mut account = cluster_with_a_pending_instance_change();
 
     let volume = fail_on_a_corrupt_volume(&mut account, "a1");
     let device = account.hypervisor.disk(&volume).link();
