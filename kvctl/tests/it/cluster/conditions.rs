@@ -4,6 +4,7 @@
 //! runs its commands as printed, and expects a healthy cluster without the condition.
 
 use std::fs::{self, File};
+use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -46,7 +47,7 @@ const QUICK: [Row; 4] = [
 ];
 
 /// Each of these gets a new cluster.
-const SLOW: [Row; 16] = [
+const SLOW: [Row; 17] = [
     Row {
         by_hand: Bed::reconnect_c1,
         ..row(NodeUnreachable, "a1 and b1 cannot reach c1", Bed::hide_c1_from_its_peers)
@@ -55,6 +56,7 @@ const SLOW: [Row; 16] = [
     row(DataLost, "came back without its data", |bed| bed.wipe(&["a1", "b1"])),
     Row { by_hand: Bed::await_the_exit_of_a1, ..row(StoreFailing, "the store of a1 is corrupt", Bed::corrupt_a1) },
     Row { by_hand: Bed::free_the_disk, ..row(DiskFull, "the disk of a1 is full", Bed::fill_the_disk_of_a1) },
+    Row { by_hand: Bed::free_the_disk, ..row(DiskFull, "the disk of a1 is full", Bed::write_to_a1_without_any_space) },
     Row { by_hand: |bed| bed.set_clock("+0"), ..row(WrongClock, "the clock of a1", Bed::advance_the_clock_of_a1) },
     row(Rebuilding, "a1 is being rebuilt", Bed::rebuild_a1),
     Row { by_hand: Bed::free_the_disk, ..row(Stalled, "waits for disk space on a1", Bed::rebuild_a1_on_a_full_disk) },
@@ -315,6 +317,16 @@ impl Bed {
         self.give_a1_a_small_disk();
         self.local.succeeds("cluster up");
         self.fill_the_disk();
+    }
+
+    /// The floor does not keep a disk from filling completely, so a1 must also recover from writes that really fail.
+    fn write_to_a1_without_any_space(&mut self) {
+        self.give_a1_a_small_disk();
+        self.local.succeeds("cluster up");
+        let mut ballast = File::create(self.data("a1").join("ballast")).expect("created");
+        let error = io::copy(&mut io::repeat(0), &mut ballast).expect_err("the disk is finite");
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        self.add_data();
     }
 
     fn rebuild_a1_on_a_full_disk(&mut self) {

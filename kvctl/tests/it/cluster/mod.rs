@@ -26,6 +26,7 @@ mod reshape;
 mod rolling;
 mod rolling_refused;
 mod rolling_resumed;
+mod runbooks;
 mod state;
 mod terraform_state;
 mod token_expiry;

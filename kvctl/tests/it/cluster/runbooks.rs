@@ -1,0 +1,88 @@
+//! Follows the diagnosis steps of the runbooks for a node that is down and for a lost quorum.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use kvnode::certificates::{Authority, NodeRequest};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::local::{Local, eventually};
+
+const NODE_DOWN: &str = include_str!("../../../../docs/runbooks/node-down.md");
+const QUORUM_LOST: &str = include_str!("../../../../docs/runbooks/quorum-lost.md");
+
+/// curl's exit code when its own time limit expires.
+const CURL_TIMED_OUT: i32 = 28;
+
+/// Runs a runbook's `curl` command against a1, and returns its exit code and output.
+fn curl_a1(local: &Local, runbook: &str) -> (Option<i32>, String) {
+    let printed = runbook.split('`').find(|text| text.starts_with("curl ")).expect("a curl command");
+    let line = printed.replace(" CA ", " certs/ca.pem ").replace("https://ADDRESS", &local.credentials().0[0]);
+    let mut shell = Command::new("timeout");
+    // With `failglob`, bash rejects an unquoted `?` as zsh does.
+    shell.args(["30", "bash", "-O", "failglob", "-c", &line]).current_dir(local.folder()).env("no_proxy", "*");
+    let output = shell.output().expect("bash runs");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+#[test]
+fn the_printed_probes_work_and_give_up_on_a_paused_node() {
+    let local = Local::started();
+    for runbook in [NODE_DOWN, QUORUM_LOST] {
+        let (code, output) = curl_a1(&local, runbook);
+        assert!(code == Some(0) && output.contains("check passed"), "{code:?}: {output}");
+    }
+    kill(Pid::from_raw(i32::try_from(local.pids()["a1"]).expect("a pid")), Signal::SIGSTOP).expect("a1 runs");
+    for runbook in [NODE_DOWN, QUORUM_LOST] {
+        let (code, output) = curl_a1(&local, runbook);
+        assert_eq!(code, Some(CURL_TIMED_OUT), "{output}");
+    }
+}
+
+#[test]
+fn mismatched_gossip_keyrings_do_not_cost_the_quorum() {
+    let local = Local::started();
+    // Nodes read the keyring only at startup, so each one ends up with a different key.
+    for node in ["b1", "c1"] {
+        fs::write(local.folder().join("keyring"), kvnode::credentials::new_gossip_key()).expect("written");
+        local.kill([&local.pids()[node]]);
+        local.succeeds("cluster up");
+    }
+    let (endpoints, ca_pem, token) = local.credentials();
+    let client = kvclient::Client::new(&kvclient::Config::new(endpoints[..1].to_vec(), ca_pem, Some(token))).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    eventually("a1 drops its peers' datagrams", || {
+        let metrics = runtime.block_on(client.metrics()).unwrap();
+        let series = "kvnode_gossip_packets_dropped_total{reason=\"unknown_key\"} ";
+        metrics.lines().find_map(|line| line.strip_prefix(series)?.parse::<f64>().ok()) >= Some(10.0)
+    });
+    local.succeeds("-q kv put greeting hello --consistency all");
+    eventually("the cluster is healthy", || local.run("cluster status").exit == 0);
+}
+
+#[test]
+fn a_cluster_with_expired_certificates_starts_after_a_renewal() {
+    let local = Local::started();
+    local.succeeds("-q kv put greeting hello");
+    local.succeeds("cluster down");
+    let certs = local.folder().join("certs");
+    let read = |name: &str| fs::read_to_string(certs.join(name)).expect("readable");
+    let authority = Authority::from_pem(&read("ca.pem"), &read("ca-key.pem")).expect("the cluster's CA");
+    for (node, host) in [("a1", "127.0.1.1"), ("b1", "127.0.2.1"), ("c1", "127.0.3.1")] {
+        let request = NodeRequest::new(node.parse().expect("a name"), vec![host.to_owned()]);
+        let issued = authority.issue(&NodeRequest { validity: Duration::from_secs(1), ..request }).expect("issued");
+        issued.write(&certs.join(format!("{node}.pem")), &certs.join(format!("{node}-key.pem"))).expect("written");
+    }
+    // A certificate is still valid during its last second.
+    kvnode::runtime::clock::pause_thread(Duration::from_secs(2));
+
+    let refused = local.exits(14, "cluster up");
+    assert!(refused.contains("certificate expired"), "{refused}");
+    let shown = local.exits(10, "certs show");
+    assert_eq!(shown.matches("expired").count(), 3, "{shown}");
+    local.succeeds("certs renew");
+    local.succeeds("cluster up");
+    assert_eq!(local.succeeds("kv get greeting --consistency all"), "hello");
+}
