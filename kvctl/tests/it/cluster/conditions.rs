@@ -14,11 +14,11 @@ use kvclient::types::ConditionKind::{self, *};
 use kvclient::{Client, Config};
 use kvctl::provider::local::process::{Record, Stat};
 use kvnode::runtime::clock;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::local::{Local, eventually};
+use super::lock::signal;
 
 /// Longest wait for a condition to appear or end. Work is stalled only after 30 seconds.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -186,8 +186,8 @@ impl Bed {
         Record::load(&self.local.folder().join(node).join("process.json")).expect("readable").expect("a record")
     }
 
-    fn signal(&self, node: &str, signal: Signal) {
-        kill(Pid::from_raw(i32::try_from(self.record(node).pid).expect("a pid")), signal).expect("it runs");
+    fn signal(&self, node: &str, which: Signal) {
+        signal(self.record(node).pid, which);
     }
 
     fn kill(&self, node: &str) {

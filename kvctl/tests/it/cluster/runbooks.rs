@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvnode::certificates::{Authority, NodeRequest};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 use super::local::{Local, eventually};
+use super::lock::signal;
 
 const NODE_DOWN: &str = include_str!("../../../../docs/runbooks/node-down.md");
 const QUORUM_LOST: &str = include_str!("../../../../docs/runbooks/quorum-lost.md");
@@ -34,7 +34,7 @@ fn the_printed_probes_work_and_give_up_on_a_paused_node() {
         let (code, output) = curl_a1(&local, runbook);
         assert!(code == Some(0) && output.contains("check passed"), "{code:?}: {output}");
     }
-    kill(Pid::from_raw(i32::try_from(local.pids()["a1"]).expect("a pid")), Signal::SIGSTOP).expect("a1 runs");
+    signal(local.pids()["a1"], Signal::SIGSTOP);
     for runbook in [NODE_DOWN, QUORUM_LOST] {
         let (code, output) = curl_a1(&local, runbook);
         assert_eq!(code, Some(CURL_TIMED_OUT), "{output}");
@@ -69,10 +69,10 @@ fn a_cluster_with_expired_certificates_starts_after_a_renewal() {
     local.succeeds("cluster down");
     let certs = local.folder().join("certs");
     let read = |name: &str| fs::read_to_string(certs.join(name)).expect("readable");
-    let authority = Authority::from_pem(&read("ca.pem"), &read("ca-key.pem")).expect("the cluster's CA");
+    let ca = Authority::from_pem(&read("ca.pem"), &read("ca-key.pem")).expect("the cluster's CA");
     for (node, host) in [("a1", "127.0.1.1"), ("b1", "127.0.2.1"), ("c1", "127.0.3.1")] {
         let request = NodeRequest::new(node.parse().expect("a name"), vec![host.to_owned()]);
-        let issued = authority.issue(&NodeRequest { validity: Duration::from_secs(1), ..request }).expect("issued");
+        let issued = ca.issue(&NodeRequest { validity: Duration::from_secs(1), ..request }).expect("issued");
         issued.write(&certs.join(format!("{node}.pem")), &certs.join(format!("{node}-key.pem"))).expect("written");
     }
     // A certificate is still valid during its last second.
