@@ -239,7 +239,7 @@ fn code_scanning_reads_a_log() {
                   }
                 }
               ],
-              "semanticVersion": "0.3.0"
+              "semanticVersion": "0.4.0"
             }
           }
         }
