@@ -26,9 +26,8 @@ fn reference() -> Network {
 /// Whether a program can be started here. Tests that need one say so loudly, and fail where nothing may be left out.
 pub(super) fn here(program: &str) -> bool {
     let found = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok();
-    assert!(found || std::env::var_os("CI").is_none(), "{program} is needed and not installed");
     if !found {
-        println!("LEFT OUT: {program} is not installed");
+        testkit::skip(&format!("{program} is not installed"));
     }
     found
 }

@@ -33,6 +33,7 @@ fn once(actions: &'static str, effect: Effect) -> Rule {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn backups_go_to_s3_and_come_back() {
     let Some(bed) = Bed::make() else { return };
     let kvnode = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");

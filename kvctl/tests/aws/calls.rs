@@ -26,6 +26,7 @@ fn most_at_once(calls: &[Call]) -> usize {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn the_number_of_calls_is_bounded_and_independent_ones_are_concurrent() {
     let Some(bed) = Bed::make() else { return };
     let mut figures = Vec::new();
@@ -45,6 +46,7 @@ fn the_number_of_calls_is_bounded_and_independent_ones_are_concurrent() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn throttled_calls_come_back_later_and_all_is_done() {
     let Some(bed) = Bed::make() else { return };
     let busy = Effect::Refuse { status: 503, code: "RequestLimitExceeded", message: "Request limit exceeded." };
@@ -56,6 +58,7 @@ fn throttled_calls_come_back_later_and_all_is_done() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn the_rate_is_kept() {
     let Some(bed) = Bed::make() else { return };
     let mut command = bed.command(UP);

@@ -100,14 +100,8 @@ pub(crate) fn python() -> Option<PathBuf> {
         return Some(python);
     }
     let missing = format!("{} is missing; make it with: sh .ci/emulator.sh", python.display());
-    assert!(std::env::var_os("CI").is_none(), "{missing}");
-    left_out(&missing);
+    testkit::skip(&missing);
     None
-}
-
-#[expect(clippy::print_stderr, reason = "what is left out is said loudly")]
-pub(crate) fn left_out(why: &str) {
-    eprintln!("LEFT OUT: {why}");
 }
 
 /// No test may be able to reach the real AWS, however wrong it is.

@@ -180,6 +180,7 @@ fn mixed(bed: &Bed, seed: u64, figures: &Figures) {
 }
 
 #[test]
+#[ignore = "deep: mixtures"]
 fn mixtures_of_faults_end_well_or_say_why_not_and_the_next_run_converges() {
     let Some(bed) = Bed::make() else { return };
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kvnode::runtime::clock;
 
 use crate::client::Client;
-use crate::emulator::{self, left_out};
+use crate::emulator;
 use crate::harness::Bed;
 
 /// Longest wait for the first start of all nodes: a second or two on an idle instance.
@@ -36,7 +36,7 @@ pub(crate) fn install_plugin(bed: &Bed) {
 pub(crate) fn with_addresses() -> Option<(MutexGuard<'static, ()>, Bed)> {
     static TURN: Mutex<()> = Mutex::new(());
     if std::env::var_os("KVCTL_TEST_ALLOW_ROUTES").is_some() {
-        left_out("machines in AWS need a network of their own: sh .ci/aws.sh rolling");
+        testkit::skip("machines in AWS need a network of their own: sh .ci/aws.sh rolling");
         return None;
     }
     // Their addresses are the same in each test. A test that failed has left them all the same.

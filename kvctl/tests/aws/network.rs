@@ -143,6 +143,7 @@ fn down_keeps_data_unless_told_otherwise_and_up_takes_it_up_again() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_saved_plan_is_carried_out_as_it_is_and_refused_when_the_world_moved() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl("cluster plan --provider aws --out plan.json").exits(10);

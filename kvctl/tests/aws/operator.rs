@@ -99,6 +99,7 @@ fn nodes_in_aws_are_reached_through_session_manager() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn status_doctor_and_the_audit_log_come_from_the_nodes() {
     let Some((_turn, bed)) = running() else { return };
     install_plugin(&bed);
@@ -178,6 +179,7 @@ fn an_instance_reads_the_key_of_its_own_node_and_of_no_other() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn tokens_certificates_and_logs_of_nodes_in_aws() {
     let Some((_turn, bed)) = running() else { return };
     let instances = Machine::all(&bed);

@@ -42,6 +42,7 @@ fn boot_deep(base: &str, ansible: &str, machines: &[[&'static str; 2]]) -> Optio
 }
 
 #[test]
+#[ignore = "deep: hosts"]
 fn the_oldest_ansible_on_debian_12() {
     if let Some(cluster) = boot_deep("base", "oldest", &by_hand::MACHINES) {
         by_hand::run_all(&cluster);
@@ -49,6 +50,7 @@ fn the_oldest_ansible_on_debian_12() {
 }
 
 #[test]
+#[ignore = "deep: hosts"]
 fn the_newest_ansible_on_debian_13() {
     if let Some(cluster) = boot_deep("debian13", "newest", &by_hand::MACHINES) {
         by_hand::run_all(&cluster);
@@ -56,6 +58,7 @@ fn the_newest_ansible_on_debian_13() {
 }
 
 #[test]
+#[ignore = "deep: hosts"]
 fn kvctl_manages_hosts_behind_a_bastion_and_nat() {
     if let Some(mut cluster) = boot_deep("debian13", "newest", &remote::MACHINES) {
         remote::run_all(&mut cluster);
@@ -87,6 +90,7 @@ fn the_playbooks_from_bare_machines_and_back() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn kvctl_makes_a_cluster_of_six_hosts_and_takes_it_back() {
     if !can_run() {
         return;
@@ -99,6 +103,7 @@ fn kvctl_makes_a_cluster_of_six_hosts_and_takes_it_back() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn a_running_cluster_gets_other_hosts() {
     if !can_run() {
         return;

@@ -81,6 +81,7 @@ fn three_machines_become_a_cluster_and_stay_one() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn a_rotated_secret_is_taken_up_without_a_restart() {
     let Some((_guard, cluster)) = begin() else { return };
     let machine = cluster.boot("a1", Volume::New(Content::Random));
@@ -96,6 +97,7 @@ fn a_rotated_secret_is_taken_up_without_a_restart() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn an_artifact_with_another_checksum_is_refused() {
     let Some((_guard, cluster)) = begin() else { return };
     cluster.damage_artifact();
@@ -113,6 +115,7 @@ fn an_artifact_with_another_checksum_is_refused() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn a_volume_that_holds_something_else_is_left_alone() {
     let Some((_guard, cluster)) = begin() else { return };
     for content in [Content::CorruptFileSystem, Content::PartitionTable] {
@@ -127,6 +130,7 @@ fn a_volume_that_holds_something_else_is_left_alone() {
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn a_late_volume_and_late_secrets_are_waited_for() {
     let Some((_guard, cluster)) = begin() else { return };
     let secret = cluster.hide_parameter("nodes/c1/key.pem");

@@ -156,11 +156,13 @@ async fn nobody_notices_restarts_behind(program: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: clients"]
 async fn nobody_notices_restarts_behind_haproxy() {
     nobody_notices_restarts_behind("haproxy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: clients"]
 async fn nobody_notices_restarts_behind_nginx() {
     nobody_notices_restarts_behind("nginx").await;
 }

@@ -178,6 +178,7 @@ async fn curl_requests_and_httpx_store_read_delete_and_see_why_they_are_refused(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: clients"]
 async fn node_java_and_generated_clients_do_so_too() {
     let Some(made) = prepared("all") else { return };
     let file = |name: &str| made.join(name).display().to_string();
@@ -195,6 +196,7 @@ async fn node_java_and_generated_clients_do_so_too() {
 
 /// All operations and all checks; what it cannot know stands in `schemathesis.toml` and `schemathesis_hooks.py`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: clients"]
 async fn schemathesis_finds_nothing() {
     let Some(made) = prepared("all") else { return };
     let mut cluster = Cluster::prepare(1).await;

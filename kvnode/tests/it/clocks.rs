@@ -3,7 +3,6 @@
 //! The clock is bent by libfaketime (Debian's package `faketime`), for one process and its wall clock only.
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,8 +19,7 @@ pub(crate) fn library() -> Option<PathBuf> {
     let found = named.into_iter().chain(folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")));
     let library = found.into_iter().find(|path| path.is_file());
     if library.is_none() {
-        drop(writeln!(std::io::stderr(), "LEFT OUT: bending clocks needs Debian's package faketime"));
-        assert!(std::env::var_os("CI").is_none(), "nothing may be left out here");
+        testkit::skip("bending clocks needs Debian's package faketime");
     }
     library
 }

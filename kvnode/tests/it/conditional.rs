@@ -137,6 +137,7 @@ async fn increments_are_counted_once_while_nodes_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: ring"]
 async fn increments_are_counted_once_while_the_counter_moves() {
     let mut cluster = Cluster::start_six().await;
     count_under(&mut cluster, async |cluster, done| {

@@ -7,7 +7,6 @@
 //! `KVSTORE_FAULTS_KEYS` fills the cluster first; then disks are only wiped, and the ring keeps its nodes.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -85,8 +84,7 @@ async fn on_a_network(name: &str, test: impl AsyncFnOnce(&Path, &str)) {
     }
     let lacking = network::lacking();
     if !lacking.is_empty() {
-        drop(writeln!(std::io::stderr(), "LEFT OUT: cutting nodes off needs {lacking}"));
-        assert!(std::env::var_os("CI").is_none(), "nothing may be left out here");
+        testkit::skip(&format!("cutting nodes off needs {lacking}"));
         return;
     }
     let _turn = turn().await;

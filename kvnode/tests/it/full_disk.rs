@@ -74,8 +74,7 @@ async fn an_engine_that_ran_full_loses_nothing_and_goes_on() {
         // The first is too small for fjall's journal, the second for its first table.
         for free_kib in [700, 1800] {
             let Some(disk) = Disk::mount() else {
-                drop(writeln!(std::io::stderr(), "LEFT OUT: a full disk needs the right to mount"));
-                assert!(std::env::var_os("CI").is_none(), "nothing may be left out here");
+                testkit::skip("a full disk needs the right to mount");
                 return;
             };
             check(&disk, engine, free_kib).await;

@@ -97,6 +97,7 @@ async fn a_scrub_finds_a_damaged_record_and_its_node_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: ring"]
 async fn a_damaged_store_is_kept_while_another_one_is_damaged_too() {
     let cluster = damaged(&[1, 2]).await;
     for node in &cluster.nodes[1..] {

@@ -234,12 +234,14 @@ async fn reshape(keys: usize, with_kills: bool) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: ring"]
 async fn no_request_fails_while_nodes_and_zones_come_and_go() {
     let failed = reshape(setting("KVSTORE_RING_KEYS").unwrap_or(20_000), false).await;
     assert!(failed.is_empty(), "{} failed: {:#?}", failed.len(), &failed[..failed.len().min(10)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: ring"]
 async fn every_change_ends_and_loses_nothing_while_each_node_is_killed() {
     assert!(!reshape(20_000, true).await.is_empty(), "the kills met no client");
 }

@@ -1,6 +1,5 @@
 //! Release 0.2.0 opens a store after a clean stop, and refuses one with an unapplied log without harming it.
 
-use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -11,9 +10,10 @@ use super::cluster::{Cluster, PATIENCE, eventually};
 use super::workload::{put_options, verify};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: upgrade"]
 async fn the_previous_release_opens_only_a_store_whose_log_is_applied() {
     let Some(previous) = std::env::var_os("KVSTORE_PREVIOUS_KVNODE").filter(|path| !path.is_empty()) else {
-        return drop(writeln!(std::io::stderr(), "LEFT OUT: KVSTORE_PREVIOUS_KVNODE names no daemon of release 0.2.0"));
+        return testkit::skip("KVSTORE_PREVIOUS_KVNODE names no daemon of release 0.2.0");
     };
     for engine in ["sled", "fjall"] {
         let mut cluster = Cluster::prepare(1).await;

@@ -32,6 +32,7 @@ fn addresses(bed: &Bed) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn nodes_get_free_addresses_and_keep_them() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let vpc = owners_vpc(&bed).0;

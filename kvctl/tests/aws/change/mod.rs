@@ -38,6 +38,7 @@ fn a_node_joins_the_ring_last_and_leaves_it_first() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn commands_on_nodes_and_the_ring_reach_a_cluster_in_aws() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -59,6 +60,7 @@ fn commands_on_nodes_and_the_ring_reach_a_cluster_in_aws() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn repair_and_compact_reach_each_node_through_its_own_tunnel() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -77,6 +79,7 @@ fn repair_and_compact_reach_each_node_through_its_own_tunnel() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn zones_and_nodes_come_go_and_come_again_wherever_up_is_killed() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -93,6 +96,7 @@ fn zones_and_nodes_come_go_and_come_again_wherever_up_is_killed() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_node_of_a_cluster_that_is_down_is_started_to_leave_the_ring() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -103,6 +107,7 @@ fn a_node_of_a_cluster_that_is_down_is_started_to_leave_the_ring() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn instances_are_replaced_one_at_a_time_wherever_up_is_killed() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -121,6 +126,7 @@ fn instances_are_replaced_one_at_a_time_wherever_up_is_killed() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_cluster_moves_to_graviton_one_node_at_a_time() {
     let Some((_turn, bed)) = with_addresses() else { return };
     move_to_graviton(&Cluster::start(&bed));
@@ -140,6 +146,7 @@ pub(crate) fn move_to_graviton(cluster: &Cluster<'_>) {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn an_image_that_does_not_start_costs_one_instance_and_can_be_taken_back() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);
@@ -157,6 +164,7 @@ fn an_image_that_does_not_start_costs_one_instance_and_can_be_taken_back() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn no_instance_is_replaced_while_another_node_is_away_and_a_dead_node_can_leave() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);

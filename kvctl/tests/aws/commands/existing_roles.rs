@@ -54,6 +54,7 @@ pub(crate) fn check(bed: &Bed, engine: &str, kvctl: impl Fn(&str) -> Run) {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn existing_roles_are_used_and_left_as_they_were() {
     let Some(bed) = Bed::make() else { return };
     check(&bed, "sdk", |line| bed.kvctl(line));

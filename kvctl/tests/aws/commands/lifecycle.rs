@@ -9,6 +9,7 @@ use crate::network::reference;
 const KEEP: &str = "cluster down kvstore-dev --provider aws --yes";
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_dry_run_of_down_tells_all_and_changes_nothing() {
     let Some(bed) = Bed::make() else { return };
     let before = bed.census();
@@ -30,6 +31,7 @@ fn a_dry_run_of_down_tells_all_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn data_and_secrets_outlive_the_cluster_and_are_taken_up_again() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
@@ -72,6 +74,7 @@ fn data_and_secrets_outlive_the_cluster_and_are_taken_up_again() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_cluster_of_the_same_name_in_another_region_is_another_cluster() {
     let Some(bed) = Bed::make() else { return };
     std::fs::write(bed.file("eu.yaml"), "provider: aws\nregion: eu-west-1\n").expect("it is written");

@@ -157,6 +157,7 @@ pub(crate) fn without_internet(bed: &Bed, engine: &str, kvctl: impl Fn(&str) -> 
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn an_existing_or_shared_vpc_is_left_as_it_was() {
     for shared in [false, true] {
         let Some(bed) = Bed::make() else { return };
@@ -171,6 +172,7 @@ fn endpoints_replace_all_gateways() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn nat_gateways_and_endpoints_replace_each_other_under_running_nodes() {
     let Some(bed) = Bed::make() else { return };
     let mut censuses = Vec::new();

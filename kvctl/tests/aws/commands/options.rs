@@ -30,6 +30,7 @@ pub(crate) fn check(bed: &Bed, engine: &str, kvctl: impl Fn(&str) -> Run) {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn options_take_effect_and_are_verified() {
     let Some(bed) = Bed::make() else { return };
     check(&bed, "sdk", |line| bed.kvctl(line));
@@ -40,6 +41,7 @@ fn options_take_effect_and_are_verified() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn options_change_on_a_cluster_that_stands_and_no_node_or_volume_is_replaced() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(crate::harness::UP).exits(0);

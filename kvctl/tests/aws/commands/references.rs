@@ -64,6 +64,7 @@ pub(crate) fn leading_here(bed: &Bed, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_name_leads_to_the_load_balancer_moves_and_goes_with_it() {
     let Some(bed) = Bed::make() else { return };
     let zone = hosted_zone(&bed);
@@ -95,6 +96,7 @@ fn a_name_leads_to_the_load_balancer_moves_and_goes_with_it() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_name_that_somebody_took_over_is_reported_and_left_alone() {
     let Some(bed) = Bed::make() else { return };
     let zone = hosted_zone(&bed);
@@ -114,6 +116,7 @@ fn a_name_that_somebody_took_over_is_reported_and_left_alone() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_rule_admits_a_group_of_others_and_no_other_group_passes_for_it() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);

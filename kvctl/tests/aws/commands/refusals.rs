@@ -40,6 +40,7 @@ fn credentials_that_aws_does_not_accept_are_told_apart_from_all_else() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn credentials_that_end_midway_leave_a_run_that_goes_on() {
     let Some(bed) = Bed::make() else { return };
     let ended =
@@ -127,6 +128,7 @@ fn cannot_be_read(action: &'static str, code: &'static str) -> Rule {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn what_may_not_be_read_is_unknown_and_never_absent() {
     let Some(bed) = Bed::make() else { return };
     for there in [false, true] {

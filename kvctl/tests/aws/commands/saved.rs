@@ -39,6 +39,7 @@ fn a_saved_plan_is_carried_out_step_by_step() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_saved_plan_that_the_world_has_overtaken_is_refused() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);
@@ -53,6 +54,7 @@ fn a_saved_plan_that_the_world_has_overtaken_is_refused() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn what_is_no_plan_of_this_cluster_is_refused() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(OUT).exits(10);

@@ -27,6 +27,7 @@ fn shared(bed: &Bed) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_colleague_works_with_what_was_shared_and_a_folder_that_is_behind_changes_nothing() {
     let Some(bed) = Bed::make() else { return };
     let desire =
@@ -59,6 +60,7 @@ fn a_colleague_works_with_what_was_shared_and_a_folder_that_is_behind_changes_no
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn tokens_of_both_operators_reach_the_nodes_and_a_kill_leaves_what_was_shared_whole() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let cluster = Cluster::start(&bed);

@@ -48,6 +48,7 @@ fn lost(before: &Census, bed: &Bed) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_zone_comes_and_goes_and_its_neighbours_do_not_notice() {
     let Some(bed) = Bed::make() else { return };
     write(&bed, &["a", "b", "c"], "");
@@ -73,6 +74,7 @@ fn a_zone_comes_and_goes_and_its_neighbours_do_not_notice() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn tags_of_ones_own_are_on_everything_and_change_in_place() {
     let Some(bed) = Bed::make() else { return };
     write(&bed, &["a", "b", "c"], "tags:\n  cost-center: 4711\n");
@@ -93,6 +95,7 @@ fn known(step: &str) -> bool {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn other_clients_change_two_rules_and_nothing_else() {
     let Some(bed) = Bed::make() else { return };
     write(&bed, &["a", "b", "c"], "");
@@ -113,6 +116,7 @@ fn other_clients_change_two_rules_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn larger_instances_are_new_instances_with_the_old_disks() {
     let Some(bed) = Bed::make() else { return };
     write(&bed, &["a", "b", "c"], "");

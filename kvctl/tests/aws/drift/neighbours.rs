@@ -121,6 +121,7 @@ fn others(bed: &Bed, of: &Census) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn what_belongs_to_others_is_not_touched() {
     let Some(bed) = Bed::make() else { return };
     let client = bed.client();
@@ -147,6 +148,7 @@ fn what_belongs_to_others_is_not_touched() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_name_that_somebody_else_has_forbids_everything_and_is_named() {
     let Some(bed) = Bed::make() else { return };
     for taken in &TAKEN {

@@ -79,6 +79,7 @@ fn known(lab: &Lab) -> Vec<serde_json::Value> {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_cluster_goes_to_terraform_and_back_and_nothing_is_made_anew() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(harness::UP).exits(0);
@@ -153,6 +154,7 @@ fn by_hand(lab: &Lab, before: &Census) {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_kill_in_either_direction_is_repaired_by_calling_again() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(harness::UP).exits(0);

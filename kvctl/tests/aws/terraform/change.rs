@@ -9,6 +9,7 @@ use crate::instances::with_addresses;
 use crate::proxy::Effect::KillBefore;
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_zone_takes_the_place_of_another() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let Some(lab) = Lab::on(bed) else { return };
@@ -22,6 +23,7 @@ fn a_zone_takes_the_place_of_another() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn instances_are_replaced_in_turn() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let Some(lab) = Lab::on(bed) else { return };
@@ -34,6 +36,7 @@ fn instances_are_replaced_in_turn() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_cluster_moves_to_graviton_one_node_at_a_time() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let Some(lab) = Lab::on(bed) else { return };

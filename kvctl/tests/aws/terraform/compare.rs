@@ -55,6 +55,7 @@ fn both_engines_plan_the_same() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn both_engines_plan_other_networks_the_same() {
     let Some(lab) = Lab::make() else { return };
     std::fs::write(lab.bed.file("other.yaml"), OTHER).expect("written");
@@ -66,6 +67,7 @@ fn both_engines_plan_other_networks_the_same() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn both_engines_build_the_same() {
     let Some(lab) = Lab::make() else { return };
     let save = |name: &str| lab.kvctl(&format!("verify all kvstore-dev --provider aws --save-snapshot {name}"));
@@ -91,6 +93,7 @@ fn both_engines_build_the_same() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn what_cannot_be_compared_is_reported_by_its_exit_code() {
     let Some(bed) = Bed::make() else { return };
     std::fs::write(bed.file("wrong.json"), "{}").expect("written");
@@ -119,6 +122,7 @@ fn what_cannot_be_compared_is_reported_by_its_exit_code() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn both_engines_take_the_same_options() {
     let Some(lab) = Lab::make() else { return };
     std::fs::write(lab.bed.file("options.yaml"), OPTIONS).expect("written");
@@ -130,6 +134,7 @@ fn both_engines_take_the_same_options() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn terraform_takes_over_a_name_and_a_rule_for_a_group_of_others() {
     let Some(lab) = Lab::make() else { return };
     let (bed, zone) = (&lab.bed, hosted_zone(&lab.bed));

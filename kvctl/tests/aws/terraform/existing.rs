@@ -9,24 +9,28 @@ use crate::commands::{existing_roles, networks};
 use crate::harness::CLUSTER;
 
 #[test]
+#[ignore = "deep: terraform"]
 fn existing_roles_are_used_and_left_as_they_were() {
     let Some(lab) = Lab::make() else { return };
     existing_roles::check(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_shared_vpc_is_left_as_it_was() {
     let Some(lab) = Lab::make() else { return };
     networks::in_existing_vpc(&lab.bed, "terraform", true, |line| lab.kvctl(line));
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn endpoints_replace_all_gateways() {
     let Some(lab) = Lab::make() else { return };
     networks::without_internet(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn both_engines_plan_the_same_without_nat_and_in_an_existing_vpc() {
     let Some(lab) = Lab::make() else { return };
     std::fs::write(lab.bed.file("offline.yaml"), "provider: aws\nnat: none\nload_balancer: internal\n")
@@ -41,6 +45,7 @@ fn both_engines_plan_the_same_without_nat_and_in_an_existing_vpc() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_state_whose_addresses_have_no_index_plans_no_change() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(UP).exits(0);

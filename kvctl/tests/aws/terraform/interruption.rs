@@ -16,6 +16,7 @@ fn signal(process: u32, signal: Signal) {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn ctrl_c_ends_an_apply_in_an_orderly_way_and_up_goes_on() {
     let Some(lab) = Lab::make() else { return };
     let mut kvctl = lab.start_until(UP, "CreateNatGateway", 1);
@@ -36,6 +37,7 @@ fn ctrl_c_ends_an_apply_in_an_orderly_way_and_up_goes_on() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn after_a_kill_the_lock_is_explained_and_up_makes_nothing_a_second_time() {
     let Some(lab) = Lab::make() else { return };
     let mut kvctl = lab.start_until(UP, "CreateNatGateway", 2);

@@ -19,6 +19,7 @@ fn the_reference_network_comes_and_goes() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn up_gives_the_reference_network_once_and_down_leaves_nothing() {
     let Some(lab) = Lab::make() else { return };
     let before = lab.census();
@@ -67,6 +68,7 @@ fn up_gives_the_reference_network_once_and_down_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn data_volumes_outlive_the_cluster_and_are_taken_up_again() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(UP).exits(0);

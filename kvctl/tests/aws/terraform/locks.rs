@@ -5,6 +5,7 @@ use super::kit::{Lab, UP};
 const ID: &str = "11111111-2222-3333-4444-555555555555";
 
 #[test]
+#[ignore = "deep: terraform"]
 fn a_held_lock_names_its_holder_and_is_opened_only_on_request() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl("terraform bootstrap kvstore-dev --yes").exits(0);

@@ -4,6 +4,7 @@ use super::kit::{DOWN, Lab, UP};
 use crate::harness;
 
 #[test]
+#[ignore = "deep: terraform"]
 fn terraform_refuses_a_cluster_of_kvctls_own_engine() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(harness::UP).exits(0);
@@ -24,6 +25,7 @@ fn terraform_refuses_a_cluster_of_kvctls_own_engine() {
 }
 
 #[test]
+#[ignore = "deep: terraform"]
 fn kvctls_own_engine_refuses_a_cluster_of_terraform() {
     let Some(lab) = Lab::make() else { return };
     lab.kvctl(UP).exits(0);

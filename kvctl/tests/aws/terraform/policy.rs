@@ -13,6 +13,7 @@ use crate::instances::with_addresses;
 const OPTIONS: &str = "nat: single\nflow_log_days: 90\npermissions_boundary: arn:aws:iam::123456789012:policy/boundary";
 
 #[test]
+#[ignore = "deep: terraform"]
 fn printed_policy_covers_up_changes_and_down() {
     let Some((_turn, bed)) = with_addresses() else { return };
     let Some(lab) = Lab::on(bed) else { return };

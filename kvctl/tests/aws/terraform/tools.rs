@@ -48,9 +48,7 @@ fn mirror() -> Option<PathBuf> {
     })
 }
 
-#[expect(clippy::print_stderr, reason = "what is left out is said loudly")]
 fn left_out<T>(why: &str) -> Option<T> {
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    eprintln!("LEFT OUT: kvctl with Terraform: {why}");
+    testkit::skip(&format!("kvctl with Terraform: {why}"));
     None
 }

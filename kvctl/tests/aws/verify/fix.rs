@@ -126,6 +126,7 @@ fn what_somebody_spoilt_is_repaired_in_one_run_and_nothing_else_is_touched() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn a_repair_is_taken_back_and_done_again() {
     let Some(bed) = Bed::make() else { return };
     bed.kvctl(UP).exits(0);

@@ -94,6 +94,7 @@ fn advice_ends_the_common_conditions() {
 
 /// Needs root for a small file system, and libfaketime. `KVSTORE_CONDITION=stalled` runs the rows of one kind.
 #[test]
+#[ignore = "deep: health"]
 fn advice_ends_all_other_conditions() {
     let only = std::env::var("KVSTORE_CONDITION").ok();
     let rows =
@@ -103,6 +104,7 @@ fn advice_ends_all_other_conditions() {
 
 /// Needs root for a small file system.
 #[test]
+#[ignore = "deep: health"]
 fn up_moves_data_to_a_small_disk_only_if_the_risk_is_accepted() {
     let mut bed = Bed::new();
     bed.up_with(FOUR_NODES);

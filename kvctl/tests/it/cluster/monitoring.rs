@@ -82,6 +82,7 @@ impl Drop for Prometheus {
 }
 
 #[test]
+#[ignore = "deep: clients"]
 fn a_prometheus_reads_the_nodes_and_answers_every_query_of_the_dashboard() {
     let local = Local::started();
     let folder = prepare(&local);

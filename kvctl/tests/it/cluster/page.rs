@@ -122,6 +122,7 @@ impl Drop for Browser {
 }
 
 #[test]
+#[ignore = "deep: page"]
 fn a_browser_sees_what_happens_to_the_cluster() {
     let local = Local::started();
     let dashboard = Dashboard::of(&local);

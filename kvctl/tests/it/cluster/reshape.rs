@@ -78,6 +78,7 @@ fn a_node_gets_another_engine_with_its_next_store() {
 }
 
 #[test]
+#[ignore = "deep: resume"]
 fn whoever_was_interrupted_goes_on() {
     let local = Local::of_six();
     write_keys(&local);

@@ -101,6 +101,7 @@ fn nobody_notices_an_upgrade_zone_by_zone() {
 }
 
 #[test]
+#[ignore = "deep: upgrade"]
 fn nobody_notices_a_roll() {
     let (local, load) = under_load();
     let first = rolls_unnoticed(&local, &load, "rolling-restart");
@@ -109,7 +110,7 @@ fn nobody_notices_a_roll() {
     // Another program and back.
     let other = std::env::var_os(PREVIOUS).filter(|path| !path.is_empty()).map_or_else(
         || {
-            println!("LEFT OUT: {PREVIOUS} names no daemon of release 0.2.0; the upgrade is to a copy");
+            testkit::skip(&format!("{PREVIOUS} names no daemon of release 0.2.0; the upgrade is to a copy"));
             current()
         },
         PathBuf::from,

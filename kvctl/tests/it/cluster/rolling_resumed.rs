@@ -62,6 +62,7 @@ fn a_killed_roll_is_finished_and_nobody_stays_drained() {
 }
 
 #[test]
+#[ignore = "deep: resume"]
 fn a_node_that_never_gets_ready_ends_the_roll_until_it_does() {
     let local = Local::started();
     let before = local.pids();

@@ -71,10 +71,9 @@ fn two_applies_take_turns_while_a_node_is_killed() {
     for name in ["terraform", "tofu"] {
         match find(name) {
             Some(program) => check(&program),
-            None if name == "tofu" => eprintln!("OpenTofu is optional and not installed"),
+            None if name == "tofu" => testkit::skip_optional("the state backend with OpenTofu, which is optional"),
             None => {
-                assert!(std::env::var_os("CI").is_none(), "terraform is missing");
-                eprintln!("LEFT OUT: the state backend with Terraform: terraform is missing");
+                testkit::skip("the state backend with Terraform: terraform is missing");
             }
         }
     }

@@ -59,6 +59,7 @@ fn in_an_isolated_vpc(engine: &str) {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
     if is_possible() {
         in_an_isolated_vpc("sdk");
@@ -66,6 +67,7 @@ fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_in_an_isolated_vpc_with_terraform() {
     if is_possible() {
         in_an_isolated_vpc("terraform");
@@ -73,6 +75,7 @@ fn the_full_scenario_passes_in_an_isolated_vpc_with_terraform() {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_short_scenario_passes_with_endpoints_instead_of_nat() {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !is_possible() {

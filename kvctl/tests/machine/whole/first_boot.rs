@@ -127,6 +127,7 @@ pub(super) fn cluster_with_a_pending_instance_change() -> Account {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn a_failed_boot_stops_a_change_of_the_instance_type_and_the_next_up_completes_it() {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !is_possible() {
@@ -146,11 +147,13 @@ fn a_failed_boot_stops_a_change_of_the_instance_type_and_the_next_up_completes_i
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn failed_boots_are_explained_and_repeated_by_the_sdk_engine() {
     scenario("sdk", "", ["a1", "b1", "c1"]);
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn failed_boots_are_explained_and_repeated_by_terraform_without_a_load_balancer() {
     scenario("terraform", "zones: [us-east-1a]\nnodes_per_zone: 3\naccept_zone_outage: true\n", ["a1", "a2", "a3"]);
 }

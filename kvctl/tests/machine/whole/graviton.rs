@@ -36,6 +36,7 @@ pub(super) fn install_qemu(root: &Path) {
 }
 
 #[test]
+#[ignore = "deep: arm"]
 fn a_cluster_moves_to_graviton_under_load() {
     let files = [(daemon(), "sh .ci/dist/arm.sh"), (ARM_LIBRARIES.into(), "apt install libc6-arm64-cross")];
     if !is_possible() || !needs::are_met(&["qemu-aarch64"], &files) {

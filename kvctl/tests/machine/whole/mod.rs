@@ -94,6 +94,7 @@ fn full_scenario(account: &mut Account, engine: &str, options: &[&str], mut watc
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_with_the_sdk() {
     if is_possible() {
         full_scenario(&mut Account::new(1), "sdk", &[], |_| {});
@@ -101,6 +102,7 @@ fn the_full_scenario_passes_with_the_sdk() {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_with_terraform() {
     if is_possible() {
         full_scenario(&mut Account::new(1), "terraform", &[], |_| {});
@@ -124,6 +126,7 @@ fn the_short_scenario_passes() {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_acceptance_run_asks_first_and_cleans_up_after_a_failure_or_an_interruption() {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !is_possible() {

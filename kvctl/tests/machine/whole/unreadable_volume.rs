@@ -49,6 +49,7 @@ fn logs_of_a_completed_boot(account: &mut Account, node: &str) -> String {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_runbook_repairs_one_volume_and_erases_another() {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !is_possible() {

@@ -128,6 +128,7 @@ fn killed(local: &Local, line: &str, is_time: impl Fn() -> bool) -> bool {
 }
 
 #[test]
+#[ignore = "deep: resume"]
 fn whoever_is_killed_goes_on_where_it_ended() {
     let keys = std::env::var("KVSTORE_BACKUP_KEYS").map_or(KEYS, |text| text.parse().expect("a number"));
     let local = Local::started();

@@ -129,7 +129,7 @@ fn suspended_days_reach_expiry_and_the_daily_jobs() {
 }
 
 #[test]
-#[ignore = "takes minutes; the part `kvsim` of .ci/deep.sh runs it"]
+#[ignore = "deep: kvsim"]
 fn days_without_suspension_reach_expiry_and_the_daily_jobs() {
     check_daily_jobs(&[WaitMillis(90_000_000)]);
 }
