@@ -44,6 +44,9 @@ pub struct Head {
     /// Whether it was read from single replicas, and so may miss acknowledged writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub without_quorum: bool,
+    /// Whether it is an undo file, which holds only the values that one command replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undo: bool,
 }
 
 impl Head {
@@ -51,7 +54,7 @@ impl Head {
     #[must_use]
     pub fn new(cluster: &str, id: Option<String>, prefix: &[u8], micros: u64) -> Self {
         let (cluster, prefix) = (cluster.to_owned(), key_text::encode(prefix));
-        Self { version: VERSION, cluster, prefix, at: timestamp(micros), id, without_quorum: false }
+        Self { version: VERSION, cluster, prefix, at: timestamp(micros), id, without_quorum: false, undo: false }
     }
 
     /// The prefix as bytes.

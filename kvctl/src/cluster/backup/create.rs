@@ -54,7 +54,7 @@ pub(crate) struct Written {
 }
 
 /// The id of the cluster. A load balancer may not pass the request, so a backup works without it.
-pub(super) async fn cluster_id(client: &Client) -> Option<String> {
+pub(crate) async fn cluster_id(client: &Client) -> Option<String> {
     client.cluster().await.ok()?.cluster
 }
 

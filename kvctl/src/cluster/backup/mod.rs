@@ -17,5 +17,6 @@ mod select;
 mod store;
 mod target;
 
-pub(crate) use create::{BackupOptions, write};
+pub(crate) use create::{BackupOptions, cluster_id, write};
+pub(crate) use part::Part;
 pub(crate) use preview::Preview;

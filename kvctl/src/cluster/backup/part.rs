@@ -19,7 +19,7 @@ pub(super) const ENDING: &str = ".part";
 /// The age after which the leftover of any cluster or prefix is removed, in microseconds: a day.
 pub(super) const STALE_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 
-pub(super) struct Part {
+pub(crate) struct Part {
     file: File,
     /// Its name once it is complete.
     path: PathBuf,
@@ -51,7 +51,7 @@ fn create_directory(directory: &Path) -> io::Result<()> {
 
 impl Part {
     /// Starts an empty part for `path`.
-    pub(super) fn create(path: &Path) -> Result<Self, CommandError> {
+    pub(crate) fn create(path: &Path) -> Result<Self, CommandError> {
         create_directory(directory_of(path)).map_err(|error| unwritable(path, &error))?;
         let file = Self::lock(path, true)?;
         file.set_len(0).map_err(|error| unwritable(path, &error))?;
@@ -103,13 +103,13 @@ impl Part {
         }
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
         let written = self.file.write_all(bytes);
         written.map_err(|error| self.abandon(&error))
     }
 
     /// Makes it durable and gives it its name.
-    pub(super) fn finish(&mut self) -> Result<(), CommandError> {
+    pub(crate) fn finish(&mut self) -> Result<(), CommandError> {
         let renamed = self.file.sync_all().and_then(|()| fs::rename(part_of(&self.path), &self.path));
         renamed.map_err(|error| self.abandon(&error))?;
         self.stays = true;

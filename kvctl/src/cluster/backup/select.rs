@@ -65,6 +65,7 @@ async fn choice_line(store: &Store, entry: &Entry, identities: &Identities) -> S
 pub(super) fn describe(head: &Head) -> String {
     let id = formats::name::Series::of(head).id.map(|id| format!(" (id {id})")).unwrap_or_default();
     let prefix = match head.prefix.as_str() {
+        _ if head.undo => "undo file".to_owned(),
         "" => "all keys".to_owned(),
         prefix => format!("prefix {}", prefix.escape_debug()),
     };

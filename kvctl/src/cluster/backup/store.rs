@@ -122,6 +122,7 @@ impl Store {
                 continue;
             }
             let error = match self.head(&name, identities).await? {
+                Ok(head) if head.undo => continue,
                 Ok(head) => {
                     catalog.entries.push(Entry { name, micros: head.micros(), series: Series::of(&head) });
                     continue;

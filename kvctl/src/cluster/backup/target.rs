@@ -137,6 +137,7 @@ fn refuse_to_replace(path: &Path, head: &Head) -> Result<(), CommandError> {
     }
     let file = File::open(path).map_err(|error| unwritable(path, &error))?;
     let what = match Reader::open(Box::new(file), &Identities::default()).map(|reader| reader.head) {
+        Ok(old) if old.undo => "an undo file",
         Ok(old) if !Series::of(&old).is_same(&Series::of(head)) => "a backup of another cluster or prefix",
         Ok(old) if head.without_quorum && !old.without_quorum => "a backup that was read with a quorum",
         Ok(_) => return Ok(()),
