@@ -4,7 +4,7 @@
 //! [`CommonPrefix`] summarises the keys that were read.
 
 use std::cell::Cell;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, Read, Seek};
 use std::rc::Rc;
 
 /// Longest line or entry, in bytes: a value of 1 MiB in base64 with the longest key fits five times.
@@ -20,6 +20,18 @@ pub(crate) struct Lines<R> {
 impl<R: BufRead> Lines<R> {
     pub(crate) fn new(source: R) -> Self {
         Self { source, line: Vec::new(), number: 0 }
+    }
+
+    pub(crate) fn into_inner(self) -> R {
+        self.source
+    }
+
+    pub(crate) fn rewind(&mut self) -> io::Result<()>
+    where
+        R: Seek,
+    {
+        self.number = 0;
+        self.source.rewind()
     }
 
     /// The next line and its number, from 1; none at the end.

@@ -20,6 +20,9 @@ use super::{Error, Options, Report};
 const MAX_REPORTED: usize = 20;
 /// Most characters of a field's name that are repeated.
 const MAX_NAME: usize = 40;
+/// Some readers end a line at a lone CR, and others keep it in the value.
+pub(super) const STRAY_CR: &str =
+    "there is a carriage return inside the line; use one kind of line ending, or quote the value";
 
 /// Where an entry is, counted from 1.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +91,7 @@ impl<'a> Collector<'a> {
         let (encoded, value, mut text) = (key_text::encode(&key), STANDARD.encode(value), Vec::new());
         Line { key: encoded, value, content_type, content_encoding, expires_at }.write(&mut text);
         if text.len() > kvnode_api::limits::MAX_BATCH_BYTES {
-            return Err("the value is too large for one request".to_owned());
+            return Err("the value is too large; a cluster stores at most 1 MiB".to_owned());
         }
         if self.write_error.is_none() {
             self.write_error = self.out.write_all(&text).err();

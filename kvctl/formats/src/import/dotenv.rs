@@ -2,14 +2,25 @@
 //!
 //! Single quotes are literal. Double quotes know the escapes `\n`, `\r`, `\t`, `\"`, `\\` and `\$`. An unquoted value
 //! ends before a `#` that follows a space. Variables are not expanded: an import must not depend on the environment.
+//!
+//! The format has no standard. These rules follow the majority of python-dotenv, npm's dotenv, `sh` and Docker Compose,
+//! and a value that was probably written for other rules gets a warning.
 
+use std::collections::BTreeSet;
 use std::io::BufRead;
 
 use super::Error;
-use super::collector::{Collector, Entry, Place, text_value, utf8};
+use super::collector::{Collector, Entry, Place, STRAY_CR, text_value, utf8};
 use crate::input::{Lines, MAX_ENTRY};
 
-const UNEXPANDED: &str = "${...} is stored as it is written; variables are not expanded";
+const UNEXPANDED: &str = "${...}, $NAME, $(...) and $$ are stored as written; variables are not expanded";
+const KEPT_BACKSLASH: &str =
+    r"a backslash is stored as written, but some programs read it as an escape; in double quotes, \\ is one backslash";
+const KEPT_QUOTES: &str = "backticks and $'...' are stored as written; to quote a value, use ' or \"";
+const ESCAPE_IN_PATH: &str = r"\n, \r or \t became a control character; if the value is a path, use single quotes";
+const DOUBTFUL_COMMENT: &str = "the text from # on is dropped as a comment; to keep it, quote the whole value";
+const TEXT_AFTER_QUOTE: &str =
+    r#"there is text after the closing quote; put the whole value in double quotes, and write " inside it as \""#;
 
 /// The name of an assignment, and the text after its `=`.
 pub(super) fn assignment(line: &str) -> Option<(&str, &str)> {
@@ -26,6 +37,7 @@ struct Open {
     place: Place,
     name: String,
     quote: char,
+    /// The text so far, with its escapes.
     value: String,
 }
 
@@ -54,6 +66,9 @@ pub(super) fn read(source: impl BufRead, collector: &mut Collector<'_>) -> Resul
 /// Reads a line outside quotes.
 fn start(place: Place, line: &str, collector: &mut Collector<'_>) -> Option<Open> {
     if line.trim().is_empty() || line.trim_start().starts_with('#') {
+        if line.trim().contains('\r') {
+            collector.take(place, Err(STRAY_CR.to_owned()));
+        }
         return None;
     }
     let Some((name, rest)) = assignment(line) else {
@@ -65,12 +80,25 @@ fn start(place: Place, line: &str, collector: &mut Collector<'_>) -> Option<Open
         return quoted(open, &rest.trim_start()[1..], collector);
     }
     let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
-    let value = rest[..comment.unwrap_or(rest.len())].trim_matches([' ', '\t']);
-    if value.contains("${") {
-        collector.notice(place, UNEXPANDED);
-    }
-    collector.take(place, entry(collector, name, value));
+    let (value, comment) = rest.split_at(comment.unwrap_or(rest.len()));
+    let value = value.trim();
+    let warnings = [
+        (value.split('$').skip(1).any(starts_expansion) || value.contains("$$"), UNEXPANDED),
+        (value.starts_with('`') || value.starts_with("$'"), KEPT_QUOTES),
+        (
+            value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#'])),
+            KEPT_BACKSLASH,
+        ),
+        (value.matches('"').count() % 2 == 1 && comment.contains('"'), DOUBTFUL_COMMENT),
+    ];
+    warnings.into_iter().filter(|(applies, _)| *applies).for_each(|(_, warning)| collector.notice(place, warning));
+    collector.take(place, if rest.contains('\r') { Err(STRAY_CR.to_owned()) } else { entry(collector, name, value) });
     None
+}
+
+/// Whether a shell would expand a `$` before this text.
+fn starts_expansion(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic() || "_{($".contains(first))
 }
 
 /// Reads the text of a line inside quotes.
@@ -78,31 +106,70 @@ fn quoted(mut open: Open, text: &str, collector: &mut Collector<'_>) -> Option<O
     let mut rest = text.chars();
     while let Some(one) = rest.next() {
         if one == open.quote {
-            let after = rest.as_str().trim();
-            let entry = match after.is_empty() || after.starts_with('#') {
-                true => entry(collector, &open.name, &open.value),
-                false => Err("there is text after the closing quote".to_owned()),
-            };
+            let entry = close(&open, rest.as_str(), collector);
             collector.take(open.place, entry);
             return None;
         }
-        match (open.quote, one) {
-            ('"', '\\') => match rest.next() {
-                Some('n') => open.value.push('\n'),
-                Some('r') => open.value.push('\r'),
-                Some('t') => open.value.push('\t'),
-                Some(escaped @ ('"' | '\\' | '$')) => open.value.push(escaped),
-                other => open.value.extend(['\\'].into_iter().chain(other)),
-            },
-            ('"', '$') if rest.as_str().starts_with('{') => {
-                collector.notice(open.place, UNEXPANDED);
-                open.value.push(one);
-            }
-            _ => open.value.push(one),
+        open.value.push(one);
+        if (open.quote, one) == ('"', '\\') {
+            open.value.extend(rest.next());
         }
     }
     open.value.push('\n');
     Some(open)
+}
+
+/// Completes a quoted value. `after` is the text after its closing quote.
+fn close(open: &Open, after: &str, collector: &mut Collector<'_>) -> Result<Entry, String> {
+    let may_be_escaped = open.quote == '\'' && open.value.ends_with('\\');
+    // In `"{"#a":1}"` and `'a\' #b'`, the apparent comment is the rest of the value.
+    let is_cut_short = (may_be_escaped || after.starts_with('#')) && after.contains(open.quote);
+    if after.contains('\r') {
+        return Err(STRAY_CR.to_owned());
+    }
+    if is_cut_short || after.trim_start().starts_with(|first| first != '#') {
+        return Err(TEXT_AFTER_QUOTE.to_owned());
+    }
+    if after.starts_with('#') {
+        collector.notice(open.place, DOUBTFUL_COMMENT);
+    }
+    if open.quote == '\'' {
+        if may_be_escaped || open.value.contains(r"\\") {
+            collector.notice(open.place, KEPT_BACKSLASH);
+        }
+        return entry(collector, &open.name, &open.value);
+    }
+    let (value, warnings) = unescape(&open.value);
+    warnings.into_iter().for_each(|warning| collector.notice(open.place, warning));
+    entry(collector, &open.name, &value)
+}
+
+/// The value of the text between double quotes, and its warnings.
+fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
+    let (mut value, mut warnings, mut rest) = (String::new(), BTreeSet::new(), text.chars());
+    let mut has_control = false;
+    let mut seems_path = matches!(text.as_bytes(), [_, b':', b'\\', b'n' | b'r' | b't', ..]);
+    while let Some(one) = rest.next() {
+        if one == '$' && starts_expansion(rest.as_str()) {
+            warnings.insert(UNEXPANDED);
+        }
+        let escaped = if one == '\\' { rest.next() } else { None };
+        has_control |= matches!(escaped, Some('n' | 'r' | 't'));
+        match escaped {
+            None => value.push(one),
+            Some('n') => value.push('\n'),
+            Some('r') => value.push('\r'),
+            Some('t') => value.push('\t'),
+            Some(literal @ ('"' | '\\' | '$')) => value.push(literal),
+            Some(other) => {
+                seems_path = true;
+                warnings.extend("abfv0'`\n".contains(other).then_some(KEPT_BACKSLASH));
+                value.extend(['\\', other]);
+            }
+        }
+    }
+    warnings.extend((has_control && seems_path).then_some(ESCAPE_IN_PATH));
+    (value, warnings)
 }
 
 fn entry(collector: &Collector<'_>, name: &str, value: &str) -> Result<Entry, String> {

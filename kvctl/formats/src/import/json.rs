@@ -8,7 +8,8 @@ use std::fmt;
 use std::io::{BufRead, Read};
 
 use kvnode_api::key_text;
-use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::Deserialize;
+use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use super::collector::{Collector, Entry, Place, base64, utf8};
@@ -22,6 +23,8 @@ const SHAPE: &str = r#"expected an object such as {"key":"name","value_text":"he
 const FOR_TEXT: &str = r#"for plain text, name the field "value_text" or add --values text"#;
 const LOOKS_LIKE_TEXT: &str = "\"value\" was decoded as base64, but looks like plain text; for plain text, name the \
     field \"value_text\" or add --values text";
+/// Fields that must not be repeated. Others may be, such as `"//"` for comments.
+const STORED: [&str; 6] = ["key", "value", "value_text", "content_type", "content_encoding", "expires_at"];
 /// Fields of `kvctl kv list`, in which `text` is the key.
 const OF_LISTINGS: [&str; 3] = ["text", "etag", "size"];
 /// Longest value that is suspected to be plain text. Longer ones are rarely valid base64 by accident.
@@ -89,12 +92,65 @@ fn string(fields: &mut Fields, name: &str) -> Result<Option<String>, String> {
     }
 }
 
-fn fields(value: Value) -> Result<Fields, String> {
-    if let Value::Object(fields) = value { Ok(fields) } else { Err(SHAPE.to_owned()) }
+/// The JSON value in the place of an entry.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum RawEntry {
+    Object(Object),
+    Other(IgnoredAny),
+}
+
+/// Unlike [`Value`], this notices a repeated field, as when the `},{` between two entries is missing.
+#[derive(Default)]
+struct Object {
+    fields: Fields,
+    repeated: Option<String>,
+}
+
+impl Object {
+    fn insert(&mut self, name: String, value: Value) {
+        if STORED.iter().any(|stored| name.eq_ignore_ascii_case(stored))
+            && self.fields.get(&name).is_some_and(|earlier| *earlier != value)
+        {
+            self.repeated.get_or_insert_with(|| name.clone());
+        }
+        self.fields.insert(name, value);
+    }
+}
+
+impl<'de> Deserialize<'de> for Object {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Object {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry()? {
+            self.insert(name, value);
+        }
+        Ok(self)
+    }
+}
+
+fn fields(value: RawEntry) -> Result<Fields, String> {
+    match value {
+        RawEntry::Object(Object { fields, repeated: None }) => Ok(fields),
+        RawEntry::Object(Object { repeated: Some(name), .. }) => {
+            Err(format!("the field {name:?} appears twice; give each key its own object"))
+        }
+        RawEntry::Other(IgnoredAny) => Err(SHAPE.to_owned()),
+    }
 }
 
 /// An entry in kvctl's own form.
-fn own(place: Place, value: Value, collector: &mut Collector<'_>) -> Result<Entry, String> {
+fn own(place: Place, value: RawEntry, collector: &mut Collector<'_>) -> Result<Entry, String> {
     let mut fields = fields(value)?;
     let key = string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {SHAPE}"))?;
     let key = key_text::decode(key.as_bytes()).map_err(|error| format!("the key: {error}; write % as %25"))?.into();
@@ -133,7 +189,7 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
 }
 
 /// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
-fn consul(place: Place, value: Value, collector: &mut Collector<'_>) -> Result<Entry, String> {
+fn consul(place: Place, value: RawEntry, collector: &mut Collector<'_>) -> Result<Entry, String> {
     let mut fields: Fields = fields(value)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let key = string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?;
     if !fields.contains_key("value") {
@@ -150,7 +206,7 @@ fn consul(place: Place, value: Value, collector: &mut Collector<'_>) -> Result<E
 }
 
 /// An entry of `etcdctl get -w json`, which omits an empty value.
-fn etcd(place: Place, value: Value, collector: &mut Collector<'_>) -> Result<Entry, String> {
+fn etcd(place: Place, value: RawEntry, collector: &mut Collector<'_>) -> Result<Entry, String> {
     let mut fields = fields(value)?;
     let key = base64("key", &string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?)?;
     let value = base64("value", &string(&mut fields, "value")?.unwrap_or_default())?;
@@ -191,11 +247,12 @@ struct Walk<'a, 'b> {
 }
 
 impl Walk<'_, '_> {
-    fn entry(&mut self, value: Value) {
+    fn entry(&mut self, value: RawEntry) {
         self.allowance.renew(MAX_ENTRY);
         self.entries += 1;
         let place = Place::Entry(self.entries);
-        let has_flags = value.get("flags").or_else(|| value.get("Flags")).is_some();
+        let has_flags = matches!(&value, RawEntry::Object(Object { fields, .. })
+            if fields.contains_key("flags") || fields.contains_key("Flags"));
         let entry = match self.collector.options.format {
             Some(Format::Etcd) => etcd(place, value, self.collector),
             _ if self.in_etcd => etcd(place, value, self.collector),
@@ -240,7 +297,7 @@ impl<'de> Visitor<'de> for &mut Walk<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let (mut fields, mut is_etcd) = (Fields::new(), false);
+        let (mut object, mut is_etcd) = (Object::default(), false);
         while let Some(name) = map.next_key::<String>()? {
             is_etcd |= name == "kvs" || name == "header";
             if name == "kvs" && !self.in_etcd {
@@ -248,13 +305,13 @@ impl<'de> Visitor<'de> for &mut Walk<'_, '_> {
                 map.next_value_seed(&mut *self)?;
                 self.in_etcd = false;
             } else {
-                fields.insert(name, map.next_value()?);
+                object.insert(name, map.next_value()?);
             }
         }
-        if is_etcd && !fields.contains_key("key") {
-            self.end_etcd(&fields);
+        if is_etcd && !object.fields.contains_key("key") {
+            self.end_etcd(&object.fields);
         } else {
-            self.entry(Value::Object(fields));
+            self.entry(RawEntry::Object(object));
         }
         Ok(())
     }

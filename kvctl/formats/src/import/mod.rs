@@ -2,12 +2,15 @@
 //!
 //! `detect` recognises the format. `json`, `dotenv` and `table` parse one family each and hand their entries to
 //! `collector`, which validates and writes them. `staged` reads the result back, with only the last entry of each key.
+//! `rows` splits CSV for `table`, and `sorted` orders the entries for `staged`.
 //! Values never appear in a message, because they may be secret.
 
 mod collector;
 mod detect;
 mod dotenv;
 mod json;
+mod rows;
+mod sorted;
 mod staged;
 mod table;
 #[cfg(test)]

@@ -5,12 +5,12 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek};
+use std::io::{self, BufReader, BufWriter, Read, Seek};
 
 use kvclient::line::Line;
 use sha2::{Digest, Sha256};
 
-use super::Report;
+use super::{Report, sorted};
 use crate::input::Lines;
 
 /// Keys whose hashes are in memory at once, about 50 MiB. Larger inputs are searched in several passes.
@@ -34,6 +34,20 @@ impl Staged {
         Ok(Self { lines: Lines::new(BufReader::new(file)), superseded })
     }
 
+    /// Moves the entries into the empty `file`, in key order.
+    #[doc(hidden)]
+    pub fn sorted(self, mut file: File) -> io::Result<Self> {
+        sorted::copy(self.lines.into_inner().get_mut(), &mut BufWriter::new(&file), sorted::BYTES_PER_PASS)?;
+        file.rewind()?;
+        Ok(Self { lines: Lines::new(BufReader::new(file)), superseded: Superseded::default() })
+    }
+
+    /// Returns to the first entry.
+    #[doc(hidden)]
+    pub fn rewind(&mut self) -> io::Result<()> {
+        self.lines.rewind()
+    }
+
     /// The number of entries that are skipped.
     #[must_use]
     pub fn duplicates(&self) -> u64 {
@@ -54,6 +68,11 @@ impl Staged {
     }
 }
 
+/// The key of a converted line. It starts with `{"key":"`, and a percent-encoded key has no quote.
+pub(super) fn encoded_key(line: &[u8]) -> &[u8] {
+    line.split(|byte| *byte == b'"').nth(3).unwrap_or_default()
+}
+
 /// Line numbers, one bit each.
 #[derive(Default)]
 struct Superseded(Vec<u64>);
@@ -66,8 +85,7 @@ impl Superseded {
             source.rewind()?;
             let (mut lines, mut latest) = (Lines::new(BufReader::new(&mut *source)), HashMap::new());
             while let Some((number, line)) = lines.next()? {
-                // A line starts with `{"key":"`, and a percent-encoded key has no quote.
-                let digest = Sha256::digest(line.split(|byte| *byte == b'"').nth(3).unwrap_or_default());
+                let digest = Sha256::digest(encoded_key(line));
                 let (words, _) = digest.as_chunks();
                 let hash = [u64::from_le_bytes(words[0]), u64::from_le_bytes(words[1])];
                 if hash[0] % passes == pass

@@ -4,21 +4,26 @@
 //! `expires_at`. Title rows may precede it. A file without a header must have exactly two columns. Keys and values
 //! are plain text and are not trimmed, unless the header itself has spaces around its separators.
 
-use std::io::Read;
+use std::io::{BufRead, Read};
 
-use csv::{ByteRecord, ReaderBuilder, Terminator};
+use csv::{ReaderBuilder, Terminator};
 
 use super::Error;
 use super::collector::{Collector, Entry, Place, text_value, utf8};
-use crate::input::{Allowance, MAX_ENTRY};
+use super::rows::{Cell, Dialect, Row};
+use crate::input::Lines;
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Lines in which a header is looked for.
 const HEADER_WITHIN: usize = 20;
 const COLUMNS: [&str; 5] = ["key", "value", "content_type", "content_encoding", "expires_at"];
-/// Appended to the input as a last row. The library takes an unclosed quote for a field that runs to the end of the
-/// file; this row then ends up inside that field.
-const SENTINEL: &[u8] = b"\n\0end\n";
+
+const QUOTED_HEADER: &str =
+    "the header row is inside a quoted value; close the quote, or start the file with key,value";
+const KEPT_QUOTES: &str =
+    "the quotes are stored too; CSV removes only double quotes that directly follow the separator";
+const KEPT_BACKSLASHES: &str =
+    r"backslashes are stored as written; if \\ or \N are escapes of a database, export the file as standard CSV";
 
 /// The separator and the columns of a file.
 struct Layout {
@@ -31,8 +36,8 @@ struct Layout {
     is_padded: bool,
 }
 
+/// A lenient reader, only for recognising the layout from a sample.
 fn reader<R: Read>(source: R, separator: u8) -> csv::Reader<R> {
-    // With the library's own handling of CRLF, its line numbers would be off by one.
     let mut builder = ReaderBuilder::new();
     builder.has_headers(false).flexible(true).delimiter(separator).terminator(Terminator::Any(b'\n'));
     builder.from_reader(source)
@@ -76,39 +81,50 @@ fn headerless(sample: &str) -> Result<Layout, Error> {
     Ok(Layout { separator, line: 0, names: vec!["key".to_owned(), "value".to_owned()], is_padded: false })
 }
 
-pub(super) fn read(source: impl Read, sample: &str, collector: &mut Collector<'_>) -> Result<(), Error> {
+pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut Collector<'_>) -> Result<(), Error> {
     let layout = header(sample).map_or_else(|| headerless(sample), Ok)?;
     layout.check(collector)?;
-    let allowance = Allowance::new(MAX_ENTRY);
-    let source = allowance.guard(source, "a row is longer than 8 MiB; is a quote not closed?").chain(SENTINEL);
-    let (mut rows, mut row) = (reader(source, layout.separator), ByteRecord::new());
-    while rows.read_byte_record(&mut row).map_err(|error| Error::Malformed(error.to_string()))? {
-        allowance.renew(MAX_ENTRY);
-        let breaks = row.as_slice().iter().filter(|byte| **byte == b'\n').count() as u64;
-        if row.as_slice().ends_with(SENTINEL) {
-            let place = Place::Line(rows.position().line().saturating_sub(breaks));
-            collector.take(place, Err("a quote is never closed".to_owned()));
-            break;
-        }
-        let line = rows.position().line().saturating_sub(breaks + 1);
-        if row.as_slice() == SENTINEL.trim_ascii() || row.as_slice().trim_ascii().is_empty() || line == layout.line {
+    let dialect = Dialect { separator: layout.separator, is_padded: layout.is_padded };
+    let mut lines = Lines::new(source);
+    while let Some(row) = dialect.next_row(&mut lines)? {
+        let place = Place::Line(row.first_line);
+        if row.is_blank() {
             continue;
         }
-        if line < layout.line {
+        if row.last_line < layout.line {
             // Excel's `sep=;` is no data.
-            if !row.as_slice().starts_with(b"sep=") {
-                collector.notice(Place::Line(line), "rows above the header are not imported");
+            if !row.cells.first().is_some_and(|cell| cell.bytes.starts_with(b"sep=")) {
+                collector.notice(place, "rows above the header are not imported");
             }
-            continue;
-        }
-        match layout.cells(&row) {
-            Ok(cells) if layout.is_header(&cells) => {
-                collector.notice(Place::Line(line), "a repeated header is skipped");
-            }
-            cells => collector.take(Place::Line(line), cells.and_then(|cells| layout.entry(&cells, collector))),
+        } else if row.first_line < layout.line {
+            collector.take(place, Err(QUOTED_HEADER.to_owned()));
+        } else if let Some(error) = row.error {
+            collector.take(place, Err(error.to_owned()));
+        } else if row.first_line > layout.line {
+            layout.collect(&row, collector);
         }
     }
     Ok(())
+}
+
+/// Whether a cell has backslashes, and all of them could be escapes of MySQL, Spark or PostgreSQL's text format.
+fn looks_escaped(cell: &Cell, separator: u8) -> bool {
+    // A doubled quote shows that the writer follows RFC 4180.
+    if !cell.bytes.contains(&b'\\') || (cell.is_quoted && cell.bytes.contains(&b'"')) {
+        return false;
+    }
+    let escapes: &[u8] = if separator == b'\t' { b"\\\"\r\nnrt" } else { b"\\\"\r\n" };
+    let mut bytes = cell.bytes.iter();
+    while bytes.any(|byte| *byte == b'\\') {
+        if bytes.next().is_some_and(|byte| !escapes.contains(byte)) {
+            return cell.bytes == br"\N";
+        }
+    }
+    true
+}
+
+fn keeps_quotes(cell: &Cell) -> bool {
+    !cell.is_quoted && matches!(cell.bytes.trim_ascii(), [b'"', .., b'"'] | [b'\'', .., b'\''])
 }
 
 impl Layout {
@@ -125,21 +141,20 @@ impl Layout {
         }
     }
 
-    fn cells<'a>(&self, row: &'a ByteRecord) -> Result<Vec<&'a str>, String> {
-        let mut cells = row.iter().map(utf8).collect::<Result<Vec<_>, _>>()?;
-        if let Some(last) = cells.last_mut() {
-            *last = last.trim_end_matches('\r');
+    /// Passes on a well-formed row below the header.
+    fn collect(&self, row: &Row, collector: &mut Collector<'_>) {
+        let place = Place::Line(row.first_line);
+        match row.cells.iter().map(|cell| utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>() {
+            Ok(cells) if self.is_header(&cells) => collector.notice(place, "a repeated header is skipped"),
+            cells => collector.take(place, cells.and_then(|cells| self.entry(&cells, collector))),
         }
-        if let Some(first) = cells.first_mut() {
-            *first = first.trim_start_matches('\u{feff}');
+        let mut stored = row.cells.iter().zip(&self.names).filter(|(_, name)| COLUMNS[..2].contains(&name.as_str()));
+        if stored.clone().any(|(cell, _)| keeps_quotes(cell)) {
+            collector.notice(place, KEPT_QUOTES);
         }
-        if self.is_padded {
-            if cells.iter().any(|cell| cell.starts_with(" \"")) {
-                return Err("remove the space between the separator and the quote".to_owned());
-            }
-            cells.iter_mut().for_each(|cell| *cell = cell.trim_matches(' '));
+        if stored.any(|(cell, _)| looks_escaped(cell, self.separator)) {
+            collector.notice(place, KEPT_BACKSLASHES);
         }
-        Ok(cells)
     }
 
     /// Whether a row repeats the header, as in files that were concatenated.

@@ -1,5 +1,7 @@
 //! Every format as its tools write it, and the mistakes that people make in it.
 
+mod quoting;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kvclient::line::Line;
@@ -143,7 +145,7 @@ fn dotenv_follows_the_usual_rules() {
             r"F=first\nsecond",
             "G=a#b=c",
             "H=${HOME}/x",
-            "warning: line 10: ${...} is stored as it is written...",
+            "warning: line 10: ${...}, $NAME, $(...) and $$ are stored as written...",
         ],
     );
     check(
@@ -151,7 +153,7 @@ fn dotenv_follows_the_usual_rules() {
         &[
             "A=1",
             "error: line 2: expected NAME=value",
-            "error: line 3: there is text after the closing quote",
+            "error: line 3: there is text after the closing quote...",
             "error: line 4: the quote \" is never closed",
         ],
     );

@@ -1,0 +1,132 @@
+//! Splits CSV into rows and cells, and reports malformed quoting.
+//!
+//! The rules are those of RFC 4180, except that a quote inside an unquoted cell is an ordinary character. The `csv`
+//! crate cannot do this job: it has no strict mode, so it reads `"a\"b"` as `a\b"` without an error.
+
+use std::io::{self, BufRead};
+
+use super::collector::STRAY_CR;
+use crate::input::{Lines, MAX_ENTRY};
+
+/// Most cells in a row: the width of an Excel sheet.
+const MAX_COLUMNS: usize = 16_384;
+
+const UNCLOSED: &str = "a quote is never closed";
+const TOO_LONG: &str = "a row is longer than 8 MiB; is a quote not closed?";
+const TEXT_AFTER_QUOTE: &str =
+    r#"there is text or a space after the closing quote; quote the whole value, and write a quote inside it as """#;
+const BACKSLASH_QUOTE: &str = r#"a quote is escaped as \", but CSV needs ""; export the file with doubled quotes"#;
+
+#[derive(Debug, Default)]
+pub(super) struct Cell {
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_quoted: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Row {
+    pub(super) first_line: u64,
+    pub(super) last_line: u64,
+    pub(super) cells: Vec<Cell>,
+    /// Set if the row is malformed. Its cells are then incomplete.
+    pub(super) error: Option<&'static str>,
+}
+
+impl Row {
+    pub(super) fn is_blank(&self) -> bool {
+        let is_blank = |cell: &Cell| cell.bytes.is_empty() || (!cell.is_quoted && cell.bytes.trim_ascii().is_empty());
+        self.error.is_none() && self.cells.iter().all(is_blank)
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: u8,
+    /// Whether spaces around separators are padding.
+    pub(super) is_padded: bool,
+}
+
+impl Dialect {
+    /// Reads the next row. After a malformed one, reading continues on the next line.
+    pub(super) fn next_row(self, lines: &mut Lines<impl BufRead>) -> io::Result<Option<Row>> {
+        let (mut row, mut open, mut length) = (Row::default(), None, 0);
+        while let Some((number, mut line)) = lines.next()? {
+            if open.is_none() {
+                row.first_line = number;
+                line = line.strip_prefix(text_file::BOM).unwrap_or(line);
+            }
+            row.last_line = number;
+            length += line.len() as u64;
+            if length > MAX_ENTRY {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, format!("line {}: {TOO_LONG}", row.first_line)));
+            }
+            match self.split(line, open, &mut row.cells) {
+                Ok(Some(unclosed)) => open = Some(unclosed),
+                result => return Ok(Some(Row { error: result.err(), ..row })),
+            }
+        }
+        Ok(open.map(|text| Row { error: Some(quote_error(&text, UNCLOSED)), ..row }))
+    }
+
+    /// Adds the cells of a line. `open` and the result hold a quoted cell that continues across a line break.
+    fn split(
+        self,
+        line: &[u8],
+        mut open: Option<Vec<u8>>,
+        cells: &mut Vec<Cell>,
+    ) -> Result<Option<Vec<u8>>, &'static str> {
+        let (mut rest, ending) = line.split_at(trim_end(line, b"\r\n").len());
+        let padding: &[u8] = if self.is_padded { b" " } else { b"" };
+        loop {
+            if open.is_none() {
+                rest = &rest[rest.iter().take_while(|byte| padding.contains(byte)).count()..];
+                if let Some(inside) = rest.strip_prefix(b"\"") {
+                    (open, rest) = (Some(Vec::new()), inside);
+                }
+            }
+            if let Some(text) = &mut open {
+                let Some(after) = unquote(rest, text) else {
+                    text.extend_from_slice(ending);
+                    return Ok(open);
+                };
+                rest = after;
+            }
+            let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
+            let bare = trim_end(&rest[..end], padding);
+            cells.push(match open.take() {
+                _ if bare.contains(&b'\r') => return Err(STRAY_CR),
+                Some(bytes) if bare.is_empty() => Cell { bytes, is_quoted: true },
+                Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
+                None => Cell { bytes: bare.to_vec(), is_quoted: false },
+            });
+            match rest.get(end + 1..) {
+                Some(_) if cells.len() == MAX_COLUMNS => return Err("it has too many columns; quote the value"),
+                Some(after) => rest = after,
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+/// Appends quoted text to `cell`, and returns the text after the closing quote if there is one.
+fn unquote<'a>(mut text: &'a [u8], cell: &mut Vec<u8>) -> Option<&'a [u8]> {
+    while let Some(quote) = text.iter().position(|byte| *byte == b'"') {
+        cell.extend_from_slice(&text[..quote]);
+        if text.get(quote + 1) != Some(&b'"') {
+            return Some(&text[quote + 1..]);
+        }
+        cell.push(b'"');
+        text = &text[quote + 2..];
+    }
+    cell.extend_from_slice(text);
+    None
+}
+
+/// Blames backslash escapes, as MySQL and Spark write them, if the malformed cell seems to have one.
+fn quote_error(cell: &[u8], otherwise: &'static str) -> &'static str {
+    if cell.ends_with(b"\\") || cell.windows(2).any(|pair| pair == b"\\\"") { BACKSLASH_QUOTE } else { otherwise }
+}
+
+fn trim_end<'a>(text: &'a [u8], bytes: &[u8]) -> &'a [u8] {
+    &text[..text.iter().rposition(|byte| !bytes.contains(byte)).map_or(0, |last| last + 1)]
+}

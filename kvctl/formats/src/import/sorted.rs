@@ -1,0 +1,69 @@
+//! Sorts converted entries by key in bounded memory, and keeps only the last entry of each key.
+//!
+//! An undo file is a backup, so its keys must be in byte order. Each pass over the input indexes the smallest
+//! remaining keys that fit in the memory budget, and copies their lines.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+
+use super::staged::encoded_key;
+use crate::backup::decoded;
+use crate::input::Lines;
+
+/// Memory for the keys of one pass.
+pub(super) const BYTES_PER_PASS: usize = 64 << 20;
+/// Memory of an index entry besides its key.
+const ENTRY_BYTES: usize = 80;
+
+pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget: usize) -> io::Result<()> {
+    let (mut next, mut buffer) = (Some(Vec::new()), Vec::new());
+    while let Some(start) = next.take() {
+        source.rewind()?;
+        let mut lines = Lines::new(BufReader::new(&mut *source));
+        let (mut index, mut used, mut offset) = (BTreeMap::new(), 0, 0);
+        while let Some((_, line)) = lines.next()? {
+            let key = decoded(&String::from_utf8_lossy(encoded_key(line)));
+            let (cost, is_in_pass) =
+                (key.len() + ENTRY_BYTES, key >= start && next.as_ref().is_none_or(|next| key < *next));
+            if is_in_pass && index.insert(key, (offset, line.len())).is_none() {
+                used += cost;
+            }
+            while used > budget
+                && index.len() > 1
+                && let Some((largest, _)) = index.pop_last()
+            {
+                used -= largest.len() + ENTRY_BYTES;
+                next = Some(largest);
+            }
+            offset += line.len() as u64;
+        }
+        for (offset, length) in index.into_values() {
+            buffer.resize(length, 0);
+            source.seek(SeekFrom::Start(offset))?;
+            source.read_exact(&mut buffer)?;
+            out.write_all(&buffer)?;
+        }
+    }
+    out.flush()
+}
+
+#[cfg(test)]
+mod tests {
+    use kvnode_api::key_text;
+
+    use super::*;
+
+    #[test]
+    fn sorts_by_decoded_key_with_any_budget() {
+        let line =
+            |(key, value): (u8, u32)| format!("{{\"key\":\"{}\",\"value\":\"{value}\"}}\n", key_text::encode(&[key]));
+        let entries = (0..600_u32).map(|number| ((number * 77).to_le_bytes()[0], number));
+        let input: String = entries.clone().map(line).collect();
+        let expected: String = entries.collect::<BTreeMap<_, _>>().into_iter().map(line).collect();
+        for budget in [0, 1000, BYTES_PER_PASS] {
+            let mut out = Vec::new();
+            copy(&mut io::Cursor::new(&input), &mut out, budget).unwrap();
+            assert_eq!(String::from_utf8(out).unwrap(), expected);
+        }
+    }
+}
