@@ -3,14 +3,11 @@
 //! Both are in byte order, so one page of the cluster is in memory at a time. Clients may write meanwhile, which makes
 //! the counts a forecast.
 
-use std::collections::VecDeque;
-
 use formats::backup::decoded;
-use kvclient::line::Line;
-use kvclient::{Client, Form, ListQuery};
+use kvclient::Client;
 use serde::Serialize;
 
-use crate::cluster::bulk::{self, Pages};
+use crate::cluster::bulk::{self, Entries, RecordLookup};
 use crate::error::CommandError;
 use crate::ui::counted;
 use crate::ui::progress::Task;
@@ -30,32 +27,27 @@ pub(crate) struct Preview {
     pub(crate) expired: u64,
 }
 
-/// `next` yields the backup's keys in order; all of them have the prefix `common`.
+/// All entries have the prefix `common`.
 pub(super) async fn compare(
     client: Client,
     common: &[u8],
     overwrite: bool,
     task: &Task,
-    mut next: impl FnMut() -> Result<Option<(Vec<u8>, Line)>, CommandError>,
+    entries: &mut dyn Entries,
 ) -> Result<Preview, CommandError> {
-    let query = ListQuery { prefix: common.to_vec(), form: Some(Form::Records), ..ListQuery::default() };
-    let (mut pages, mut preview) = (Pages::new(client, query), Preview::default());
-    let mut present: VecDeque<(Vec<u8>, Option<String>)> = VecDeque::new();
-    while let Some((key, line)) = next()? {
-        while present.back().is_none_or(|(last, _)| *last < key) {
-            let Some(items) = pages.next().await? else { break };
-            present = items.into_iter().map(|item| (decoded(&item.key), item.value)).collect();
-            task.waiting(&counted(preview.created + preview.kept + preview.overwritten, "key"));
+    let (mut current, mut preview, mut read) = (RecordLookup::new(client, common), Preview::default(), 0);
+    entries.restart()?;
+    while let Some(line) = entries.next_entry()? {
+        read += 1;
+        if read % bulk::YIELD_EVERY == 0 {
+            task.waiting(&counted(read, "key"));
         }
-        while present.front().is_some_and(|(first, _)| *first < key) {
-            present.pop_front();
-        }
-        match present.front().filter(|(first, _)| *first == key) {
+        match current.get(&decoded(&line.key)).await? {
             _ if bulk::has_expired(&line) => preview.expired += 1,
             None => preview.created += 1,
-            Some((_, value)) => {
+            Some(item) => {
                 *(if overwrite { &mut preview.overwritten } else { &mut preview.kept }) += 1;
-                preview.differing += u64::from(value.as_ref() != Some(&line.value));
+                preview.differing += u64::from(item.value.as_ref() != Some(&line.value));
             }
         }
     }

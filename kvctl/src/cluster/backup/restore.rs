@@ -12,6 +12,7 @@ use formats::backup::{self, Head, Reader, Selection, Sum};
 use formats::choice::{self, Wanted};
 use formats::envelope::Identities;
 use formats::name::Series;
+use kvclient::line::Line;
 
 use super::create::cluster_id;
 use super::keys;
@@ -19,20 +20,18 @@ use super::preview::{self, Preview};
 use super::select::{self, describe, unusable};
 use super::store::{self, Location, Store};
 use crate::cluster::aws::Bucket;
-use crate::cluster::bulk::{self, Tally};
+use crate::cluster::bulk::{self, Entries, LoadOptions, Tally, YIELD_EVERY, preflight, undo};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::ui::counted;
-
-/// Keys between two chances to show progress and to notice Ctrl-C.
-const YIELD_EVERY: u64 = 1000;
 
 pub(crate) struct RestoreOptions {
     /// A file, a directory, an S3 URL, or `-`.
     pub(crate) from: PathBuf,
     pub(crate) overwrite: bool,
     pub(crate) dry_run: bool,
+    pub(crate) undo_file: Option<PathBuf>,
     /// Restore only the keys with this prefix.
     pub(crate) prefix: Option<Vec<u8>>,
     /// The name or id of the cluster that the backup must be of.
@@ -82,35 +81,49 @@ impl Source {
     }
 }
 
+/// The keys of a verified backup that have a prefix.
+struct BackupEntries<'a> {
+    source: &'a Source,
+    identities: &'a Identities,
+    prefix: &'a [u8],
+    reader: Reader<'a>,
+}
+
+impl Entries for BackupEntries<'_> {
+    fn restart(&mut self) -> Result<(), CommandError> {
+        self.reader = self.source.reader(self.identities)?;
+        Ok(())
+    }
+
+    fn next_entry(&mut self) -> Result<Option<Line>, CommandError> {
+        let next = self.reader.next_with(self.prefix).map_err(|error| {
+            let message = format!("{} has changed since it was verified", self.source.place);
+            CommandError::new(Exit::Partial, message).because(&error)
+        })?;
+        Ok(next.map(|(_, line)| line))
+    }
+}
+
 pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<Outcome, CommandError> {
+    let undo_file = options.undo_file.as_deref();
+    undo_file.map(undo::check_path).transpose()?;
     let identities = keys::identities(&options.identities)?;
     let (source, target) = open(session, options, &identities).await?;
     let verified = verify(session, &source, options, &identities).await?;
     if target.is_some_and(|target| !target.is_same_cluster(&Series::of(&verified.head))) {
         session.ui.warn("note: the backup comes from a different cluster");
     }
-    let (mut reader, prefix) = (source.reader(&identities)?, options.prefix.as_deref().unwrap_or_default());
-    let mut next = || {
-        let changed = format!("{} has changed since it was verified", source.place);
-        reader.next_with(prefix).map_err(|error| CommandError::new(Exit::Partial, changed).because(&error))
-    };
-    let common = verified.selection.common_prefix().unwrap_or(prefix);
+    let (reader, prefix) = (source.reader(&identities)?, options.prefix.as_deref().unwrap_or_default());
+    let mut entries = BackupEntries { source: &source, identities: &identities, prefix, reader };
+    let common = verified.selection.common_prefix();
     if options.dry_run {
-        let task = session.ui.progress().task("comparison with the cluster");
-        let compared = async { preview::compare(bulk::client(session)?, common, options.overwrite, &task, next).await };
-        let preview = compared.await.inspect_err(|error| {
-            session.ui.warn(format!("warning: the backup was not compared with a cluster: {}", error.message()));
-        });
-        return Ok(Outcome::Checked(Box::new(verified), preview.ok()));
+        let preview = dry_run(session, &mut entries, common, options.overwrite).await?;
+        return Ok(Outcome::Checked(Box::new(verified), preview));
     }
     let ((cluster, _), client, keys) = (session.context()?, bulk::client(session)?, verified.selection.keys);
-    if keys > 0 {
-        bulk::check_access(&client, common).await.map_err(|error| match error.exit() {
-            Exit::Credentials => {
-                error.hint("the token is limited to a prefix; restore only its keys with --prefix PREFIX")
-            }
-            _ => error,
-        })?;
+    if let Some(common) = common {
+        preflight::check_scope(&client, common).await.map_err(suggest_prefix)?;
+        preflight::check_role(session, &client, false).await?;
     }
     if options.overwrite {
         let what = format!(
@@ -120,8 +133,41 @@ pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<O
         );
         session.ui.confirm(&what, &cluster)?;
     }
-    let lines = || Ok(next()?.map(|(_, line)| line));
-    Ok(Outcome::Restored(bulk::load(session, client, lines, keys, options.overwrite).await?))
+    // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
+    let loading =
+        LoadOptions { total: keys, prefix: common.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
+    Ok(Outcome::Restored(bulk::load(session, client, &mut entries, &loading).await?))
+}
+
+async fn dry_run(
+    session: &Session,
+    entries: &mut dyn Entries,
+    common: Option<&[u8]>,
+    overwrite: bool,
+) -> Result<Option<Preview>, CommandError> {
+    let client = preflight::dry_run_client(session, common).await.map_err(suggest_prefix)?;
+    let refusals = preflight::check_entries(session, client.as_ref(), entries, true).await?;
+    if refusals.count > 0 {
+        let message = format!("the cluster would refuse to store {}", counted(refusals.count, "key"));
+        let error = refusals.named.iter().fold(CommandError::failed(message), CommandError::hint);
+        return Err(error.hint("the backup is intact, and a restore would store its other keys"));
+    }
+    let Some(client) = client else { return Ok(None) };
+    let task = session.ui.progress().task("comparison with the cluster");
+    let preview = preview::compare(client, common.unwrap_or_default(), overwrite, &task, entries).await;
+    if let Err(error) = &preview {
+        session.ui.warn(format!("warning: the backup was not compared with a cluster: {}", error.message()));
+    }
+    Ok(preview.ok())
+}
+
+fn suggest_prefix(error: CommandError) -> CommandError {
+    match error.exit() {
+        Exit::Credentials => {
+            error.hint("if the token is limited to a prefix, restore only its keys with --prefix PREFIX")
+        }
+        _ => error,
+    }
 }
 
 /// The cluster that is restored into. A dry run needs none.
@@ -201,11 +247,11 @@ async fn verify(
 /// Refuses a backup whose header contradicts its name or the flags.
 fn refuse_mismatch(source: &Source, head: &Head, options: &RestoreOptions) -> Result<(), CommandError> {
     let series = Series::of(head);
-    let reason = if source.expected.as_ref().is_some_and(|expected| *expected != series) {
+    let reason = if source.expected.as_ref().is_some_and(|expected| head.undo || *expected != series) {
         "does not match its file name; to restore it anyway, give the path of the file"
     } else if options.cluster.as_ref().is_some_and(|cluster| !choice::is_called(&series, cluster)) {
         "is not from the cluster given with --cluster"
-    } else if options.prefix.as_ref().is_some_and(|prefix| !prefix.starts_with(&head.prefix_bytes())) {
+    } else if options.prefix.as_ref().is_some_and(|prefix| !head.undo && !prefix.starts_with(&head.prefix_bytes())) {
         "does not cover the prefix given with --prefix"
     } else {
         return Ok(());

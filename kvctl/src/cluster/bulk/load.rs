@@ -2,21 +2,28 @@
 //!
 //! Unless `overwrite` is set, a key is written only if it has no value. A second call therefore resumes, and newer
 //! writes by clients are not lost.
+//!
+//! With an undo file, a first pass saves the current values, and each write replaces only the saved version.
 
+use std::path::Path;
+
+use formats::backup::decoded;
+use kvclient::Client;
 use kvclient::line::Line;
-use kvclient::{Client, ListQuery};
 use kvnode::api::types::{BatchOperation, times};
 use kvnode::runtime::clock;
 use serde::Serialize;
 
+use super::RecordLookup;
 use super::sender::{Sender, Tally};
+use super::undo::{self, SavedVersions, UndoWriter};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::ui::counted;
 
-/// Lines between two words about the progress.
-const SAID_EVERY: u64 = 1000;
+/// Keys between two chances to show progress and to notice Ctrl-C.
+pub(crate) const YIELD_EVERY: u64 = 1000;
 
 #[derive(Serialize)]
 struct Document {
@@ -26,16 +33,21 @@ struct Document {
     refused: u64,
 }
 
-/// Makes sure, before anything is written, that the cluster responds and that the token covers keys with this prefix.
-pub(crate) async fn check_access(client: &Client, prefix: &[u8]) -> Result<(), CommandError> {
-    match client.list(&ListQuery { prefix: prefix.to_vec(), limit: Some(1), ..ListQuery::default() }).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 403) => {
-            Err(CommandError::new(Exit::Credentials, format!("the token does not cover all these keys: {error}"))
-                .hint("nothing was changed"))
-        }
-        Err(error) => Err(error.into()),
-    }
+/// The entries of a restore or an import, which are read in several passes.
+pub(crate) trait Entries {
+    /// Starts a pass.
+    fn restart(&mut self) -> Result<(), CommandError>;
+    fn next_entry(&mut self) -> Result<Option<Line>, CommandError>;
+}
+
+pub(crate) struct LoadOptions<'a> {
+    /// The number of entries.
+    pub(crate) total: u64,
+    /// A prefix of all their keys.
+    pub(crate) prefix: &'a [u8],
+    pub(crate) overwrite: bool,
+    /// Needs entries in key order.
+    pub(crate) undo_file: Option<&'a Path>,
 }
 
 /// How to import the verified start of a damaged backup.
@@ -45,25 +57,63 @@ pub(crate) fn salvage_hint(intact_lines: u64) -> String {
     )
 }
 
-/// Stores the keys that `next` yields, of which there are `total`.
+/// Stores the entries.
 pub(crate) async fn load(
     session: &Session,
     client: Client,
-    mut next: impl FnMut() -> Result<Option<Line>, CommandError>,
-    total: u64,
-    overwrite: bool,
+    entries: &mut dyn Entries,
+    options: &LoadOptions<'_>,
 ) -> Result<Tally, CommandError> {
+    let Some(path) = options.undo_file else { return store(session, client, entries, options, None).await };
+    let saved = save(session, &client, entries, options.prefix, path).await.map_err(undo::not_saved)?;
+    undo::advise(session, path, " --overwrite", store(session, client, entries, options, Some(saved)).await)
+}
+
+/// Writes the current values of the entries' keys to an undo file.
+async fn save(
+    session: &Session,
+    client: &Client,
+    entries: &mut dyn Entries,
+    prefix: &[u8],
+    path: &Path,
+) -> Result<SavedVersions, CommandError> {
+    let mut file = UndoWriter::create(session, client, path, prefix).await?;
+    let mut current = RecordLookup::new(client.clone(), prefix);
+    entries.restart()?;
+    while let Some(line) = entries.next_entry()? {
+        if !has_expired(&line)
+            && let Some(item) = current.get(&decoded(&line.key)).await?
+        {
+            file.add(item.clone())?;
+        }
+    }
+    file.finish()
+}
+
+async fn store(
+    session: &Session,
+    client: Client,
+    entries: &mut dyn Entries,
+    options: &LoadOptions<'_>,
+    mut saved: Option<SavedVersions>,
+) -> Result<Tally, CommandError> {
+    let (total, is_unconditional) = (options.total, options.overwrite && saved.is_none());
     let task = session.ui.progress().task("store");
     let (mut sender, mut ended, mut read) = (Sender::new(client), 0, 0);
     session.interruption.end_orderly();
-    while let Some(line) = next()? {
+    entries.restart()?;
+    while let Some(line) = entries.next_entry()? {
+        let etag = match &mut saved {
+            Some(saved) => saved.next_if(|key| decoded(key) == decoded(&line.key))?.map(|(_, etag)| etag),
+            None => None,
+        };
         if has_expired(&line) {
             ended += 1;
         } else {
-            sender.push(operation(line, overwrite)).await?;
+            sender.push(operation(line, etag, is_unconditional)).await?;
         }
         read += 1;
-        if read % SAID_EVERY == 0 {
+        if read % YIELD_EVERY == 0 {
             task.waiting(&format!("{read} of {total} keys"));
         }
         if session.interruption.asked() {
@@ -82,7 +132,7 @@ pub(crate) fn has_expired(line: &Line) -> bool {
     line.expires_at.as_deref().and_then(times::parse_moment).is_some_and(|end| end <= clock::wall_micros())
 }
 
-fn operation(line: Line, overwrite: bool) -> BatchOperation {
+fn operation(line: Line, if_match: Option<String>, is_unconditional: bool) -> BatchOperation {
     let Line { key, value, content_type, content_encoding, expires_at } = line;
     BatchOperation::Put {
         key,
@@ -90,19 +140,19 @@ fn operation(line: Line, overwrite: bool) -> BatchOperation {
         content_type,
         content_encoding,
         ttl: expires_at,
-        if_match: None,
-        if_none_match: (!overwrite).then(|| "*".to_owned()),
+        if_none_match: (!is_unconditional && if_match.is_none()).then(|| "*".to_owned()),
+        if_match,
         operation: None,
     }
 }
 
-/// Tells what became of the keys; exit 1 if some were refused.
-pub(crate) fn report(session: &Session, tally: &Tally) -> Result<Exit, CommandError> {
+/// Tells what became of the keys; exit 1 if some were refused, and 14 if some could not be overwritten.
+pub(crate) fn report(session: &Session, tally: &Tally, overwrite: bool) -> Result<Exit, CommandError> {
     let Tally { done: stored, kept, ended, refused, .. } = *tally;
     if session.machine() {
         session.ui.json(&Document { stored, kept, ended, refused })?;
     }
-    if kept > 0 {
+    if kept > 0 && !overwrite {
         session.ui.note(format!(
             "kept {} that already existed; to replace existing keys, use --overwrite",
             counted(kept, "key")
@@ -111,9 +161,13 @@ pub(crate) fn report(session: &Session, tally: &Tally) -> Result<Exit, CommandEr
     if ended > 0 {
         session.ui.note(format!("{} had already expired", counted(ended, "key")));
     }
+    let conflicts = if overwrite { undo::check_conflicts(tally) } else { Ok(Exit::Ok) };
     if refused > 0 {
+        if let Err(error) = conflicts {
+            session.ui.warn(format!("warning: {}", error.message()));
+        }
         let error = CommandError::failed(format!("the cluster refused to store {}", counted(refused, "key")));
         return Err(tally.named.iter().fold(error, |error, named| error.hint(named.as_str())));
     }
-    Ok(Exit::Ok)
+    conflicts
 }

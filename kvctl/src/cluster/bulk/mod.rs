@@ -1,16 +1,21 @@
 //! Operations on many keys: `pages` reads them, `sender` writes them in batches, `load` stores the keys of a restore
-//! or of an `import`, and `source` opens their input.
+//! or of an `import`, and `source` opens their input. `preflight` finds what a cluster would refuse, `lookup` reads
+//! the current values of given keys, and `undo` saves them before they are replaced.
 //!
 //! Calls are retried while nodes restart or are overloaded, so a long command survives a rolling restart. The first
 //! call is not, so an unreachable cluster is reported at once.
 
 pub(crate) mod import;
 mod load;
+mod lookup;
 mod pages;
+pub(crate) mod preflight;
 mod sender;
 mod source;
+pub(crate) mod undo;
 
-pub(crate) use load::{check_access, has_expired, load, report, salvage_hint};
+pub(crate) use load::{Entries, LoadOptions, YIELD_EVERY, has_expired, load, report, salvage_hint};
+pub(crate) use lookup::RecordLookup;
 pub(crate) use pages::{Pages, lacks_form};
 pub(crate) use sender::{Sender, Tally};
 pub(crate) use source::{open, temporary};

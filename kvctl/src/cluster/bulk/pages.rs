@@ -17,8 +17,10 @@ const PAGE: usize = 1000;
 /// The pages of a range.
 pub(crate) struct Pages {
     client: Client,
-    /// For the page that comes next; none after the last.
-    query: Option<ListQuery>,
+    /// The query for the next page.
+    query: ListQuery,
+    /// Whether the last page was returned.
+    pub(super) is_done: bool,
     patience: Duration,
 }
 
@@ -26,15 +28,22 @@ impl Pages {
     /// Of the range that a query names, with what it asks of each key.
     pub(crate) fn new(client: Client, query: ListQuery) -> Self {
         let query = ListQuery { limit: Some(PAGE), timeout: Some(TIMEOUT), ..query };
-        Self { client, query: Some(query), patience: Duration::ZERO }
+        Self { client, query, is_done: false, patience: Duration::ZERO }
+    }
+
+    /// Makes the next page start at this key.
+    pub(super) fn seek(&mut self, key: &[u8]) {
+        (self.query.start, self.query.cursor, self.is_done) = (Some(key.to_vec()), None, false);
     }
 
     /// The next page, which may be empty; none after the last.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ListItem>>, CommandError> {
-        let Some(query) = &mut self.query else { return Ok(None) };
+        if self.is_done {
+            return Ok(None);
+        }
         let mut attempts = Attempts::begin(self.client.clone(), self.patience);
         let page = loop {
-            match attempts.client.list(query).await {
+            match attempts.client.list(&self.query).await {
                 Ok(page) => break page,
                 Err(error) if may_pass(&error) && attempts.another().await => {}
                 Err(error) if lacks_form(&error) => {
@@ -46,10 +55,7 @@ impl Pages {
             }
         };
         (self.client, self.patience) = (attempts.client, PATIENCE);
-        match page.next {
-            Some(next) => query.cursor = Some(next),
-            None => self.query = None,
-        }
+        (self.is_done, self.query.cursor) = (page.next.is_none(), page.next);
         Ok(Some(page.items))
     }
 }

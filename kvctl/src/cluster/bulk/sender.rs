@@ -19,8 +19,8 @@ use crate::exit_code::Exit;
 const MAX_UNDER_WAY: usize = 8;
 /// Refused operations that are named; the others are only counted.
 const MAX_NAMED: usize = 5;
-/// Bytes of an operation beside its texts: names of fields, quotes.
-const OVERHEAD: usize = 200;
+/// Bytes of an operation besides its key, value and media type: field names, an ETag and an expiry time.
+const OVERHEAD: usize = 300;
 
 /// What became of operations.
 #[derive(Debug, Default)]
@@ -29,6 +29,8 @@ pub(crate) struct Tally {
     pub(crate) done: u64,
     /// Not carried out, because their condition did not hold.
     pub(crate) kept: u64,
+    /// The first of these keys.
+    pub(crate) kept_keys: Vec<String>,
     /// Not carried out, because the value had ended.
     pub(crate) ended: u64,
     /// Refused for good.
@@ -102,7 +104,12 @@ impl Sender {
 fn bytes_of(operation: &BatchOperation) -> usize {
     OVERHEAD
         + match operation {
-            BatchOperation::Put { key, value, .. } => key.len() + value.len(),
+            BatchOperation::Put { key, value, content_type, content_encoding, .. } => {
+                // JSON escapes can double a content type.
+                key.len()
+                    + value.len()
+                    + 2 * content_type.iter().chain(content_encoding).map(String::len).sum::<usize>()
+            }
             BatchOperation::Get { key } | BatchOperation::Renew { key, .. } | BatchOperation::Delete { key, .. } => {
                 key.len()
             }
@@ -146,11 +153,19 @@ impl Tally {
     ) -> Option<String> {
         let (mut left, mut why, was_unsure) = (Vec::new(), None, *is_unsure);
         for (operation, result) in std::mem::take(operations).into_iter().zip(results) {
+            let is_delete = matches!(operation, BatchOperation::Delete { .. });
             match result.status {
                 200..=299 => self.done += 1,
+                // The key is gone, as intended. As with a plain delete, it does not matter who removed it.
+                412 if is_delete && result.etag.is_none() => self.done += 1,
                 // By an earlier attempt, whose answer was lost.
-                412 if was_unsure => self.done += 1,
-                412 => self.kept += 1,
+                412 if was_unsure && !is_delete => self.done += 1,
+                412 => {
+                    self.kept += 1;
+                    if self.kept_keys.len() < MAX_NAMED {
+                        self.kept_keys.push(result.key);
+                    }
+                }
                 status if is_temporary(status) => {
                     *is_unsure |= result.problem.as_ref().is_none_or(|problem| problem.outcome == Outcome::Unknown);
                     why = Some(reason_of(&result));
@@ -172,6 +187,8 @@ impl Tally {
     fn add(&mut self, other: Self) {
         self.done += other.done;
         self.kept += other.kept;
+        self.kept_keys.extend(other.kept_keys);
+        self.kept_keys.truncate(MAX_NAMED);
         self.ended += other.ended;
         self.refused += other.refused;
         self.named.extend(other.named);
@@ -201,6 +218,21 @@ mod tests {
 
     fn operations(count: usize) -> Vec<BatchOperation> {
         (0..count).map(|number| BatchOperation::Get { key: number.to_string() }).collect()
+    }
+
+    #[test]
+    fn size_estimate_covers_the_longest_metadata() {
+        let put = BatchOperation::Put {
+            key: "k".to_owned(),
+            value: String::new(),
+            content_type: Some("\"".repeat(200)),
+            content_encoding: Some("gzip".to_owned()),
+            ttl: Some("2030-01-31T12:00:00.000000000+01:00".to_owned()),
+            if_match: Some(format!("\"{0:x}-{0:x}-{0:x}\"", u64::MAX)),
+            if_none_match: None,
+            operation: None,
+        };
+        assert!(bytes_of(&put) >= serde_json::to_vec(&BatchRequest { operations: vec![put] }).expect("JSON").len());
     }
 
     #[test]

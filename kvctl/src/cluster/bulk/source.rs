@@ -37,15 +37,22 @@ pub(crate) fn open(session: &Session, path: &Path) -> Result<File, CommandError>
 
 /// An empty private file. The state directory comes first, because the system's directory is often kept in memory.
 pub(crate) fn temporary(session: &Session) -> Result<File, CommandError> {
-    let create = |directory: &Path| {
-        let path = directory.join(format!(".kvctl-{}", hex::encode(rand::random::<[u8; 8]>())));
-        let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        std::fs::remove_file(&path).map(|()| file)
-    };
     let system = std::env::temp_dir();
-    create(&session.settings.state_dir).or_else(|_| create(&system)).map_err(|error| {
+    unnamed_file(&session.settings.state_dir).or_else(|_| unnamed_file(&system)).map_err(|error| {
         CommandError::failed(format!("cannot create a temporary file in {}", system.display()))
             .because(&error)
             .hint("set TMPDIR to a writable directory")
     })
+}
+
+pub(super) fn unnamed_file(directory: &Path) -> io::Result<File> {
+    let path = directory.join(format!(".kvctl-{}", hex::encode(rand::random::<[u8; 8]>())));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    std::fs::remove_file(&path).map(|()| file)
+}
+
+pub(super) fn temporary_failed(error: &io::Error) -> CommandError {
+    CommandError::failed("cannot use a temporary file")
+        .because(error)
+        .hint("check the free space in the state directory and in TMPDIR")
 }

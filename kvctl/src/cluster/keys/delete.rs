@@ -1,14 +1,20 @@
 //! Deletes one key, or all keys with a prefix.
 //!
 //! A missing key is deleted too, so that a write that reached only a few replicas cannot appear later. The keys of a
-//! prefix are counted first, and the operator confirms that number.
+//! prefix are counted first, and the operator confirms that number. With an undo file, only the saved versions are
+//! deleted.
 
-use kvclient::{Changed, Client, ListQuery, Options, When};
+use std::path::{Path, PathBuf};
+
+use kvclient::{Changed, Client, Form, ListQuery, Options, When};
 use kvnode::api::key_text;
-use kvnode::api::types::BatchOperation;
+use kvnode::api::types::{BatchOperation, times};
+use kvnode::runtime::clock;
 
-use crate::cluster::bulk::{self, Pages, Sender, Tally};
+use crate::cluster::bulk::undo::{self, SavedVersions, UndoWriter};
+use crate::cluster::bulk::{self, Pages, Sender, Tally, preflight};
 use crate::error::CommandError;
+use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::ui::counted;
 
@@ -49,16 +55,34 @@ pub(crate) enum Deleted {
 }
 
 /// Deletes all keys with a prefix.
-pub(crate) async fn prefix(session: &Session, prefix: &[u8], dry_run: bool) -> Result<Deleted, CommandError> {
+pub(crate) async fn prefix(
+    session: &Session,
+    prefix: &[u8],
+    dry_run: bool,
+    undo_file: Option<&Path>,
+) -> Result<Deleted, CommandError> {
+    undo_file.map(undo::check_path).transpose()?;
     let (client, shown) = (bulk::client(session)?, key_text::encode(prefix));
     let query = ListQuery { prefix: prefix.to_vec(), ..ListQuery::default() };
     let count = count(session, Pages::new(client.clone(), query.clone())).await?;
     let what = if shown.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {shown}") };
+    if count > 0 {
+        preflight::check_role(session, &client, dry_run).await?;
+    }
     if dry_run {
         return Ok(Deleted::Counted { count, what });
     }
+    let mut undo_file = undo_file.map(Path::to_owned);
     if count > 0 {
         session.ui.confirm(&format!("This deletes {count}: {what}"), &count.to_string())?;
+        if undo_file.is_none() && session.settings.interactive && !session.settings.yes {
+            undo_file = offer_undo_file(session)?;
+        }
+    }
+    if let Some(path) = undo_file {
+        let saved = save(session, &client, query, &path).await.map_err(undo::not_saved)?;
+        let deleted = delete_saved(session, Sender::new(client.deleting_prefix(prefix)), saved, count).await;
+        return undo::advise(session, &path, "", deleted).map(Deleted::Done);
     }
     let task = session.ui.progress().task("delete");
     let (mut sender, mut pages) = (Sender::new(client.deleting_prefix(prefix)), Pages::new(client, query));
@@ -71,6 +95,54 @@ pub(crate) async fn prefix(session: &Session, prefix: &[u8], dry_run: bool) -> R
     let tally = sender.finish().await?;
     task.done(&counted(tally.done, "key"));
     Ok(Deleted::Done(tally))
+}
+
+fn offer_undo_file(session: &Session) -> Result<Option<PathBuf>, CommandError> {
+    let time = times::moment(clock::wall_micros()).unwrap_or_default().replace(['-', ':'], "");
+    let path = PathBuf::from(format!("deleted-{}Z.undo.jsonl", time.split('.').next().unwrap_or_default()));
+    session.ui.warn(format!("Save the values to {} first, so that you can undo this? [Y/n]", path.display()));
+    let mut typed = String::new();
+    let read = std::io::stdin().read_line(&mut typed);
+    match (read, typed.trim().to_lowercase().as_str()) {
+        (Ok(_), "" | "y" | "yes") => undo::check_path(&path).map(|()| Some(path)),
+        (Ok(_), "n" | "no") => Ok(None),
+        _ => Err(CommandError::new(Exit::Refused, "not confirmed: you did not type y or n")
+            .hint("nothing was changed; to choose the file yourself, add --undo-file FILE")),
+    }
+}
+
+async fn save(
+    session: &Session,
+    client: &Client,
+    query: ListQuery,
+    path: &Path,
+) -> Result<SavedVersions, CommandError> {
+    let mut file = UndoWriter::create(session, client, path, &query.prefix).await?;
+    let mut pages = Pages::new(client.clone(), ListQuery { form: Some(Form::Records), ..query });
+    while let Some(items) = pages.next().await? {
+        items.into_iter().try_for_each(|item| file.add(item))?;
+    }
+    file.finish()
+}
+
+async fn delete_saved(
+    session: &Session,
+    mut sender: Sender,
+    mut saved: SavedVersions,
+    count: u64,
+) -> Result<Tally, CommandError> {
+    session.interruption.leave("the undo file holds every deleted value");
+    let (task, mut sent) = (session.ui.progress().task("delete"), 0);
+    while let Some((key, etag)) = saved.next_if(|_| true)? {
+        sender.push(BatchOperation::Delete { key, if_match: Some(etag), operation: None }).await?;
+        sent += 1;
+        if sent % bulk::YIELD_EVERY == 0 {
+            task.waiting(&format!("{} of {count} keys", sender.tally.done));
+        }
+    }
+    let tally = sender.finish().await?;
+    task.done(&counted(tally.done, "key"));
+    Ok(tally)
 }
 
 async fn count(session: &Session, mut pages: Pages) -> Result<u64, CommandError> {

@@ -2,12 +2,15 @@
 //!
 //! Deleting a missing key is not an error, so the command can be repeated. `cluster::keys::delete` does the work.
 
+use std::path::PathBuf;
+
 use kvnode::api::key_text;
 use serde::Serialize;
 
 use super::key::KeyArgument;
 use super::put::Document;
 use super::{Carried, condition};
+use crate::cluster::bulk::undo;
 use crate::cluster::keys::delete as deletion;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -23,6 +26,9 @@ pub struct Delete {
     /// Delete all keys that start with KEY; they are counted first
     #[arg(long, conflicts_with = "if_match")]
     pub prefix: bool,
+    /// First save the values that --prefix deletes to this new backup file
+    #[arg(long, value_name = "FILE", requires = "prefix", conflicts_with = "if_match")]
+    pub undo_file: Option<PathBuf>,
     /// Delete only if the current value has this ETag; `*` matches any value
     #[arg(long, value_name = "ETAG")]
     pub if_match: Option<String>,
@@ -38,12 +44,15 @@ pub struct Delete {
 struct Deleted {
     prefix: String,
     deleted: u64,
+    /// Keys that changed after they were saved to the undo file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept: Option<u64>,
 }
 
 pub(super) async fn run(session: &Session, delete: &Delete) -> Result<Exit, CommandError> {
     let key = delete.key.bytes()?;
     if delete.prefix {
-        return delete_all(session, &key, delete.dry_run).await;
+        return delete_all(session, &key, delete).await;
     }
     if delete.dry_run {
         session.ui.line(format!("would delete {}", key_text::encode(&key)))?;
@@ -70,8 +79,8 @@ pub(super) async fn run(session: &Session, delete: &Delete) -> Result<Exit, Comm
     Ok(Exit::Ok)
 }
 
-async fn delete_all(session: &Session, prefix: &[u8], dry_run: bool) -> Result<Exit, CommandError> {
-    let tally = match deletion::prefix(session, prefix, dry_run).await? {
+async fn delete_all(session: &Session, prefix: &[u8], delete: &Delete) -> Result<Exit, CommandError> {
+    let tally = match deletion::prefix(session, prefix, delete.dry_run, delete.undo_file.as_deref()).await? {
         deletion::Deleted::Done(tally) => tally,
         deletion::Deleted::Counted { count, what } => {
             session.ui.line(format!("would delete {count}: {what}"))?;
@@ -79,13 +88,14 @@ async fn delete_all(session: &Session, prefix: &[u8], dry_run: bool) -> Result<E
         }
     };
     if session.machine() {
-        session.ui.json(&Deleted { prefix: key_text::encode(prefix), deleted: tally.done })?;
+        let kept = (tally.kept > 0).then_some(tally.kept);
+        session.ui.json(&Deleted { prefix: key_text::encode(prefix), deleted: tally.done, kept })?;
     }
     match tally.named.first() {
         Some(named) => Err(CommandError::failed(format!(
             "the cluster refused to delete {}: {named}",
             counted(tally.refused, "key")
         ))),
-        None => Ok(Exit::Ok),
+        None => undo::check_conflicts(&tally),
     }
 }

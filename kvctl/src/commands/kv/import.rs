@@ -24,7 +24,7 @@ Examples:
   etcdctl get --prefix '' -w json | kvctl kv import -
   consul kv export | kvctl kv import -
   kvctl kv import .env --add-prefix config/shop/
-  kvctl kv import settings.csv --overwrite"#;
+  kvctl kv import settings.csv --overwrite --undo-file undo.jsonl"#;
 
 /// Store keys from a file.
 #[derive(Debug, clap::Args)]
@@ -36,7 +36,10 @@ pub struct Import {
     /// Also replace the values of existing keys
     #[arg(long)]
     pub overwrite: bool,
-    /// Check the file and store nothing
+    /// First save the values that --overwrite replaces to this new backup file
+    #[arg(long, value_name = "FILE", requires = "overwrite")]
+    pub undo_file: Option<PathBuf>,
+    /// Check the file, the token and the cluster's limits; store nothing
     #[arg(long)]
     pub dry_run: bool,
     /// The file's format [default: detected]
@@ -96,11 +99,12 @@ pub(super) async fn run(session: &Session, import: &Import) -> Result<Exit, Comm
         add_prefix: import.add_prefix.as_bytes().to_vec(),
         overwrite: import.overwrite,
         dry_run: import.dry_run,
+        undo_file: import.undo_file.clone(),
     };
     match import::run(session, &options).await? {
         Imported::Checked(keys) if session.machine() => session.ui.json(&serde_json::json!({ "keys": keys }))?,
         Imported::Checked(keys) => session.ui.line(format!("would store {}", counted(keys, "key")))?,
-        Imported::Stored(tally) => return bulk::report(session, &tally),
+        Imported::Stored(tally) => return bulk::report(session, &tally, import.overwrite),
     }
     Ok(Exit::Ok)
 }

@@ -24,7 +24,7 @@ use super::{audit, conditional, kv, media, outcome, scope};
 use crate::admission::{Ticket, Work};
 use crate::api::body::{self, Upload};
 use crate::api::limits::{
-    BATCH_CONCURRENCY, LARGEST_ANSWER_BYTES, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS,
+    BATCH_CONCURRENCY, LARGEST_ANSWER_BYTES, Limits, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS,
 };
 use crate::api::problem::{INVALID_BODY, KEY_ABSENT, Refused, TOO_LARGE};
 use crate::api::response::{Answer, json};
@@ -290,16 +290,42 @@ fn found(got: Got) -> Result<BatchResult, Refused> {
 fn value_of<S: NodeService>(
     api: &Api<S>,
     value: &str,
-    (content_type, coding): (Option<&str>, Option<&str>),
+    media: (Option<&str>, Option<&str>),
     ttl: Option<&str>,
 ) -> Result<PutValue, Refused> {
-    let bytes = STANDARD.decode(value).map_err(|error| Refused::new(INVALID_BODY, format!("value: {error}")))?;
-    if bytes.len() > api.shared.limits.max_value_bytes {
-        return Err(kv::value_too_large(api.shared.limits.max_value_bytes, bytes.len()));
+    api.shared.limits.parse_put(value, media, ttl, clock::wall_micros)
+}
+
+impl Limits {
+    /// Validates a put of a batch for kvctl's dry runs. Returns the value's size, or the reason for refusing it.
+    #[doc(hidden)]
+    pub fn check_put(
+        &self,
+        value: &str,
+        media: (Option<&str>, Option<&str>),
+        ttl: Option<&str>,
+        now_micros: u64,
+    ) -> Result<usize, String> {
+        let parsed = self.parse_put(value, media, ttl, || now_micros);
+        parsed.map(|value| value.bytes.len()).map_err(|refused| refused.into_problem(None).detail)
     }
-    let content_type = media::join(content_type.map(str::as_bytes), coding.map(str::as_bytes))?;
-    let ttl = ttl.map(|text| ttl_of(text, clock::wall_micros())).transpose()?;
-    Ok(PutValue { bytes: bytes.into(), content_type, ttl })
+
+    /// The size is checked before the TTL, which lets kvctl test the size limit without writing.
+    fn parse_put(
+        &self,
+        value: &str,
+        (content_type, coding): (Option<&str>, Option<&str>),
+        ttl: Option<&str>,
+        now_micros: impl FnOnce() -> u64,
+    ) -> Result<PutValue, Refused> {
+        let bytes = STANDARD.decode(value).map_err(|error| Refused::new(INVALID_BODY, format!("value: {error}")))?;
+        if bytes.len() > self.max_value_bytes {
+            return Err(kv::value_too_large(self.max_value_bytes, bytes.len()));
+        }
+        let content_type = media::join(content_type.map(str::as_bytes), coding.map(str::as_bytes))?;
+        let ttl = ttl.map(|text| ttl_of(text, now_micros())).transpose()?;
+        Ok(PutValue { bytes: bytes.into(), content_type, ttl })
+    }
 }
 
 /// Puts, or deletes without a value.

@@ -35,6 +35,9 @@ pub struct Restore {
     /// Also replace the values of existing keys
     #[arg(long)]
     pub overwrite: bool,
+    /// First save the values that --overwrite replaces to this new backup file
+    #[arg(long, value_name = "FILE", requires = "overwrite")]
+    pub undo_file: Option<PathBuf>,
     /// Verify the backup and count the keys that would be created, kept and overwritten; change nothing
     #[arg(long)]
     pub dry_run: bool,
@@ -71,13 +74,14 @@ pub async fn run(session: &Session, restore: &Restore) -> Result<Exit, CommandEr
         from: restore.from.clone(),
         overwrite: restore.overwrite,
         dry_run: restore.dry_run,
+        undo_file: restore.undo_file.clone(),
         prefix: restore.prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec()),
         cluster: restore.cluster.clone(),
         identities: restore.identity.clone(),
     };
     match restore::run(session, &options).await? {
         Outcome::Checked(verified, preview) => show(session, &verified, preview.as_ref()).map(|()| Exit::Ok),
-        Outcome::Restored(tally) => bulk::report(session, &tally),
+        Outcome::Restored(tally) => bulk::report(session, &tally, restore.overwrite),
     }
 }
 

@@ -1,5 +1,8 @@
 //! Many keys at once: exported and imported as they were, deleted by prefix after somebody agreed to their number.
 
+mod dry_run;
+mod undo;
+
 use super::{Local, run_with_input};
 
 #[test]

@@ -1,0 +1,44 @@
+//! Reads the current records of many keys through listings, because batch gets do not return expiry times.
+//!
+//! Each page starts at the key that is needed next. Keys in byte order therefore share pages, and long ranges between
+//! them are skipped. One page is in memory at a time.
+
+use formats::backup::decoded;
+use kvclient::{Client, Form, ListQuery};
+use kvnode::api::types::ListItem;
+
+use super::Pages;
+use crate::error::CommandError;
+
+pub(crate) struct RecordLookup {
+    pages: Pages,
+    /// The start of the range that `page` covers; none before the first request.
+    start: Option<Vec<u8>>,
+    page: Vec<(Vec<u8>, ListItem)>,
+}
+
+impl RecordLookup {
+    /// Every key that is looked up must have this prefix.
+    pub(crate) fn new(client: Client, prefix: &[u8]) -> Self {
+        let query = ListQuery { prefix: prefix.to_vec(), form: Some(Form::Records), ..ListQuery::default() };
+        Self { pages: Pages::new(client, query), start: None, page: Vec::new() }
+    }
+
+    pub(crate) async fn get(&mut self, key: &[u8]) -> Result<Option<&ListItem>, CommandError> {
+        if !self.covers(key) {
+            self.pages.seek(key);
+            (self.start, self.page) = (Some(key.to_vec()), Vec::new());
+            while self.page.is_empty()
+                && let Some(items) = self.pages.next().await?
+            {
+                self.page = items.into_iter().map(|item| (decoded(&item.key), item)).collect();
+            }
+        }
+        Ok(self.page.binary_search_by(|(listed, _)| listed.as_slice().cmp(key)).ok().map(|at| &self.page[at].1))
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        self.start.as_deref().is_some_and(|start| start <= key)
+            && (self.pages.is_done || self.page.last().is_some_and(|(last, _)| key <= last.as_slice()))
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds what a cluster would refuse, without changing anything. Dry runs and real runs share these checks.
+//!
+//! Entries are validated by the node's own code. No route that a load balancer forwards reports a token's role or
+//! `--max-value-size`, so both are learned from the error for a put that can never be applied.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kvclient::{Client, ListQuery, Options};
+use kvnode::api::limits::Limits;
+use kvnode::api::types::{BatchOperation, BatchRequest};
+use kvnode::runtime::clock;
+
+use super::load::{Entries, YIELD_EVERY, has_expired};
+use super::{Attempts, PATIENCE, TIMEOUT, may_pass};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// Refused entries that are named; the others are only counted.
+const MAX_NAMED: usize = 20;
+
+/// Checks that the cluster responds, and that the token covers the keys with this prefix.
+pub(crate) async fn check_scope(client: &Client, prefix: &[u8]) -> Result<(), CommandError> {
+    match client.list(&ListQuery { prefix: prefix.to_vec(), limit: Some(1), ..ListQuery::default() }).await {
+        Ok(_) => Ok(()),
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 403) => {
+            Err(CommandError::new(Exit::Credentials, format!("the token does not cover all these keys: {error}"))
+                .hint("nothing was changed"))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns whether the token may write. If not, a real run fails. A dry run only warns, because backups and files
+/// are often verified with a read token.
+pub(crate) async fn check_role(session: &Session, client: &Client, dry_run: bool) -> Result<bool, CommandError> {
+    // The empty key is invalid, and so outside no token's prefix.
+    match accepts_size(client, "", 0).await {
+        Err(error) if dry_run && error.exit() == Exit::Credentials => {
+            session.ui.warn(format!("warning: the real run needs a write token: {}", error.message()));
+            Ok(false)
+        }
+        result => result.map(|_| true),
+    }
+}
+
+/// The client of a dry run whose keys have this prefix; none if there is no cluster to check against.
+pub(crate) async fn dry_run_client(session: &Session, prefix: Option<&[u8]>) -> Result<Option<Client>, CommandError> {
+    let (level, error) = match (super::client(session), prefix) {
+        (Err(error), _) => ("note", error),
+        (Ok(client), None) => return Ok(Some(client)),
+        (Ok(client), Some(prefix)) => match check_scope(&client, prefix).await {
+            Ok(()) => return Ok(Some(client)),
+            Err(error) if error.exit() == Exit::Credentials => return Err(error),
+            Err(error) => ("warning", error),
+        },
+    };
+    session.ui.warn(format!("{level}: the file was not compared with a cluster: {}", error.message()));
+    Ok(None)
+}
+
+/// The entries that a cluster would refuse.
+#[derive(Default)]
+pub(crate) struct Refusals {
+    pub(crate) count: u64,
+    /// The first of them, each with its key and the reason.
+    pub(crate) named: Vec<String>,
+    /// The key and size of the largest value that is not refused.
+    largest: Option<(String, usize)>,
+}
+
+/// Checks the token's role and all entries. Without a client that may write, the highest size limit is assumed.
+pub(crate) async fn check_entries(
+    session: &Session,
+    client: Option<&Client>,
+    entries: &mut dyn Entries,
+    dry_run: bool,
+) -> Result<Refusals, CommandError> {
+    let refusals = validate(entries, &Limits::default()).await?;
+    let (Some(client), Some((key, size))) = (client, &refusals.largest) else { return Ok(refusals) };
+    if !check_role(session, client, dry_run).await? || accepts_size(client, key, *size).await? {
+        return Ok(refusals);
+    }
+    let (mut accepted, mut refused) = (0, *size);
+    while refused - accepted > 1 {
+        let middle = usize::midpoint(accepted, refused);
+        *(if accepts_size(client, key, middle).await? { &mut accepted } else { &mut refused }) = middle;
+    }
+    validate(entries, &Limits { max_value_bytes: accepted, ..Limits::default() }).await
+}
+
+async fn validate(entries: &mut dyn Entries, limits: &Limits) -> Result<Refusals, CommandError> {
+    let (mut refusals, mut read, now) = (Refusals::default(), 0, clock::wall_micros());
+    entries.restart()?;
+    while let Some(line) = entries.next_entry()? {
+        let media = (line.content_type.as_deref(), line.content_encoding.as_deref());
+        match limits.check_put(&line.value, media, line.expires_at.as_deref(), now) {
+            _ if has_expired(&line) => {}
+            Ok(size) if refusals.largest.as_ref().is_some_and(|(_, largest)| *largest >= size) => {}
+            Ok(size) => refusals.largest = Some((line.key, size)),
+            Err(reason) => {
+                refusals.count += 1;
+                if refusals.named.len() < MAX_NAMED {
+                    refusals.named.push(format!("{}: {reason}", line.key.escape_debug()));
+                }
+            }
+        }
+        read += 1;
+        if read % YIELD_EVERY == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(refusals)
+}
+
+/// Whether a node accepts values of this size. It checks the token and the size before it rejects the rest.
+async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, CommandError> {
+    let operations = vec![BatchOperation::Put {
+        key: key.to_owned(),
+        value: STANDARD.encode(vec![0; size]),
+        content_type: None,
+        content_encoding: None,
+        // Each of these two prevents the write: the TTL is invalid, and a weak ETag never matches.
+        ttl: Some("0s".to_owned()),
+        if_match: Some("W/\"preflight\"".to_owned()),
+        if_none_match: None,
+        operation: None,
+    }];
+    let (request, options) = (BatchRequest { operations }, Options { timeout: Some(TIMEOUT), ..Options::default() });
+    let mut attempts = Attempts::begin(client.clone(), PATIENCE);
+    loop {
+        match attempts.client.batch(&request, options).await {
+            Ok(response) => return Ok(response.results.iter().all(|result| result.status != 413)),
+            // An older node may not know these fields. The real writes then show what it accepts.
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 400) => return Ok(true),
+            Err(error) if may_pass(&error) && attempts.another().await => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
