@@ -168,7 +168,8 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
             }
         }
     }
-    warnings.extend((has_control && seems_path).then_some(ESCAPE_IN_PATH));
+    // An escaped quote shows that the author knows about escapes.
+    warnings.extend((has_control && seems_path && !value.contains('"')).then_some(ESCAPE_IN_PATH));
     (value, warnings)
 }
 

@@ -241,7 +241,7 @@ struct Walk<'a, 'b> {
     collector: &'a mut Collector<'b>,
     allowance: Allowance,
     entries: u64,
-    /// Entries whose value is not empty.
+    /// Entries that are invalid or whose value is not empty.
     values: u64,
     in_etcd: bool,
 }
@@ -260,7 +260,7 @@ impl Walk<'_, '_> {
             None if has_flags => consul(place, value, self.collector),
             _ => own(place, value, self.collector),
         };
-        self.values += u64::from(entry.as_ref().is_ok_and(|entry| !entry.value.is_empty()));
+        self.values += u64::from(!entry.as_ref().is_ok_and(|entry| entry.value.is_empty()));
         self.collector.take(place, entry);
     }
 
