@@ -146,7 +146,7 @@ fn operation(line: Line, if_match: Option<String>, is_unconditional: bool) -> Ba
     }
 }
 
-/// Tells what became of the keys; exit 1 if some were refused, and 14 if some could not be overwritten.
+/// Reports the counts of keys; exit 1 if some were refused, and 14 if some could not be overwritten.
 pub(crate) fn report(session: &Session, tally: &Tally, overwrite: bool) -> Result<Exit, CommandError> {
     let Tally { done: stored, kept, ended, refused, .. } = *tally;
     if session.machine() {

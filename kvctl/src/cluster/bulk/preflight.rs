@@ -101,7 +101,10 @@ async fn validate(entries: &mut dyn Entries, limits: &Limits) -> Result<Refusals
             Err(reason) => {
                 refusals.count += 1;
                 if refusals.named.len() < MAX_NAMED {
-                    refusals.named.push(format!("{}: {reason}", line.key.escape_debug()));
+                    // The node calls this field `ttl`.
+                    let is_expiry = limits.check_put(&line.value, media, None, now).is_ok();
+                    let field = if is_expiry { "expires_at is too far in the future: " } else { "" };
+                    refusals.named.push(format!("{}: {field}{reason}", line.key.escape_debug()));
                 }
             }
         }

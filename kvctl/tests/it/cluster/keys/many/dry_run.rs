@@ -19,7 +19,7 @@ fn import_dry_run_checks_fixed_limits_without_a_cluster() {
         (json!({"key": "k", "value_text": format!("{largest}x")}), 2, "k: at most 1048576 bytes"),
         (json!({"key": "k", "value": "", "content_type": "t\u{e4}xt"}), 2, "k: Content-Type"),
         (json!({"key": "k", "value": "", "content_encoding": "a;b"}), 2, "k: Content-Encoding"),
-        (json!({"key": "k", "value": "", "expires_at": "9999-12-31T00:00:00Z"}), 2, "3660d"),
+        (json!({"key": "k", "value": "", "expires_at": "9999-12-31T00:00:00Z"}), 2, "k: expires_at is too far"),
         (json!({"key": "k", "value": "", "expires_at": "2001-01-01T00:00:00Z"}), 0, "would store"),
     ] {
         fs::write(home.path().join("file"), entry.to_string()).expect("written");
