@@ -32,7 +32,7 @@ fn import_dry_run_checks_fixed_limits_without_a_cluster() {
 fn dry_runs_check_the_cluster_limit_and_the_token() {
     let local = Local::new();
     let kvnode = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
-    let script = format!("#!/bin/sh\nexec '{}' \"$@\" --max-value-size 300\n", kvnode.display());
+    let script = format!("#!/bin/sh\nexec '{}' \"$@\" --max-value-size 300B\n", kvnode.display());
     crate::executable::write(&local.path("kvnode"), script);
     local.succeeds(&format!("{} --kvnode ./kvnode", local.first_up()));
     let items = [("a", 100), ("b", 101), ("c", 900)]
