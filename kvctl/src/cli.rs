@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::commands::{
     aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, inventory,
-    kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, token, verify,
+    kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
 };
 use crate::exit_code;
 pub use crate::settings::Global;
@@ -45,6 +45,10 @@ pub enum Command {
     /// Waits for the lock, runs the command with KVCTL_FENCING_TOKEN set, and exits with the command's exit code. If
     /// the lease cannot be renewed, the command is stopped before the lease expires (exit 14).
     Lock(lock::Lock),
+    /// Inspect the Terraform states that are stored in the cluster
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  kvctl tfstate list\n  kvctl tfstate versions shop/prod")]
+    Tfstate(tfstate::Command),
     /// Back up all keys to a directory, a file or S3, once or on a schedule
     Backup(kv::backup::Backup),
     /// Restore a backup; existing keys are kept unless --overwrite is given
@@ -178,6 +182,7 @@ mod tests {
           cluster          Create, inspect and stop clusters
           kv               Read and write keys
           lock             Run a command while holding a lock
+          tfstate          Inspect the Terraform states that are stored in the cluster
           backup           Back up all keys to a directory, a file or S3, once or on a schedule
           restore          Restore a backup; existing keys are kept unless --overwrite is given
           repair           Compare all replicas now and repair differences (anti-entropy)

@@ -42,6 +42,7 @@ pub(crate) mod roll;
 mod serve;
 pub(crate) mod status;
 pub(crate) mod store;
+pub(crate) mod tfstate;
 mod token_expiry;
 pub(crate) mod top;
 pub(crate) mod traffic;

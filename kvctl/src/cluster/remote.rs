@@ -54,7 +54,7 @@ pub(crate) async fn checks(session: &Session, context: &Context) -> Vec<Check> {
         Grade::Ok,
         format!("{} responded at {}", counted(count, "node"), counted(all, "endpoint")),
     )];
-    checks.extend(reported::checks(&assessment));
+    checks.extend(reported::checks(&assessment).await);
     // Nodes before release 0.3.0 have the expiry time only in their metrics.
     let scraped = assessment
         .views

@@ -11,7 +11,17 @@ use super::status::Assessment;
 use super::verdict::Verdict;
 
 /// A stopped cluster has no checks.
-pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
+pub(crate) async fn checks(assessment: &Assessment) -> Vec<Check> {
+    let mut checks = health_checks(assessment);
+    // Without a quorum no state can be read, and `health` already reports that.
+    let is_readable = matches!(assessment.judgement.verdict, Verdict::Healthy | Verdict::Degraded);
+    if let Some(view) = assessment.views.first().filter(|_| is_readable) {
+        checks.extend(super::tfstate::check(&view.client).await);
+    }
+    checks
+}
+
+fn health_checks(assessment: &Assessment) -> Vec<Check> {
     let (verdict, reasons) = (assessment.judgement.verdict, assessment.judgement.reasons.join("; "));
     let Some(health) = assessment.health() else {
         let unknown = ["stores", "clocks"].map(|check| Check::new(check, Grade::Unknown, "no node answers"));

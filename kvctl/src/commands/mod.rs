@@ -26,6 +26,8 @@ pub mod repair;
 pub mod ring;
 pub mod rolling_restart;
 pub mod terraform;
+#[doc(hidden)]
+pub mod tfstate;
 pub mod token;
 pub mod verify;
 
@@ -71,6 +73,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Monitoring(asked) => monitoring::run(session, asked),
         Command::Logs(logs) => logs::run(session, logs).await,
         Command::Terraform(command) => terraform::run(session, command).await,
+        Command::Tfstate(command) => tfstate::run(session, command).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Certs(command) => certs::run(session, command).await,
         Command::Aws(command) => aws::run(session, command),
@@ -105,7 +108,9 @@ fn access(command: &Command) -> Option<Access<'_>> {
         Command::Node(node::Command::Shell(_)) => None,
         Command::Node(_) | Command::Ring(_) => Some(Access::AnyNode),
         Command::Backup(backup) if backup.schedule.is_some() => None,
-        Command::Kv(_) | Command::Lock(_) | Command::Backup(_) | Command::Restore(_) => Some(Access::Keys),
+        Command::Kv(_) | Command::Lock(_) | Command::Tfstate(_) | Command::Backup(_) | Command::Restore(_) => {
+            Some(Access::Keys)
+        }
         _ => None,
     }
 }
@@ -127,6 +132,7 @@ pub fn only_reads(command: &Command) -> bool {
         Command::Top(_)
         | Command::Dashboard(_)
         | Command::Logs(_)
+        | Command::Tfstate(_)
         | Command::Inventory(_)
         | Command::Context(_)
         | Command::Compare(_)

@@ -11,6 +11,8 @@ pub mod headers;
 pub mod health;
 pub mod key_text;
 pub mod limits;
+#[doc(hidden)]
+pub mod terraform;
 pub mod times;
 pub mod tokens;
 pub mod types;

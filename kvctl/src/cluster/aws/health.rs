@@ -14,6 +14,7 @@ use crate::cluster::layout::Layout;
 use crate::cluster::status::Assessment;
 use crate::cluster::{health, reported};
 use crate::error::CommandError;
+use crate::provider::local::observe::Clients;
 use crate::session::Session;
 
 /// How long a node may take to respond through a tunnel.
@@ -25,7 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The nodes cannot be asked from this machine.
 pub(super) async fn assess(session: &Session, target: &Target) -> Result<Option<Assessment>, CommandError> {
     let Some(tunnels) = sessions::to_responsive(session, target).await? else { return Ok(None) };
-    let clients = tunnels.clients(&target.folder, TIMEOUT)?;
+    assess_through(&tunnels.clients(&target.folder, TIMEOUT)?, target).await.map(Some)
+}
+
+async fn assess_through(clients: &Clients, target: &Target) -> Result<Assessment, CommandError> {
     let mut survey = match health::survey_of(clients.all().map(|(_, client)| client.clone()).collect()).await {
         // A node that refuses this machine's token says nothing about its health.
         Err(error) if error.problem().is_some_and(|it| matches!(it.status, 401 | 403)) => return Err(error.into()),
@@ -35,7 +39,7 @@ pub(super) async fn assess(session: &Session, target: &Target) -> Result<Option<
         advise_restarts(&mut survey.health);
     }
     let zones = target.network.nodes().iter().map(|node| node.zone.as_str()).collect();
-    Ok(Some(Assessment::of_layout(target.name.as_str(), survey, &zones).await))
+    Ok(Assessment::of_layout(target.name.as_str(), survey, &zones).await)
 }
 
 /// In AWS `cluster up` starts instances, but not a daemon on an instance that runs. A roll of that node does.
@@ -53,9 +57,15 @@ fn advise_restarts(health: &mut HealthDocument) {
 
 /// The checks of `kvctl doctor` for one cluster. A cluster without instances has none.
 pub(crate) async fn checks(session: &Session, name: &str) -> Vec<Check> {
-    let assessed = async { assess(session, &resolve(session, Some(name), &Layout::default())?).await };
-    match assessed.await {
-        Ok(assessment) => assessment.as_ref().map(reported::checks).unwrap_or_default(),
+    let checked = async {
+        let target = resolve(session, Some(name), &Layout::default())?;
+        // The checks read keys, so the tunnels must stay open.
+        let Some(tunnels) = sessions::to_responsive(session, &target).await? else { return Ok(Vec::new()) };
+        let assessment = assess_through(&tunnels.clients(&target.folder, TIMEOUT)?, &target).await?;
+        Ok::<_, CommandError>(reported::checks(&assessment).await)
+    };
+    match checked.await {
+        Ok(checks) => checks,
         Err(error) => {
             let found = format!("the nodes were not asked: {}", error.message());
             vec![Check::new("health", Grade::Unknown, found).fix("check the resources alone: kvctl cluster status")]

@@ -44,7 +44,7 @@ pub(crate) async fn checks(session: &Session, target: &Target) -> Result<Vec<Che
     let (views, assessed) = join(views, assess(&ssh, target)).await;
     let (assessment, seen) = assessed?;
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
-    let mut checks = reported::checks(&assessment);
+    let mut checks = reported::checks(&assessment).await;
     checks.extend(seen.iter().flat_map(|one| of_host(one, now)));
     let reached = seen.iter().filter(|one| one.facts.is_ok()).map(|one| one.host);
     let inspected = join_all(reached.clone().map(|host| inspect(&ssh, hosts, host))).await;

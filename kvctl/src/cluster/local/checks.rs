@@ -31,7 +31,7 @@ async fn health(folder: &Folder) -> Vec<Check> {
     let Ok(Some(saved)) = folder.load() else { return Vec::new() };
     let Ok(topology) = Topology::parse(saved.draft.clone()) else { return Vec::new() };
     match assess(folder, &saved, &topology).await {
-        Ok(assessment) => reported::checks(&assessment),
+        Ok(assessment) => reported::checks(&assessment).await,
         Err(error) => vec![Check::new("health", Grade::Fail, error.render())],
     }
 }

@@ -1,7 +1,10 @@
-//! The state backend with the real `terraform`, and with `tofu` too if it is installed.
+//! The state backend with the real `terraform`, and with `tofu` too if it is installed, and `kvctl tfstate`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+
+use rand::{RngExt, SeedableRng};
+use sha2::{Digest, Sha256};
 
 use super::local::{Local, eventually};
 
@@ -100,9 +103,117 @@ fn check(program: &Path) {
     eventually("the third run holds the lock", || local.path("evicted.began").exists());
     let refusal = finish(two.apply("hasty", "-lock=true"), false);
     let id = refusal.split_once("ID=").and_then(|(_, rest)| rest.get(..36)).expect("the holder's id");
+    let lock = &local.json(0, "tfstate list")[0]["lock"];
+    assert!(lock["id"] == id && lock["operation"] == "OperationTypeApply", "{lock}");
     two.run(&format!("force-unlock -force {id}"), true);
     std::fs::write(local.path("go"), "").expect("written");
     assert!(finish(evicted, false).contains("409"));
     assert!(!two.run("state pull", true).contains("evicted"));
     assert!(local.succeeds("logs --audit").contains("force-unlock"));
+    recover_deleted_state(&local, &two);
+}
+
+/// Follows the manual to bring back the state of the first run.
+fn recover_deleted_state(local: &Local, workspace: &Workspace<'_>) {
+    request(local, &local.credentials().2, "DELETE shop/prod", b"");
+    let hash = hex::encode(Sha256::digest("terraform/shop/prod"));
+    eventually("the delete is audited", || {
+        let is_delete = |line: &str| ["delete-state", "outcome=ok", &hash].iter().all(|part| line.contains(part));
+        local.succeeds("logs --audit").lines().any(is_delete)
+    });
+    let versions = local.json(0, "tfstate versions shop/prod");
+    let show =
+        |row: &serde_json::Value| local.succeeds(&format!("tfstate show shop/prod --version {}", row["version"]));
+    let first = versions.as_array().expect("a list").iter().rev().map(show).find(|state| state.contains("\"first\""));
+    std::fs::write(local.path("old.tfstate"), first.expect("the first run's state")).expect("written");
+    workspace.run("state push -force ../old.tfstate", true);
+    assert_eq!(workspace.run("state list", true), "terraform_data.step[\"first\"]\n");
+}
+
+/// Sends `METHOD NAME` to the backend of the first node, which must accept it.
+#[track_caller]
+fn request(local: &Local, token: &str, line: &str, body: &[u8]) {
+    let (method, name) = line.split_once(' ').expect("a method and a name");
+    std::fs::write(local.path("body"), body).expect("written");
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-sS",
+        "--fail-with-body",
+        "--max-time",
+        "60",
+        "--noproxy",
+        "*",
+        "-X",
+        method,
+        "--data-binary",
+        "@body",
+    ]);
+    curl.args(["-u", &format!("terraform:{token}"), "--cacert"]).arg(local.folder().join("certs/ca.pem"));
+    curl.arg(format!("{}/v1/terraform/{name}", local.credentials().0[0])).current_dir(local.path(""));
+    finish(curl.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("curl starts"), true);
+}
+
+fn lock_and_write(local: &Local, token: &str, name: &str, states: &[&[u8]]) {
+    let info = br#"{"ID":"7","Who":"al\u001bice","Created":"2026-03-02T09:14:07.12Z"}"#;
+    request(local, token, &format!("LOCK {name}"), info);
+    states.iter().for_each(|state| request(local, token, &format!("POST {name}?ID=7"), state));
+}
+
+#[test]
+fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
+    let local = Local::started();
+    let (admin, token) =
+        (local.credentials().2, local.succeeds("-q token create ci --role write --prefix terraform/shop/"));
+    let [one, two] = [r#"{"serial": 11}"#, r#"{"serial": 12}"#];
+    lock_and_write(&local, token.trim(), "shop/prod", &[one.as_bytes(), two.as_bytes()]);
+    lock_and_write(&local, &admin, "shop", &[one.as_bytes()]);
+    request(&local, &admin, "UNLOCK shop", b"");
+    request(&local, &admin, "DELETE shop", b"");
+    local.succeeds("-q kv put terraform/notes text");
+    insta::assert_snapshot!(local.succeeds("tfstate list"), @r"
+    state           serial  size  of limit  history  locked by  since                 lock id
+    shop (deleted)  -       -     -         1        -          -                     -
+    shop/prod       12      14 B  0%        1        al�ice     2026-03-02T09:14:07Z  7
+    ");
+    assert!(local.exits(1, "tfstate show shop").contains("was deleted"));
+    assert_eq!(local.succeeds("tfstate show shop --version 1"), one);
+    assert!(local.exits(1, "tfstate show shop/prod --version 3").contains("has no version 3"));
+    assert!(local.exits(1, "tfstate versions notes").contains("no Terraform state notes"));
+
+    kvnode::certificates::write_private(&local.path("ci.token"), token.as_bytes()).expect("written");
+    let scoped = format!("--context {} tfstate", local.context_to("b1", Some(&local.path("ci.token"))));
+    assert_eq!(local.json(0, &format!("{scoped} list")), local.json(0, "tfstate list shop/"));
+    for denied in ["versions shop", "show shop --version 1", "list bank"] {
+        assert!(local.exits(15, &format!("{scoped} {denied}")).contains("only for keys"));
+    }
+    for (option, state) in [("", two), (" --version 2", two), (" --version 1", one)] {
+        assert_eq!(local.succeeds(&format!("{scoped} show shop/prod{option}")), state);
+    }
+    let versions = local.json(0, &format!("{scoped} versions shop/prod"));
+    assert!(versions[0]["version"] == 2 && versions[0]["current"] == true && versions[1]["serial"] == 11, "{versions}");
+    assert!(versions[1]["written_by"] == "al\u{1b}ice" && versions[1]["written_at"].is_string(), "{versions}");
+    // As after a write that saved the current version and then failed.
+    let file = local.path("value").display().to_string();
+    local.succeeds(&format!("kv get terraform/shop/prod --file {file}"));
+    local.succeeds(&format!("kv put terraform/shop/prod#version-0000000002 --file {file}"));
+    assert_eq!(local.json(0, "tfstate versions shop/prod"), versions);
+}
+
+#[test]
+fn doctor_warns_when_a_state_nears_either_size_limit() {
+    let local = Local::started();
+    let check = || {
+        let checks: Vec<serde_json::Value> = serde_json::from_str(&local.run("doctor -o json").stdout).expect("JSON");
+        checks.into_iter().find(|check| check["check"] == "local: tfstate").unwrap_or_default()
+    };
+    assert!(check().is_null());
+    let (admin, mut random) = (local.credentials().2, rand::rngs::StdRng::seed_from_u64(1));
+    let noise: Vec<u8> = (0..900_000).map(|_| random.random()).collect();
+    lock_and_write(&local, &admin, "dense", &[&noise[..800_000]]);
+    assert_eq!(check()["grade"], "ok");
+    lock_and_write(&local, &admin, "dense", &[&noise]);
+    lock_and_write(&local, &admin, "long", &[&vec![b' '; 13 << 20]]);
+    let warning = check();
+    assert_eq!(warning["grade"], "warning");
+    assert_eq!(warning["found"], "Terraform states near the size limit: dense (86%), long (81%)");
 }

@@ -28,7 +28,7 @@ use crate::runtime::clock;
 pub const TARGET: &str = "kvnode::audit";
 /// Lines of one kind that may be written at once.
 const BURST: u32 = 100;
-/// After a burst, one line of that kind for each such interval: at most 60 lines a second in all.
+/// After a burst, one line of that kind for each such interval: at most 70 lines a second in all.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Longest text that is taken from a request, in characters.
 const MAX_TEXT: usize = 512;
@@ -43,12 +43,13 @@ enum Kind {
     /// Any other batch with several deletes.
     BatchDelete,
     ForcedUnlock,
+    StateDelete,
     Denied,
 }
 
 /// The rate limits of one node's audit log.
 #[derive(Default)]
-pub(super) struct AuditLog([Mutex<Limit>; 6]);
+pub(super) struct AuditLog([Mutex<Limit>; 7]);
 
 /// The generic cell rate algorithm, which is a token bucket in one timestamp.
 #[derive(Default)]
@@ -97,7 +98,7 @@ pub(super) struct Entry<'a> {
     action: Action,
     client: IpAddr,
     authorization: Option<HeaderValue>,
-    /// Set for admin requests, batches and unlocks, until their line is written.
+    /// Set for admin requests, batches, unlocks and state deletes, until their line is written.
     notes: Option<Arc<Notes>>,
 }
 
@@ -115,6 +116,7 @@ impl AuditLog {
             Operation::Admin if action.role() == Some(Role::Admin) => Some(Kind::Admin),
             Operation::Admin => Some(Kind::Unprivileged),
             Operation::Batch if parts.headers.contains_key(KV_DELETE_PREFIX) => Some(Kind::PrefixDelete),
+            _ if action == Action::Terraform(StateAction::Delete) => Some(Kind::StateDelete),
             _ => None,
         };
         let may_need_line = matches!(action, Action::Batch | Action::Terraform(StateAction::Unlock));
@@ -170,6 +172,7 @@ impl Entry<'_> {
             Some(Kind::PrefixDelete) => "delete-prefix",
             Some(Kind::BatchDelete) => "delete-batch",
             Some(Kind::ForcedUnlock) => "force-unlock",
+            Some(Kind::StateDelete) => "delete-state",
             _ => name(self.action),
         };
         let (detail, reason) = (line.detail.as_deref().map(plain), reason.map(plain));
@@ -217,10 +220,13 @@ pub(super) fn describe(parts: &Parts, detail: impl FnOnce() -> String) {
 
 /// Marks the unlock of a Terraform state as one that does not come from the holder.
 pub(super) fn forced_unlock(parts: &Parts, key: &[u8]) {
-    note(parts, |line| {
-        line.kind = Some(Kind::ForcedUnlock);
-        line.detail = Some(format!("key_sha256 {}", hex::encode(Sha256::digest(key))));
-    });
+    note(parts, |line| line.kind = Some(Kind::ForcedUnlock));
+    describe_key(parts, key);
+}
+
+/// Adds the hash of a key to the request's line.
+pub(super) fn describe_key(parts: &Parts, key: &[u8]) {
+    describe(parts, || format!("key_sha256 {}", hex::encode(Sha256::digest(key))));
 }
 
 fn note(parts: &Parts, change: impl FnOnce(&mut Line)) {

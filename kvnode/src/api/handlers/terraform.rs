@@ -2,33 +2,34 @@
 //!
 //! A state and its lock are one value (`stored`) under the key `terraform/NAME`. Every change reads that value, applies
 //! `rules`, and writes the result on the condition that the value is unchanged. A write can therefore never succeed
-//! after its lock was lost. `upload` receives states.
+//! after its lock was lost. `upload` receives states, and `history` saves those that are replaced.
 
+mod history;
 mod rules;
 mod stored;
 mod upload;
+mod values;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use kvnode_api::terraform::{HEADER_BYTES, KEY_PREFIX, Lock, MAX_STATE_BYTES, split_version_key};
 use protocol::key::Key;
-use protocol::quorum::Consistency;
-use protocol::stamp::Stamp;
 
+use self::history::StateHistory;
 use self::rules::{Change, Verdict};
-use self::stored::{HEADER_BYTES, Lock, MAX_INFO_BYTES, Stored};
+use self::stored::{MAX_INFO_BYTES, Stored};
+use self::values::{load, soon, write_if};
 use super::action::{STATE_PREFIX, StateAction};
 #[cfg(test)]
 use super::openapi;
-use super::outcome::failed_as;
 use super::state::Api;
 use super::{audit, kv};
 use crate::admission::{Ticket, Work};
 use crate::api::body::{self, Upload};
 use crate::api::key_text;
-use crate::api::limits::DEFAULT_TIMEOUT;
 use crate::api::problem::{
     DEADLINE, INVALID_BODY, INVALID_HEADER, INVALID_KEY, INVALID_QUERY, KEY_ABSENT, Refused, TOO_LARGE,
     UPGRADE_UNFINISHED,
@@ -36,13 +37,10 @@ use crate::api::problem::{
 use crate::api::response::{Answer, json, typed};
 use crate::api::session::Session;
 use crate::api::types::Outcome;
-use crate::metrics::Operation;
-use crate::node::operation::{Changed, Condition, ConditionalWrite, MemberState, Options, PutValue};
+use crate::node::operation::{Condition, MemberState};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
-/// What precedes the name of a state in its key.
-const KEY_PREFIX: &str = "terraform/";
 /// Longest lock id in bytes. Terraform's are UUIDs.
 const MAX_ID_BYTES: usize = 128;
 /// Memory of a compressor or decompressor.
@@ -63,6 +61,13 @@ pub(super) async fn respond<S: NodeService>(
     session: &Session,
 ) -> Result<Answer, Refused> {
     let (key, id) = (key_of(parts)?, lock_id_of(parts, asked)?);
+    if asked == StateAction::Delete {
+        audit::describe_key(parts, key.as_bytes());
+    }
+    if asked != StateAction::Read && split_version_key(key.as_bytes()).is_some() {
+        let refused = Refused::new(INVALID_KEY, "the name is that of a saved version, which is read-only");
+        return Err(refused.with_hint("use a name that does not end in #version- and ten digits"));
+    }
     refuse_unsupported_headers(parts, asked)?;
     api.shared.reserve(&mut ticket, working_memory(api), soon()).await?;
     let answer = match asked {
@@ -130,7 +135,7 @@ async fn write<S: NodeService>(
     ticket: &mut Ticket,
 ) -> Result<Answer, Refused> {
     let room = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
-    body::pace(ticket, body::expected(body, stored::MAX_STATE_BYTES).unwrap_or(0), soon()).await;
+    body::pace(ticket, body::expected(body, MAX_STATE_BYTES).unwrap_or(0), soon()).await;
     let written = async {
         let state = upload::receive(body, &parts.headers, room).await?;
         apply(api, key, Change::Write { id, state }, ticket).await
@@ -194,54 +199,46 @@ async fn attempt<S: NodeService>(
 ) -> Result<Option<Answer>, Refused> {
     // The value of an earlier attempt has taken its part of the ticket along.
     api.shared.reserve(ticket, working_memory(api), soon()).await?;
+    let mut history = match change {
+        Change::Write { .. } | Change::Delete { .. } => StateHistory::list(api, key).await?,
+        Change::Lock(_) | Change::Unlock(_) | Change::ForceUnlock => None,
+    };
     let (condition, stored) = match load(api, key).await? {
         Some((stamp, value)) => (Condition::OneOf(vec![stamp]), Stored::parse(&value)?),
         None => (Condition::Absent, Stored::default()),
     };
     let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
-    let verdict = rules::decide(stored, change)?;
+    let verdict = rules::decide(stored.clone(), change)?;
     if let (Change::ForceUnlock, Some(id)) = (&*change, holder) {
         // Another attempt must not release a lock that somebody has taken since.
         *change = Change::Unlock(id);
     }
     let done = || Some(typed(StatusCode::OK, "text/plain", Bytes::new()));
-    let value = match verdict {
+    let next = match verdict {
         Verdict::Done => return Ok(done()),
         Verdict::Held(lock) => return Ok(Some(json(StatusCode::LOCKED, &lock.info))),
         Verdict::Remove => None,
-        Verdict::Store(stored) => {
-            let (bytes, max) = (stored.to_value(), api.shared.limits.max_value_bytes);
-            if bytes.len() > max {
-                return Err(Refused::new(
-                    TOO_LARGE,
-                    format!("the state and its lock exceed the {max} bytes of a value"),
-                ));
-            }
-            let bytes = body::tie(bytes, ticket, &api.shared.bodies);
-            Some(PutValue { bytes, content_type: Some("application/gzip".into()), ttl: None })
-        }
+        Verdict::Store(next) => Some(next),
     };
-    let changed = api.node.write_if(key.clone(), ConditionalWrite { condition, id: None, value }, quorum()).await;
-    let changed = changed.map_err(|failed| failed_as(api, Operation::Put, &failed))?;
-    Ok(matches!(changed, Changed::Wrote(_)).then(done).flatten())
-}
-
-async fn load<S: NodeService>(api: &Api<S>, key: &Key) -> Result<Option<(Stamp, Bytes)>, Refused> {
-    let got = api.node.get(key.clone(), quorum()).await.map_err(|failed| failed_as(api, Operation::Get, &failed))?;
-    Ok(got.value.map(|(stamp, value)| (stamp, value.bytes)))
+    let is_replaced = next.as_ref().is_none_or(|next| next.compressed != stored.compressed);
+    if let Some(history) = history.as_mut().filter(|_| is_replaced && stored.compressed.is_some()) {
+        if !history.save(api, stored, ticket).await? {
+            return Ok(None);
+        }
+        api.shared.reserve(ticket, working_memory(api), soon()).await?;
+    }
+    if !write_if(api, key, condition, next, api.shared.limits.max_value_bytes, ticket).await? {
+        return Ok(None);
+    }
+    if let Some(history) = history {
+        history.prune(api).await;
+    }
+    Ok(done())
 }
 
 /// The value as read and as written, and the upload in a vector that may have doubled.
 fn working_memory<S>(api: &Api<S>) -> usize {
     4 * api.shared.limits.max_value_bytes + CODEC_BYTES
-}
-
-fn soon() -> std::time::Instant {
-    clock::monotonic_now() + DEFAULT_TIMEOUT
-}
-
-fn quorum() -> Options {
-    Options { consistency: Consistency::Quorum, deadline: soon() }
 }
 
 /// An older node answers a read with 404, which Terraform takes for an empty state. Behind a load balancer, a run that

@@ -40,6 +40,10 @@ pub(super) struct State {
     stamps: u64,
     /// What every operation on data fails with.
     pub(super) failure: Option<(FailureKind, bool)>,
+    /// How many more operations succeed.
+    pub(super) operations_until_disk_full: Option<usize>,
+    /// Whether gets, listings and conditional writes let other requests run first.
+    pub(super) yields: bool,
     /// Whether gets and watches wait for ever.
     pub(super) stuck: bool,
     pub(super) draining: bool,
@@ -57,12 +61,20 @@ impl FakeNode {
         let mut state = self.state.lock();
         state.last_consistency = options.consistency.name();
         state.last_deadline = Some(options.deadline);
-        let Some((kind, may_be_applied)) = state.failure else {
+        let disk_full = (state.operations_until_disk_full == Some(0)).then_some((FailureKind::DiskFull, false));
+        state.operations_until_disk_full = state.operations_until_disk_full.map(|left| left.saturating_sub(1));
+        let Some((kind, may_be_applied)) = state.failure.or(disk_full) else {
             return Ok(());
         };
         let (required, received) = if kind == FailureKind::NoRing { (0, 0) } else { (2, 1) };
         let failure = OperationFailure { kind, may_be_applied, required, received };
         Err(Failed { failure, epoch: EpochNumber(7), partition: Some(PartitionId(113)), replicas_total: 3 })
+    }
+
+    async fn maybe_yield(&self) {
+        if self.state.lock().yields {
+            tokio::task::yield_now().await;
+        }
     }
 
     fn write(&self, key: Key, content: Content) -> Wrote {
@@ -82,6 +94,7 @@ fn stored(value: PutValue) -> Value {
 
 impl NodeService for FakeNode {
     async fn get(&self, key: Key, options: Options) -> Result<Got, Failed> {
+        self.maybe_yield().await;
         if self.state.lock().stuck {
             std::future::pending::<()>().await;
         }
@@ -103,6 +116,7 @@ impl NodeService for FakeNode {
     }
 
     async fn write_if(&self, key: Key, write: ConditionalWrite, options: Options) -> Result<Changed, Failed> {
+        self.maybe_yield().await;
         self.begin(options)?;
         let before = protocol::record::version_of(self.state.lock().keys.get(&key));
         if !write.condition.is_met_by(before, 0) {
@@ -114,6 +128,7 @@ impl NodeService for FakeNode {
     }
 
     async fn list(&self, query: ListQuery) -> Result<Listed, Failed> {
+        self.maybe_yield().await;
         self.begin(Options { consistency: protocol::quorum::Consistency::Quorum, deadline: query.deadline })?;
         let state = self.state.lock();
         let inside =

@@ -1,5 +1,7 @@
 //! The Terraform backend with the requests that its clients send, their retries, and values that it did not write.
 
+mod history;
+
 use std::io::{Read, Write};
 
 use base64::Engine;

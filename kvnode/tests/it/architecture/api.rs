@@ -42,6 +42,7 @@ const CONTRACT: MayImport = &[
     ("headers", &[]),
     ("key_text", &[]),
     ("limits", &[]),
+    ("terraform", &[]),
     ("times", &[]),
     ("tokens", &["key_text", "times"]),
     ("types", &["times"]),

@@ -80,6 +80,7 @@ const SHARED: &[&str] = &[
     "serve",
     "status",
     "store",
+    "tfstate",
     "traffic",
     "up",
     "verdict",

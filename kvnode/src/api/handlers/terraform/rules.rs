@@ -3,12 +3,16 @@
 //! Terraform repeats a request after a broken connection or a 5xx, and sends no idempotency key. Every rule therefore
 //! recognises a request that has already taken effect, and reports it as a success.
 
-use super::stored::{Lock, Stored};
+use kvnode_api::terraform::{Lock, WriteInfo};
+
+use super::stored::Stored;
 use super::upload::State;
 use crate::api::problem::{LOCK_NOT_HELD, Refused, STALE_STATE};
 
 /// How many released locks are remembered, so that a repeated unlock succeeds after others have taken the lock.
 const RELEASED: usize = 4;
+/// Characters of the writer's name that are kept, so that the header fits its reserved space.
+const MAX_WHO_CHARS: usize = 128;
 
 /// A request that changes a state or its lock.
 #[derive(Debug)]
@@ -57,13 +61,15 @@ pub(super) fn decide(mut stored: Stored, change: &Change) -> Result<Verdict, Ref
                 let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
                 return Err(Refused::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
             }
+            let who = held.info["Who"].as_str().map(|who| who.chars().take(MAX_WHO_CHARS).collect());
+            stored.header.written = Some(WriteInfo { who, ..state.written });
             stored.header.lock = Some(Lock { serial: state.serial.or(held.serial), ..held });
             stored.compressed = Some(state.compressed.clone());
         }
         // Terraform's own DELETE has no lock id.
         (Change::Delete { id: None }, None) => return Ok(Verdict::Remove),
         (Change::Delete { id: Some(id) }, Some(held)) if *id == held.id => {
-            (stored.header.lock, stored.compressed) = (Some(held), None);
+            (stored.header.lock, stored.header.written, stored.compressed) = (Some(held), None, None);
         }
         (Change::Write { id, .. } | Change::Delete { id }, held) => return Err(not_held(id.is_some(), held)),
     }

@@ -8,42 +8,18 @@ use std::io::Read;
 
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
-use serde::{Deserialize, Serialize};
+use kvnode_api::terraform::{self, Header};
 
 use crate::api::problem::{NOT_A_STATE, Refused};
 use crate::runtime::clock;
 
-/// Largest state before compression: all that a connection may have unsent.
-pub(super) const MAX_STATE_BYTES: usize = crate::api::limits::MAX_UNSENT_BYTES;
+// A response with the largest state must fit into what a connection may have unsent.
+const _: () = assert!(terraform::MAX_STATE_BYTES <= crate::api::limits::MAX_UNSENT_BYTES);
+
 /// Largest lock info. Terraform's has about 250 bytes.
-pub(super) const MAX_INFO_BYTES: usize = 4 * 1024;
-/// The part of a value that is reserved for the header, so that every stored state can still be locked.
-pub(super) const HEADER_BYTES: usize = 2 * MAX_INFO_BYTES;
+pub(super) const MAX_INFO_BYTES: usize = terraform::HEADER_BYTES / 2;
 /// Bytes that are compressed or decompressed in one go, which takes a few milliseconds.
 pub(super) const SLICE_BYTES: usize = 128 * 1024;
-/// The fixed part of the header: deflate, a comment, no time, an unknown operating system.
-pub(super) const FIXED_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0x10, 0, 0, 0, 0, 0, 0xff];
-/// An empty deflate stream, with its checksum and length.
-const EMPTY: &[u8] = &[3, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-
-/// A held lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Lock {
-    pub(super) id: String,
-    /// The holder's description of itself, which other clients get when they are refused.
-    pub(super) info: serde_json::Value,
-    /// The serial of the last state that was written under this lock.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) serial: Option<u64>,
-}
-
-/// The contents of the comment field.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) lock: Option<Lock>,
-    /// Ids of the last locks that their holders released, newest first.
-    pub(super) released: Vec<String>,
-}
 
 /// A state and its lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,24 +31,18 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn parse(value: &Bytes) -> Result<Self, Refused> {
-        let rest = value.strip_prefix(&FIXED_HEADER).ok_or_else(not_a_state)?;
-        let end = rest.iter().take(HEADER_BYTES).position(|byte| *byte == 0).ok_or_else(not_a_state)?;
-        let header = serde_json::from_slice(&rest[..end]).map_err(|_| not_a_state())?;
-        let compressed = value.slice(FIXED_HEADER.len() + end + 1..);
-        Ok(Self { header, compressed: (compressed != EMPTY).then_some(compressed) })
+        let (header, compressed) = terraform::split_value(value).ok_or_else(not_a_state)?;
+        Ok(Self { header, compressed: compressed.map(|compressed| value.slice_ref(compressed)) })
     }
 
     pub(super) fn to_value(&self) -> Bytes {
-        // JSON has no zero byte, which ends the comment.
-        let comment = serde_json::to_vec(&self.header).expect("invariant: plain structs serialize");
-        [&FIXED_HEADER[..], &comment, &[0], self.compressed.as_deref().unwrap_or(EMPTY)].concat().into()
+        terraform::join_value(&self.header, self.compressed.as_deref()).into()
     }
 }
 
 /// The length of the state in a value, as its trailer claims.
 pub(super) fn state_length(value: &[u8]) -> Result<usize, Refused> {
-    let length = value.last_chunk().and_then(|bytes| usize::try_from(u32::from_le_bytes(*bytes)).ok());
-    length.filter(|length| *length <= MAX_STATE_BYTES).ok_or_else(not_a_state)
+    terraform::state_length(value).ok_or_else(not_a_state)
 }
 
 /// Decompresses a value into exactly `length` bytes, for which the caller has reserved memory.
@@ -107,8 +77,9 @@ mod tests {
 
     #[test]
     fn the_stored_bytes_stay_the_same() {
-        let lock = Lock { id: "a".to_owned(), info: serde_json::json!({"ID": "a"}), serial: Some(3) };
-        let stored = Stored { header: Header { lock: Some(lock), released: vec!["b".to_owned()] }, compressed: None };
+        let lock = terraform::Lock { id: "a".to_owned(), info: serde_json::json!({"ID": "a"}), serial: Some(3) };
+        let header = Header { lock: Some(lock), released: vec!["b".to_owned()], written: None };
+        let stored = Stored { header, compressed: None };
         let comment = br#"{"lock":{"id":"a","info":{"ID":"a"},"serial":3},"released":["b"]}"#;
         let golden = [&b"\x1f\x8b\x08\x10\0\0\0\0\0\xff"[..], comment, b"\0\x03\0\0\0\0\0\0\0\0\0"].concat();
         assert_eq!(stored.to_value(), golden);

@@ -13,17 +13,16 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use kvnode_api::terraform::{FIXED_HEADER, MAX_STATE_BYTES, SERIAL_WITHIN, WriteInfo, serial_of};
 use md5::{Digest, Md5};
 
-use super::stored::{FIXED_HEADER, MAX_STATE_BYTES, SLICE_BYTES, give_way};
+use super::stored::{SLICE_BYTES, give_way};
 use crate::api::body::Upload;
 use crate::api::problem::{BODY_TIMEOUT, INVALID_BODY, Refused, TOO_LARGE};
 use crate::runtime::clock;
 
 /// How long a state may take to arrive: the largest at about 270 KiB/s.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How far into a state its serial is looked for. Only two version fields precede it.
-const SERIAL_WITHIN: usize = 256;
 
 /// A state as it was received.
 #[derive(Debug, Clone)]
@@ -31,6 +30,8 @@ pub(super) struct State {
     /// The gzip file without its header.
     pub(super) compressed: Bytes,
     pub(super) serial: Option<u64>,
+    /// Without `who`, which comes from the lock.
+    pub(super) written: WriteInfo,
 }
 
 /// Reads a state that compresses to at most `room` bytes.
@@ -76,30 +77,11 @@ async fn compress(body: Upload<'_>, headers: &HeaderMap, room: usize) -> Result<
     if compressed.len() > room {
         return Err(too_large(room, "after"));
     }
-    Ok(State { compressed, serial: serial_of(&beginning) })
+    let written = WriteInfo { at_micros: clock::wall_micros(), who: None, limit_bytes: room };
+    Ok(State { compressed, serial: serial_of(&beginning), written })
 }
 
 fn too_large(limit: usize, when: &str) -> Refused {
     let detail = format!("the Terraform state is too large: the limit is {limit} bytes {when} compression");
     Refused::new(TOO_LARGE, detail).with_hint("the stored state is unchanged; split the configuration into several")
-}
-
-fn serial_of(beginning: &[u8]) -> Option<u64> {
-    let text = String::from_utf8_lossy(beginning);
-    let number = text.split_once("\"serial\":")?.1.trim_start();
-    number[..number.find(|letter: char| !letter.is_ascii_digit())?].parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_serial_is_read_only_if_it_is_complete() {
-        assert_eq!(serial_of(b"{\n  \"version\": 4,\n  \"serial\": 17,\n"), Some(17));
-        assert_eq!(serial_of(b"{\"serial\":2}"), Some(2));
-        for without in ["{\"serial\": 1", "{\"serial\": null}", "{}"] {
-            assert_eq!(serial_of(without.as_bytes()), None, "{without}");
-        }
-    }
 }

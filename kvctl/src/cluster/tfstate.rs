@@ -1,0 +1,255 @@
+//! Reads the states of the cluster's Terraform backend and their history, for `kvctl tfstate` and `kvctl doctor`.
+//!
+//! It uses only listings and reads of keys, so it works through a load balancer and within a token's prefix. Values under
+//! `terraform/` that the backend did not write are left out.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::time::Duration;
+
+use bytes::Bytes;
+use flate2::bufread::GzDecoder;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use kvclient::{Client, Error, ListQuery, Options};
+use kvnode::runtime::clock;
+use kvnode_api::terraform::{self, HEADER_BYTES, KEY_PREFIX, MAX_STATE_BYTES, MAX_VALUE_BYTES, SERIAL_WITHIN};
+use kvnode_api::{key_text, times};
+use serde::Serialize;
+
+use super::check::{Check, Grade};
+use crate::error::CommandError;
+use crate::ui::counted;
+
+/// States that are read at once. Each has at most 1 MiB.
+const CONCURRENT_READS: usize = 4;
+/// `doctor` warns about a state from this share of a size limit on.
+const WARN_PERCENT: usize = 80;
+/// How long `doctor` may read the states of one cluster.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a state is read again because it was replaced meanwhile.
+const ATTEMPTS: usize = 5;
+
+/// A state in `tfstate list`.
+#[derive(Serialize)]
+pub(crate) struct StateSummary {
+    /// Percent-encoded, as in the backend's address.
+    pub(crate) name: String,
+    /// Absent if the state was deleted, or only locked so far.
+    pub(crate) current: Option<StateDetails>,
+    pub(crate) saved_versions: usize,
+    pub(crate) lock: Option<LockHolder>,
+}
+
+/// The holder of a lock, as it describes itself.
+#[derive(Serialize)]
+pub(crate) struct LockHolder {
+    pub(crate) id: String,
+    pub(crate) who: Option<String>,
+    operation: Option<String>,
+    pub(crate) created: Option<String>,
+}
+
+/// The size and origin of one version.
+#[derive(Serialize)]
+pub(crate) struct StateDetails {
+    pub(crate) serial: Option<u64>,
+    pub(crate) bytes: usize,
+    compressed_bytes: usize,
+    /// Of the limit before or after compression, whichever is closer.
+    pub(crate) percent_of_limit: usize,
+    pub(crate) written_at: Option<String>,
+    pub(crate) written_by: Option<String>,
+}
+
+/// A version in `tfstate versions`.
+#[derive(Serialize)]
+pub(crate) struct StateVersion {
+    pub(crate) version: u64,
+    pub(crate) current: bool,
+    #[serde(flatten)]
+    pub(crate) details: StateDetails,
+}
+
+impl LockHolder {
+    fn of(value: &[u8]) -> Option<Self> {
+        let lock = terraform::split_value(value)?.0.lock?;
+        let field = |name: &str| lock.info[name].as_str().map(str::to_owned);
+        Some(Self { who: field("Who"), operation: field("Operation"), created: field("Created"), id: lock.id })
+    }
+}
+
+impl StateDetails {
+    fn of(value: &[u8]) -> Option<Self> {
+        let (header, compressed) = terraform::split_value(value)?;
+        let (bytes, compressed_bytes) = (terraform::state_length(value)?, compressed?.len());
+        let limit = header.written.as_ref().map_or(MAX_VALUE_BYTES - HEADER_BYTES, |written| written.limit_bytes);
+        Some(Self {
+            serial: terraform::serial_of(&decompress(value, SERIAL_WITHIN).ok()?),
+            bytes,
+            compressed_bytes,
+            percent_of_limit: (compressed_bytes * 100 / limit.max(1)).max(bytes * 100 / MAX_STATE_BYTES),
+            written_at: header.written.as_ref().and_then(|written| times::moment(written.at_micros)),
+            written_by: header.written.and_then(|written| written.who),
+        })
+    }
+}
+
+fn decompress(value: &[u8], max_bytes: usize) -> std::io::Result<Vec<u8>> {
+    let mut state = Vec::new();
+    GzDecoder::new(value).take(max_bytes as u64).read_to_end(&mut state).map(|_| state)
+}
+
+fn compressed(value: &[u8]) -> Option<&[u8]> {
+    terraform::split_value(value)?.1
+}
+
+/// The key of a state, or the prefix of several, from a name as it appears in the backend's address.
+pub(crate) fn key_of(name: &str) -> Result<Vec<u8>, CommandError> {
+    let decoded = key_text::decode(name.as_bytes()).map_err(|error| {
+        CommandError::usage(format!("{name} is not a valid state name")).because(&error).hint("write % as %25")
+    })?;
+    Ok([KEY_PREFIX.as_bytes(), &decoded].concat())
+}
+
+fn name_of(key: &[u8]) -> String {
+    key_text::encode(key.strip_prefix(KEY_PREFIX.as_bytes()).unwrap_or(key))
+}
+
+async fn get(client: &Client, key: &[u8]) -> Result<Option<Bytes>, Error> {
+    Ok(client.get(key, Options::default()).await?.map(|found| found.value))
+}
+
+/// The keys of the states under a prefix, each with the numbers of its saved versions in ascending order.
+async fn list_keys(client: &Client, prefix: Vec<u8>) -> Result<BTreeMap<Vec<u8>, Vec<u64>>, Error> {
+    let mut query = ListQuery { prefix, limit: Some(kvnode_api::limits::MAX_LIST_KEYS), ..ListQuery::default() };
+    let mut states = BTreeMap::<_, Vec<_>>::new();
+    loop {
+        let page = client.list(&query).await?;
+        for key in page.items.iter().filter_map(|item| key_text::decode(item.key.as_bytes()).ok()) {
+            let (state, version) = terraform::split_version_key(&key).unzip();
+            states.entry(state.unwrap_or(&key).to_vec()).or_default().extend(version);
+        }
+        query.cursor = page.next;
+        if query.cursor.is_none() {
+            return Ok(states);
+        }
+    }
+}
+
+/// The prefix of the token, which a node suggests when it refuses a wider listing.
+fn token_prefix(error: &Error) -> Option<Vec<u8>> {
+    let hint = error.problem().filter(|problem| problem.status == 403)?.hint.as_ref()?;
+    Some(key_text::decode(hint.split_once("?prefix=")?.1.as_bytes()).ok()?.into_owned())
+}
+
+/// The states under a key prefix that the token may read, including deleted ones that have a history.
+pub(crate) async fn list(client: &Client, prefix: &[u8]) -> Result<Vec<StateSummary>, Error> {
+    let keys = match list_keys(client, prefix.to_vec()).await {
+        Ok(keys) => keys,
+        Err(error) => {
+            list_keys(client, token_prefix(&error).filter(|own| own.starts_with(prefix)).ok_or(error)?).await?
+        }
+    };
+    let summaries = stream::iter(keys).map(|(key, saved)| async move {
+        let value = get(client, &key).await?.unwrap_or_default();
+        let (current, lock) = (StateDetails::of(&value), LockHolder::of(&value));
+        Ok::<_, Error>(StateSummary { name: name_of(&key), current, saved_versions: saved.len(), lock })
+    });
+    let mut states: Vec<_> = summaries.buffered(CONCURRENT_READS).try_collect().await?;
+    states.retain(|state| state.current.is_some() || state.lock.is_some() || state.saved_versions > 0);
+    Ok(states)
+}
+
+/// The numbers of a state's earlier versions, and its current value with the number under which it will be saved.
+async fn numbered(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Option<(u64, Bytes)>), CommandError> {
+    let list_saved = async || list_keys(client, key.to_vec()).await.map(|mut all| all.remove(key).unwrap_or_default());
+    for _ in 0..ATTEMPTS {
+        let mut saved = list_saved().await.map_err(unreadable)?;
+        let current = get(client, key).await.map_err(unreadable)?.filter(|value| compressed(value).is_some());
+        if list_saved().await.map_err(unreadable)?.last() != saved.last() {
+            continue;
+        }
+        let Some(current) = current else { return Ok((saved, None)) };
+        let Some(&newest) = saved.last() else { return Ok((saved, Some((1, current)))) };
+        // A write that failed half-way has already saved the current version.
+        let value = get(client, &terraform::version_key(key, newest)).await.map_err(unreadable)?.unwrap_or_default();
+        let number = saved.pop_if(|_| compressed(&value) == compressed(&current)).unwrap_or(newest + 1);
+        return Ok((saved, Some((number, current))));
+    }
+    Err(CommandError::failed(format!("the state {} keeps changing", name_of(key))).hint("try again").or_undetermined())
+}
+
+/// All versions of a state, newest first.
+pub(crate) async fn versions(client: &Client, key: &[u8]) -> Result<Vec<StateVersion>, CommandError> {
+    let (saved, current) = numbered(client, key).await?;
+    let describe =
+        |version, current, value: &[u8]| Some(StateVersion { version, current, details: StateDetails::of(value)? });
+    let mut versions = Vec::from_iter(current.and_then(|(number, value)| describe(number, true, &value)));
+    for number in saved.into_iter().rev() {
+        let value = get(client, &terraform::version_key(key, number)).await.map_err(unreadable)?.unwrap_or_default();
+        versions.extend(describe(number, false, &value));
+    }
+    if versions.is_empty() { Err(no_such_state(key)) } else { Ok(versions) }
+}
+
+/// A version of a state, or the current one, as Terraform wrote it.
+pub(crate) async fn read(client: &Client, key: &[u8], version: Option<u64>) -> Result<Vec<u8>, CommandError> {
+    let (name, (saved, current)) = (name_of(key), numbered(client, key).await?);
+    let value = match (version, current) {
+        (_, None) if saved.is_empty() => return Err(no_such_state(key)),
+        (Some(number), _) if saved.contains(&number) => {
+            get(client, &terraform::version_key(key, number)).await.map_err(unreadable)?
+        }
+        (_, Some((number, value))) if version.is_none_or(|wanted| wanted == number) => Some(value),
+        _ => None,
+    };
+    let failed = |problem: &str| {
+        CommandError::failed(format!("the state {name} {problem}"))
+            .hint(format!("choose a --version from: kvctl tfstate versions {name}"))
+    };
+    let missing = version.map_or("was deleted".to_owned(), |number| format!("has no version {number}"));
+    // Reading past the end verifies the checksum.
+    let state = decompress(&value.ok_or_else(|| failed(&missing))?, MAX_STATE_BYTES + 1).ok();
+    state.filter(|state| state.len() <= MAX_STATE_BYTES).ok_or_else(|| failed("is corrupt in this version"))
+}
+
+/// Exit code 1 is kept for a state or version that does not exist, as in `kv get`.
+fn unreadable(error: Error) -> CommandError {
+    CommandError::from(error).or_undetermined()
+}
+
+fn no_such_state(key: &[u8]) -> CommandError {
+    CommandError::failed(format!("there is no Terraform state {}", name_of(key))).hint("list them: kvctl tfstate list")
+}
+
+/// The size check of `kvctl doctor`; none if the token sees no states.
+pub(super) async fn check(client: &Client) -> Option<Check> {
+    let listed = clock::until(clock::monotonic_now() + CHECK_TIMEOUT, list(client, KEY_PREFIX.as_bytes())).await;
+    let reason = match listed {
+        Some(Ok(states)) => return grade(&states),
+        Some(Err(error)) if error.problem().is_some_and(|problem| problem.status == 403) => return None,
+        Some(Err(error)) => error.to_string(),
+        None => format!("timed out after {} s", CHECK_TIMEOUT.as_secs()),
+    };
+    Some(
+        Check::new("tfstate", Grade::Unknown, format!("cannot read the Terraform states: {reason}"))
+            .fix("kvctl tfstate list"),
+    )
+}
+
+fn grade(states: &[StateSummary]) -> Option<Check> {
+    let sizes = states.iter().filter_map(|state| Some((state.current.as_ref()?.percent_of_limit, &state.name)));
+    let (largest, _) = sizes.clone().max()?;
+    if largest < WARN_PERCENT {
+        let found =
+            format!("{}, the largest at {largest}% of the size limit", counted(sizes.count(), "Terraform state"));
+        return Some(Check::new("tfstate", Grade::Ok, found));
+    }
+    let large = sizes.filter(|(percent, _)| *percent >= WARN_PERCENT);
+    let large: Vec<String> = large.map(|(percent, name)| format!("{name} ({percent}%)")).collect();
+    let found = format!("Terraform states near the size limit: {}", large.join(", "));
+    Some(
+        Check::new("tfstate", Grade::Warning, found)
+            .fix("split the configuration: Terraform cannot save a state above the limit"),
+    )
+}
