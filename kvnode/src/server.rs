@@ -38,6 +38,7 @@ mod reload;
 mod scrub;
 mod start;
 mod stop;
+mod trust;
 
 use reload::Reload;
 use start::NodeStart;
@@ -174,13 +175,14 @@ async fn run_on(
 
     let local = PeerIdentity { name: config.name.clone(), id: kept.node };
     let claim = lineage::claim(&kept, config.addresses.advertise_peer, &storage, found)?;
-    let local = Arc::new(LocalIdentity::new(local, None).claiming(claim));
+    let trust = trust::load(&loaded, &storage, kept.node)?;
+    let local = Arc::new(LocalIdentity::new(local, None).authenticating(claim, Arc::clone(&trust)));
     let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
     let (node, gossip) = start::node(NodeStart {
         config,
         kept,
         storage: storage.clone(),
-        loaded: &loaded,
+        trust,
         tls: &peer_tls,
         local: &local,
         socket: listeners.gossip,

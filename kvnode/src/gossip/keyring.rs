@@ -5,13 +5,14 @@
 //! label. The first key seals, every key opens: rotation is install everywhere, use everywhere, remove everywhere.
 //! Whoever has a key is trusted in full. There is no replay window: what a replayed packet says is ordered by
 //! incarnation or bound to an unguessable sequence, so that it changes nothing.
+//! The same keys authenticate peer connections, through `peer::trust`.
 //! It reads no files and checks no permissions; keys never show in `Debug` and errors never quote them.
 
 use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chacha20poly1305::aead::{Aead, KeyInit, Payload};
+use chacha20poly1305::aead::{Aead, AeadInPlace, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use sha2::{Digest, Sha256};
 
@@ -19,6 +20,8 @@ use sha2::{Digest, Sha256};
 const VERSION: u8 = 1;
 /// Binds ciphertexts to this use of the key.
 const LABEL: &[u8] = b"kvnode gossip packet v1";
+/// Separates key proofs from packets.
+const PROOF_LABEL: &[u8] = b"kvnode peer key proof v1";
 /// Bytes of a nonce.
 pub const NONCE_BYTES: usize = 24;
 const KEY_BYTES: usize = 32;
@@ -29,6 +32,9 @@ const HEADER_BYTES: usize = 1 + ID_BYTES + NONCE_BYTES;
 pub const SEAL_BYTES: usize = HEADER_BYTES + TAG_BYTES;
 /// Most keys: one in use, one coming, one going, and room for a rotation that was cut short.
 pub const MAX_KEYS: usize = 8;
+
+/// Shows that its maker has a key: the authentication tag of an empty message under a nonce that both sides know.
+pub(crate) type KeyProof = [u8; TAG_BYTES];
 
 /// Names a key without telling it: the first 8 bytes of its SHA-256.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -278,6 +284,20 @@ impl Keyring {
         let aad = associated_data(entry.id);
         let payload = Payload { msg: ciphertext, aad: &aad };
         entry.cipher.decrypt(XNonce::from_slice(nonce), payload).map_err(|_| OpenError::Forged)
+    }
+
+    /// A proof for each key, because during a rotation the peer may have only one of them.
+    pub(crate) fn prove(&self, nonce: [u8; NONCE_BYTES]) -> Vec<KeyProof> {
+        let tag = |entry: &Entry| entry.cipher.encrypt_in_place_detached(&nonce.into(), PROOF_LABEL, &mut []);
+        self.entries.iter().map(|entry| tag(entry).expect("invariant: an empty message fits").into()).collect()
+    }
+
+    /// Whether any of the proofs was made with any key of this ring.
+    pub(crate) fn verifies(&self, proofs: &[KeyProof], nonce: [u8; NONCE_BYTES]) -> bool {
+        let matches = |entry: &Entry, proof: &KeyProof| {
+            entry.cipher.decrypt_in_place_detached(&nonce.into(), PROOF_LABEL, &mut [], proof.into()).is_ok()
+        };
+        self.entries.iter().any(|entry| proofs.iter().any(|proof| matches(entry, proof)))
     }
 }
 

@@ -71,6 +71,7 @@ pub(super) async fn parts(number: u32, zone: &str, authority: &Zone) -> Parts {
         socket,
         exchange: Box::new(|_, _| Box::pin(async { None })),
         remember: Box::new(|_| {}),
+        on_datagram: Box::new(|_| {}),
     };
     let local = Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id }, None));
     Parts {

@@ -1,4 +1,4 @@
-//! The first exchange on a connection, after TLS: who are you, which wire version, which cluster.
+//! The first exchange on a connection, after TLS: identity, wire version, cluster and key proofs.
 //!
 //! The dialer speaks first. Both ends check the same things, and the acceptor says why it refuses before it closes.
 //! A greeting is at most [`MAX_GREETING_BYTES`] long and the caller bounds its time; nothing here retries.
@@ -16,9 +16,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use super::PeerIdentity;
 use super::claim::{Claim, Presence};
 use super::tls::proves_name;
+use super::trust::{Binding, PeerTrust, Side};
 use super::wire::{self, Hello, HelloRefusal, Malformed, Purpose, Welcome};
+use crate::gossip::keyring::KeyProof;
+use crate::runtime::clock;
 
-/// Longest greeting: today's has at most 400 bytes; the rest is room for later releases.
+/// Longest greeting: today's has at most 530 bytes; the rest is room for later releases.
 const MAX_GREETING_BYTES: u16 = 1024;
 
 /// Who this node is, as it tells others. The cluster is set once the node has a ring.
@@ -29,19 +32,48 @@ pub struct LocalIdentity {
     /// The wire version agreed on with each peer at its last greeting.
     spoken: Mutex<HashMap<NodeId, u16>>,
     claim: Option<Claim>,
+    /// Without it, keys are neither proven nor checked, as in releases before 0.4.0.
+    trust: Option<Arc<PeerTrust>>,
+}
+
+/// The results of the TLS handshake.
+pub(super) struct TlsSession {
+    /// The peer's certificate, already checked against the CA.
+    certificate: CertificateDer<'static>,
+    binding: Binding,
+}
+
+impl TlsSession {
+    pub(super) fn new(
+        chain: Option<&[CertificateDer<'static>]>,
+        binding: Result<Binding, rustls::Error>,
+    ) -> io::Result<Self> {
+        let missing = || io::Error::new(io::ErrorKind::InvalidData, "the peer sent no certificate");
+        let certificate = chain.and_then(<[_]>::first).cloned().ok_or_else(missing)?;
+        Ok(Self { certificate, binding: binding.map_err(io::Error::other)? })
+    }
 }
 
 impl LocalIdentity {
     /// A node with or without a cluster.
     #[must_use]
     pub fn new(identity: PeerIdentity, cluster: Option<ClusterId>) -> Self {
-        Self { identity, cluster: Mutex::new(cluster), claim: None, spoken: Mutex::default() }
+        Self { identity, cluster: Mutex::new(cluster), claim: None, trust: None, spoken: Mutex::default() }
     }
 
     /// The same, telling which process it is, and not serving before that is made sure of.
     #[must_use]
     pub fn claiming(self, claim: Claim) -> Self {
         Self { claim: Some(claim), ..self }
+    }
+
+    /// Like [`Self::claiming`], and also proves and demands a gossip key. On the wire, proofs follow the process.
+    pub(crate) fn authenticating(self, claim: Claim, trust: Arc<PeerTrust>) -> Self {
+        Self { trust: Some(trust), ..self.claiming(claim) }
+    }
+
+    pub(crate) fn trust(&self) -> Option<&PeerTrust> {
+        self.trust.as_deref()
     }
 
     /// Its claim to its id; none where nobody is to be notified, as in release 0.1.0.
@@ -84,22 +116,29 @@ impl LocalIdentity {
         Hello { versions, cluster: self.cluster(), identity: self.identity.clone(), purpose, process }
     }
 
-    /// What this end has against the other; `certificate` is checked against the authority already.
-    fn objection(&self, theirs: &Hello, certificate: &CertificateDer<'_>) -> Option<HelloRefusal> {
+    fn put_proofs(&self, out: &mut BytesMut, session: &TlsSession, own_side: Side) {
+        if let Some(trust) = self.trust() {
+            wire::encode_proofs(out, &trust.keyring().prove(own_side.nonce(&session.binding)));
+        }
+    }
+
+    /// The reason to refuse the peer at `side`, if there is one.
+    fn objection(&self, theirs: &Hello, proofs: &[KeyProof], session: &TlsSession, side: Side) -> Option<HelloRefusal> {
         let (mine, other) = (&self.identity, &theirs.identity);
-        if !proves_name(certificate, &other.name) {
+        if !proves_name(&session.certificate, &other.name) {
             return Some(HelloRefusal::Name);
+        }
+        if let Some((mine, _)) = self.cluster().zip(theirs.cluster).filter(|(mine, theirs)| mine != theirs) {
+            return Some(HelloRefusal::Cluster { theirs: mine });
+        }
+        let (nonce, now) = (side.nonce(&session.binding), clock::monotonic_now());
+        if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(theirs, proofs, nonce, now)) {
+            return Some(refusal);
         }
         if other.id == mine.id {
             return Some(HelloRefusal::SameNode { holder: self.claim.as_ref().map(Claim::as_other) });
         }
-        if other.name == mine.name {
-            return Some(HelloRefusal::NameTaken { theirs: mine.id });
-        }
-        match (self.cluster(), theirs.cluster) {
-            (Some(mine), Some(theirs)) if mine != theirs => Some(HelloRefusal::Cluster { theirs: mine }),
-            _ => None,
-        }
+        (other.name == mine.name).then_some(HelloRefusal::NameTaken { theirs: mine.id })
     }
 }
 
@@ -141,18 +180,27 @@ pub(super) async fn greet<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     local: &LocalIdentity,
     purpose: Purpose,
-    certificate: &CertificateDer<'_>,
+    session: &TlsSession,
 ) -> Result<PeerIdentity, GreetingError> {
-    send(stream, |out| wire::encode_hello(out, &local.hello(purpose))).await?;
-    match wire::decode_welcome(receive(stream).await?)? {
+    let hello = |out: &mut BytesMut| {
+        wire::encode_hello(out, &local.hello(purpose));
+        local.put_proofs(out, session, Side::Dialer);
+    };
+    send(stream, hello).await?;
+    let (welcome, proofs) = wire::decode_welcome_with_proofs(receive(stream).await?)?;
+    match welcome {
         Welcome::Refused(refusal) => {
-            if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim) {
+            // This report can stop the node and quarantine its store, so it must come from this cluster.
+            let nonce = Side::Acceptor.nonce(&session.binding);
+            if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim)
+                && local.trust().is_none_or(|trust| trust.keyring().verifies(&proofs, nonce))
+            {
                 claim.reported(&local.identity, std::slice::from_ref(holder));
             }
             Err(GreetingError::Refused { refusal })
         }
         Welcome::Accepted { hello, others, version } => {
-            if let Some(refusal) = local.objection(&hello, certificate) {
+            if let Some(refusal) = local.objection(&hello, &proofs, session, Side::Acceptor) {
                 return Err(GreetingError::Objected { theirs: hello.identity, refusal });
             }
             if let Some(claim) = local.claim.as_ref().filter(|_| hello.process.is_some()) {
@@ -176,24 +224,28 @@ pub(super) struct Greeted {
 pub(super) async fn answer<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     local: &Arc<LocalIdentity>,
-    certificate: &CertificateDer<'_>,
+    session: &TlsSession,
 ) -> Result<Greeted, GreetingError> {
-    let theirs = wire::decode_hello(receive(stream).await?)?;
+    let (theirs, proofs) = wire::decode_hello_with_proofs(receive(stream).await?)?;
     let own = local.hello(theirs.purpose);
     let version = wire::negotiate(&theirs.versions);
-    let objection = match local.objection(&theirs, certificate) {
+    let objection = match local.objection(&theirs, &proofs, session, Side::Dialer) {
         None if version.is_none() => Some(HelloRefusal::Version { versions: own.versions.clone() }),
         objection => objection,
     };
+    let encode = |out: &mut BytesMut, welcome: &Welcome| {
+        wire::encode_welcome(out, welcome);
+        local.put_proofs(out, session, Side::Acceptor);
+    };
     if let Some(refusal) = objection {
-        send(stream, |out| wire::encode_welcome(out, &Welcome::Refused(refusal.clone()))).await?;
+        send(stream, |out| encode(out, &Welcome::Refused(refusal.clone()))).await?;
         stream.shutdown().await?;
         return Err(GreetingError::Objected { theirs: theirs.identity, refusal });
     }
     let (presence, others) = Presence::note(local, theirs.identity.id, theirs.process).unzip();
     let (version, others) = (version.unwrap_or(wire::WIRE_VERSION), others.unwrap_or_default());
     let welcome = Welcome::Accepted { version, hello: own, others };
-    send(stream, |out| wire::encode_welcome(out, &welcome)).await?;
+    send(stream, |out| encode(out, &welcome)).await?;
     Ok(Greeted { identity: theirs.identity, purpose: theirs.purpose, presence })
 }
 

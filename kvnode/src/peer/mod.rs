@@ -1,9 +1,9 @@
 //! The peer protocol on TCP 7946: mutual TLS, length-prefixed binary frames, and many requests in flight per
 //! connection.
 //!
-//! This file defines the requests and replies. `wire` encodes them, `codec` frames them, `tls` authenticates peers, and
-//! `client` and `server` transport them. The module makes no decisions about quorums, rings or members; payloads of
-//! other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
+//! This file defines the requests and replies. `wire` encodes them, `codec` frames them, `tls` and `trust` authenticate
+//! peers, and `client` and `server` transport them. The module makes no decisions about quorums, rings or members;
+//! payloads of other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
 
 pub mod claim;
 pub mod client;
@@ -15,6 +15,7 @@ pub mod latency;
 pub mod server;
 mod socket;
 pub mod tls;
+pub(crate) mod trust;
 pub mod wire;
 
 #[cfg(test)]

@@ -24,8 +24,9 @@ use tokio_rustls::server::TlsStream;
 use super::claim::Presence;
 use super::codec::{self, Frame};
 use super::connection::{self, End, Handler, Port, Progress, Queue};
-use super::greeting::{self, Greeted, GreetingError, LocalIdentity};
+use super::greeting::{self, Greeted, GreetingError, LocalIdentity, TlsSession};
 use super::tls::PeerTls;
+use super::trust::EXPORTER_LABEL;
 use super::wire::{self, Malformed};
 use super::{FailureKind, ForwardReply, OperationFailure, PeerIdentity, PeerReply, PeerRequest, PeerService, socket};
 use crate::runtime::clock;
@@ -265,10 +266,10 @@ impl<S: PeerService> Shared<S> {
     async fn handshake(&self, stream: TcpStream) -> Result<(Greeted, TlsStream<BufReader<TcpStream>>), Refused> {
         let tcp = socket::prepare(stream).map_err(Refused::Tls)?;
         let mut stream = TlsAcceptor::from(self.tls.accept()).accept(tcp).await.map_err(Refused::Tls)?;
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
-        let missing = || Refused::Tls(std::io::Error::new(std::io::ErrorKind::InvalidData, "no client certificate"));
-        let certificate = certificate.ok_or_else(missing)?;
-        let greeted = greeting::answer(&mut stream, &self.local, &certificate).await?;
+        let tls = stream.get_ref().1;
+        let session =
+            TlsSession::new(tls.peer_certificates(), tls.export_keying_material([0; _], EXPORTER_LABEL, None));
+        let greeted = greeting::answer(&mut stream, &self.local, &session.map_err(Refused::Tls)?).await?;
         Ok((greeted, stream))
     }
 

@@ -16,12 +16,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::Error;
 use super::stop::Running;
+use super::{Error, trust};
 use crate::admission::Capacity;
 use crate::api::{limits, listener};
 use crate::credentials::Loaded;
-use crate::gossip::keyring::Keyring;
 use crate::gossip::remembered;
 use crate::metrics::Metrics;
 use crate::node::gossip::{self, GossipHandle};
@@ -31,6 +30,7 @@ use crate::peer::client::{self, PeerEvent, PeerPool};
 use crate::peer::greeting::LocalIdentity;
 use crate::peer::server::PeerServer;
 use crate::peer::tls::PeerTls;
+use crate::peer::trust::PeerTrust;
 use crate::peer::{PeerReply, PeerRequest};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{clock, memory};
@@ -41,6 +41,8 @@ use config::{Config, StorageEngine};
 const GOSSIP_DOCUMENT: &str = "gossip";
 /// How long one exchange of full state may take.
 const EXCHANGE_DEADLINE: Duration = Duration::from_secs(3);
+/// Refused exchanges are retried for ever, so they are logged at most this often.
+const REFUSAL_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The three sockets, ours before anyone hears of this node.
 pub(super) struct Listeners {
@@ -114,7 +116,7 @@ pub(super) struct NodeStart<'a> {
     pub(super) config: &'a Config,
     pub(super) kept: Kept,
     pub(super) storage: Storage,
-    pub(super) loaded: &'a Loaded,
+    pub(super) trust: Arc<PeerTrust>,
     pub(super) tls: &'a Arc<PeerTls>,
     pub(super) local: &'a Arc<LocalIdentity>,
     pub(super) socket: UdpSocket,
@@ -127,6 +129,7 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
     let (limits, listening) = (client::Limits::default(), Some(start.config.addresses.listen_peer.ip()));
     let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
     let gossip = start_gossip(&start, &peers)?;
+    tasks.spawn("challenges", trust::run_challenges(start.trust, peers.clone(), gossip.clone()));
     let (reported, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
     peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
     let subscription = Subscription(peers.clone());
@@ -178,20 +181,17 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
 }
 
 fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
-    let config = start.config;
-    let keyring = Keyring::parse(&start.loaded.gossip_keys).map_err(|error| Error::Keyring {
-        path: start.loaded.files.credentials.gossip_key_file.clone(),
-        problem: error.to_string(),
-    })?;
+    let (config, trust) = (start.config, Arc::clone(&start.trust));
     let setup = gossip::Setup {
         config: membership::config::Config::default(),
         local: local_member(config, start.kept)?,
         remembered: remembered(&start.storage)?,
         seeds: config.join.iter().filter_map(|text| Contact::new(text)).collect(),
-        keyring,
+        keyring: trust.keyring().clone(),
         socket: tokio_socket(start.socket.try_clone(), config)?,
         exchange: exchange_over(peers.clone(), config.addresses.advertise_peer.to_string()),
         remember: remember_in(start.storage.clone()),
+        on_datagram: Box::new(move |from| trust.datagram_from(from.id, from.release.as_str(), clock::monotonic_now())),
     };
     gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)
 }
@@ -235,12 +235,13 @@ fn remember_in(storage: Storage) -> gossip::Remember {
 }
 
 fn exchange_over(peers: PeerPool, own_address: String) -> gossip::ExchangeWith {
+    let next_warning = Arc::new(Mutex::new(clock::monotonic_now()));
     Box::new(move |contact, bytes| {
         // Gossip also tries the dead, and one of them may be this node before it lost its store.
         if contact.as_str() == own_address {
             return Box::pin(std::future::ready(None));
         }
-        let peers = peers.clone();
+        let (peers, next_warning) = (peers.clone(), Arc::clone(&next_warning));
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;
             let request = PeerRequest::GossipExchange(bytes);
@@ -248,7 +249,13 @@ fn exchange_over(peers: PeerPool, own_address: String) -> gossip::ExchangeWith {
                 Ok((_, PeerReply::GossipExchange(answer))) => Some(answer),
                 Ok(_) => None,
                 Err(error) => {
-                    tracing::debug!(contact = contact.as_str(), %error, "gossip exchange failed");
+                    let (mut next_warning, now) = (next_warning.lock(), clock::monotonic_now());
+                    if error.is_foreign() && now >= *next_warning {
+                        *next_warning = now + REFUSAL_WARNING_INTERVAL;
+                        tracing::warn!(address = contact.as_str(), reason = %error, "cannot join a peer; retrying");
+                    } else {
+                        tracing::debug!(contact = contact.as_str(), %error, "gossip exchange failed");
+                    }
                     None
                 }
             }

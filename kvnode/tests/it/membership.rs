@@ -2,6 +2,8 @@
 //!
 //! The soak is short by default; `KVSTORE_SOAK_SECONDS=600` makes it the ten minutes that the promise speaks of.
 
+mod foreign;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;

@@ -42,24 +42,26 @@ fn the_printed_probes_work_and_give_up_on_a_paused_node() {
 }
 
 #[test]
-fn mismatched_gossip_keyrings_do_not_cost_the_quorum() {
+fn mismatched_gossip_keyrings_cost_the_quorum_until_they_are_restored() {
     let local = Local::started();
+    local.succeeds("-q kv put greeting hello");
+    let (keyring, cause) = (local.folder().join("keyring"), "share no gossip key");
+    let original = fs::read(&keyring).expect("a keyring");
     // Nodes read the keyring only at startup, so each one ends up with a different key.
     for node in ["b1", "c1"] {
-        fs::write(local.folder().join("keyring"), kvnode::credentials::new_gossip_key()).expect("written");
+        fs::write(&keyring, kvnode::credentials::new_gossip_key()).expect("written");
         local.kill([&local.pids()[node]]);
-        local.succeeds("cluster up");
+        assert_ne!(local.run("cluster up --timeout 4s").exit, 0);
     }
-    let (endpoints, ca_pem, token) = local.credentials();
-    let client = kvclient::Client::new(&kvclient::Config::new(endpoints[..1].to_vec(), ca_pem, Some(token))).unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    eventually("a1 drops its peers' datagrams", || {
-        let metrics = runtime.block_on(client.metrics()).unwrap();
-        let series = "kvnode_gossip_packets_dropped_total{reason=\"unknown_key\"} ";
-        metrics.lines().find_map(|line| line.strip_prefix(series)?.parse::<f64>().ok()) >= Some(10.0)
-    });
-    local.succeeds("-q kv put greeting hello --consistency all");
-    eventually("the cluster is healthy", || local.run("cluster status").exit == 0);
+    assert!(QUORUM_LOST.contains(cause));
+    for node in ["a1", "b1", "c1"] {
+        eventually("the node logs the cause", || local.succeeds(&format!("logs --node {node}")).contains(cause));
+    }
+    assert_ne!(local.run("kv get greeting").exit, 0);
+    fs::write(&keyring, original).expect("written");
+    local.succeeds("cluster down");
+    local.succeeds("cluster up");
+    assert_eq!(local.succeeds("kv get greeting --consistency all"), "hello");
 }
 
 #[test]

@@ -52,6 +52,17 @@ impl Session {
         Some(&self.0)
     }
 
+    /// The same bytes on every connection, so the daemon checks key proofs but cannot detect a replay.
+    pub fn export_keying_material<T: AsMut<[u8]>>(
+        &self,
+        mut output: T,
+        label: &[u8],
+        _context: Option<&[u8]>,
+    ) -> Result<T, rustls::Error> {
+        output.as_mut().iter_mut().zip(label.iter().cycle()).for_each(|(byte, source)| *byte = *source);
+        Ok(output)
+    }
+
     /// Always `None`.
     #[must_use]
     pub fn alpn_protocol(&self) -> Option<&[u8]> {

@@ -23,7 +23,7 @@ use protocol::id::NodeId;
 use protocol::membership::config::{Config, OutOfRange};
 use protocol::membership::machine::{self, Membership, Start};
 use protocol::membership::member::{Facts, Incarnation, Member, State};
-use protocol::membership::message::{Exchange, Packet};
+use protocol::membership::message::{Body, Exchange, Packet};
 use protocol::membership::{Contact, Event, Input, MonotonicTime, Output, Remembered};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -55,6 +55,8 @@ pub type ExchangeWith = Box<dyn Fn(Contact, Bytes) -> ExchangeFuture + Send + Sy
 /// Keeps this across restarts. Called under the machine's lock, before datagrams that depend on it go out: hand slow
 /// work on. Losing the last call is safe.
 pub type Remember = Box<dyn Fn(&Remembered) + Send + Sync>;
+/// Receives the sender of each datagram that was decrypted. It must not block.
+pub(crate) type OnDatagram = Box<dyn Fn(&Member) + Send + Sync>;
 
 /// All that gossip starts from.
 pub struct Setup {
@@ -74,6 +76,8 @@ pub struct Setup {
     pub exchange: ExchangeWith,
     /// How to keep state.
     pub remember: Remember,
+    /// Learns who has a key of the cluster.
+    pub on_datagram: OnDatagram,
 }
 
 /// A member as this node believes, itself included.
@@ -166,6 +170,7 @@ struct Shared {
     tasks: Tasks,
     exchange: ExchangeWith,
     remember: Remember,
+    on_datagram: OnDatagram,
     /// Nothing is said any more.
     silent: AtomicBool,
 }
@@ -215,6 +220,7 @@ impl Gossip {
             tasks: tasks.clone(),
             exchange: setup.exchange,
             remember: setup.remember,
+            on_datagram: setup.on_datagram,
             silent: AtomicBool::new(false),
         });
         shared.publish(&shared.core.lock().machine);
@@ -264,6 +270,14 @@ impl GossipHandle {
     /// More seeds to try.
     pub fn join(&self, seeds: Vec<Contact>) {
         self.shared.input(Input::Join(seeds));
+    }
+    /// Pings a node that need not be a member. It replies only if it has this node's key.
+    pub(crate) fn ping(&self, target: NodeId, to: SocketAddr) {
+        self.shared.step(|core, _, out| {
+            let body = Body::Ping { sequence: core.rng.next_u64(), target };
+            let packet = Packet { sender: Arc::clone(core.machine.local()), body, updates: Vec::new() };
+            out.push(Output::Send { to, packet });
+        });
     }
     /// Says goodbye and gives it the time of two gossip rounds to travel. Only before this process ends.
     pub async fn leave(&self) {
@@ -446,7 +460,10 @@ impl Shared {
             Err(OpenError::Forged) => return count(&self.traffic.forged),
         };
         match packet::decode(&content) {
-            Ok(packet) => self.input(Input::Packet { from, packet }),
+            Ok(packet) => {
+                (self.on_datagram)(&packet.sender);
+                self.input(Input::Packet { from, packet });
+            }
             Err(_) => count(&self.traffic.undecodable),
         }
     }

@@ -21,6 +21,7 @@ use crate::node::operation::MemberState;
 use crate::peer::client::PeerAddress;
 use crate::peer::{Class, PeerReply, PeerRequest};
 use crate::runtime::clock;
+use crate::storage::Storage;
 
 /// Document that holds the adopted epoch.
 const EPOCH_DOCUMENT: &str = "ring-epoch";
@@ -54,10 +55,16 @@ pub(in crate::node) enum AdoptError {
 /// Reads the kept ring, if there is one.
 pub(in crate::node) fn load(state: &Arc<RingState>) -> Result<(), LoadError> {
     cleanup::load(state).map_err(LoadError::Store)?;
-    let Some(bytes) = state.storage.document(EPOCH_DOCUMENT).map_err(LoadError::Store)? else { return Ok(()) };
-    let ring = RingEpoch::from_bytes(&bytes).map_err(LoadError::Damaged)?;
-    put_to_use(state, ring);
+    if let Some(ring) = stored(&state.storage)? {
+        put_to_use(state, ring);
+    }
     Ok(())
+}
+
+/// The epoch that this node adopted last.
+pub(crate) fn stored(storage: &Storage) -> Result<Option<RingEpoch>, LoadError> {
+    let bytes = storage.document(EPOCH_DOCUMENT).map_err(LoadError::Store)?;
+    bytes.map(|bytes| RingEpoch::from_bytes(&bytes).map_err(LoadError::Damaged)).transpose()
 }
 
 /// Makes an epoch durable and then this node's own; lower or equal epochs change nothing.
@@ -89,6 +96,9 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
 
 fn put_to_use(state: &Arc<RingState>, ring: RingEpoch) {
     state.members.local.set_cluster(ring.cluster());
+    if let Some(trust) = state.members.local.trust() {
+        trust.retain_exempt(|id| ring.node(id).is_some());
+    }
     state.replica.install(ring);
     state.replica.advertise();
     refresh_peers(state);

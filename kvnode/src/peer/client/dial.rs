@@ -14,8 +14,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::peer::PeerIdentity;
-use crate::peer::greeting::{self, GreetingError, LocalIdentity};
+use crate::peer::greeting::{self, GreetingError, LocalIdentity, TlsSession};
 use crate::peer::socket;
+use crate::peer::trust::EXPORTER_LABEL;
 use crate::peer::wire::Purpose;
 
 /// A connection as it is dialed.
@@ -63,10 +64,10 @@ pub(super) async fn dial(
     let tcp = socket::prepare(tcp).map_err(|source| DialError::Connect { source })?;
     let connector = TlsConnector::from(config);
     let mut stream = connector.connect(name, tcp).await.map_err(|source| DialError::Tls { source })?;
-    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
-    let missing = || io::Error::new(io::ErrorKind::InvalidData, "the other end showed no certificate");
-    let certificate = certificate.ok_or_else(missing).map_err(|source| DialError::Tls { source })?;
-    let identity = greeting::greet(&mut stream, local, purpose, &certificate).await?;
+    let tls = stream.get_ref().1;
+    let session = TlsSession::new(tls.peer_certificates(), tls.export_keying_material([0; _], EXPORTER_LABEL, None));
+    let session = session.map_err(|source| DialError::Tls { source })?;
+    let identity = greeting::greet(&mut stream, local, purpose, &session).await?;
     Ok((identity, stream))
 }
 

@@ -12,7 +12,7 @@ mod once;
 mod pending;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -290,7 +290,7 @@ impl PeerPool {
         receiver.await.unwrap_or(Err(CallError::Broken))
     }
 
-    /// Sends one request to whoever of the cluster's authority answers at `address` (`host:port`), over a connection
+    /// Sends one request to whichever node of this cluster listens at `address` (`host:port`), over a connection
     /// of its own, and says who that was. For seeds, whose ids are not known. May be repeated if the request may.
     pub async fn request_address(
         &self,
@@ -298,7 +298,24 @@ impl PeerPool {
         request: &PeerRequest,
         deadline: Instant,
     ) -> Result<(PeerIdentity, PeerReply), RequestAddressError> {
-        once::request(&self.shared.tls, &self.shared.local, address, self.shared.listening, request, deadline).await
+        once::request(&self.shared.tls, &self.shared.local, address, self.shared.listening, None, request, deadline)
+            .await
+    }
+
+    /// Sends one request to a node without checking its keys. The request must hold nothing confidential, and the reply
+    /// must not be trusted.
+    pub(crate) async fn request_untrusted(
+        &self,
+        id: NodeId,
+        address: SocketAddr,
+        request: &PeerRequest,
+        deadline: Instant,
+    ) -> Option<PeerReply> {
+        // A separate identity, so that nothing in this handshake affects the node.
+        let (local, address) = (LocalIdentity::new(self.shared.local.identity().clone(), None), address.to_string());
+        let sent =
+            once::request(&self.shared.tls, &local, &address, self.shared.listening, Some(id), request, deadline);
+        sent.await.ok().map(|(_, reply)| reply)
     }
 
     /// Greets a peer once more, over a connection of its own, for what its answer tells; the request is only what a

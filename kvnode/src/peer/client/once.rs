@@ -8,14 +8,15 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use certificates::NODE_DOMAIN;
+use protocol::id::NodeId;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::dial::{self, DialError, Stream};
 use crate::peer::codec::{self, Frame};
-use crate::peer::greeting::LocalIdentity;
+use crate::peer::greeting::{GreetingError, LocalIdentity};
 use crate::peer::tls::PeerTls;
-use crate::peer::wire::{self, Malformed, Purpose, TooLarge};
+use crate::peer::wire::{self, HelloRefusal, Malformed, Purpose, TooLarge};
 use crate::peer::{Class, PeerIdentity, PeerReply, PeerRequest};
 use crate::runtime::clock;
 
@@ -43,11 +44,23 @@ pub enum RequestAddressError {
     TimedOut,
 }
 
+impl RequestAddressError {
+    /// Whether either end refused the other as not belonging to its cluster.
+    pub(crate) fn is_foreign(&self) -> bool {
+        let Self::Dial(DialError::Greeting(error)) = self else { return false };
+        let (GreetingError::Refused { refusal } | GreetingError::Objected { refusal, .. }) = error else {
+            return false;
+        };
+        matches!(refusal, HelloRefusal::Cluster { .. } | HelloRefusal::Keyring | HelloRefusal::NoProof)
+    }
+}
+
 pub(super) async fn request(
     tls: &PeerTls,
     local: &LocalIdentity,
     address: &str,
     listening: Option<IpAddr>,
+    expected: Option<NodeId>,
     request: &PeerRequest,
     deadline: Instant,
 ) -> Result<(PeerIdentity, PeerReply), RequestAddressError> {
@@ -56,6 +69,9 @@ pub(super) async fn request(
         let name = ServerName::try_from(NODE_DOMAIN).expect("invariant: the domain is a DNS name");
         let (identity, mut stream) =
             dial::dial(address, listening, tls.dial_unnamed(), name, local, Purpose::Once).await?;
+        if expected.is_some_and(|id| id != identity.id) {
+            return Err(DialError::Replaced { found: identity }.into());
+        }
         let mut out = BytesMut::new();
         let remaining = deadline.saturating_duration_since(clock::monotonic_now());
         codec::put_request(&mut out, 0, remaining, Class::Sync, request)?;

@@ -61,8 +61,8 @@ async fn a_peer_that_falls_silent_is_given_up() {
     let silent = async move {
         let (tcp, _) = listener.accept().await.expect("dialed");
         let mut stream = tokio_rustls::TlsAcceptor::from(tls.accept()).accept(tcp).await.expect("TLS");
-        let certificate = stream.get_ref().1.peer_certificates().expect("shown")[0].clone();
-        greeting::answer(&mut stream, &own, &certificate).await.expect("greeted");
+        let session = TlsSession::new(stream.get_ref().1.peer_certificates(), Ok([0; _])).expect("a certificate");
+        greeting::answer(&mut stream, &own, &session).await.expect("greeted");
         std::future::pending::<()>().await;
     };
     tasks.spawn("silent peer", silent);

@@ -5,7 +5,11 @@
 
 mod calls;
 mod connections;
+mod frozen;
+mod key_proofs;
 mod release_0_1_0;
+mod release_0_2_0;
+mod release_0_3_0;
 mod strangers;
 
 use std::net::SocketAddr;
@@ -15,15 +19,20 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::id::{ClusterId, NodeId, NodeName};
+use protocol::membership::registry::Registry;
+use protocol::membership::succession::{Lineage, Process};
 use rustls_pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::claim::Claim;
 use super::client::{Limits, PeerAddress, PeerPool};
-use super::greeting::{self, GreetingError, LocalIdentity};
+use super::greeting::{self, GreetingError, LocalIdentity, TlsSession};
 use super::server::PeerServer;
 use super::tls::{PeerTls, Pem};
+use super::trust::{Binding, EXPORTER_LABEL, PeerTrust};
 use super::wire::Purpose;
 use super::{CallError, Class, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder};
+use crate::gossip::keyring::{GossipKey, Keyring};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use certificates::{Authority, DEFAULT_AUTHORITY_VALIDITY, NodeRequest};
@@ -156,10 +165,46 @@ async fn raw(
     local: &LocalIdentity,
     address: SocketAddr,
 ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, GreetingError> {
+    let (mut stream, binding) = tls_to(tls, address).await?;
+    let session = TlsSession::new(stream.get_ref().1.peer_certificates(), Ok(binding))?;
+    greeting::greet(&mut stream, local, Purpose::Clients, &session).await?;
+    Ok(stream)
+}
+
+/// A TLS connection before its handshake messages.
+async fn tls_to(
+    tls: &PeerTls,
+    address: SocketAddr,
+) -> std::io::Result<(tokio_rustls::client::TlsStream<TcpStream>, Binding)> {
     let tcp = TcpStream::connect(address).await?;
     let name = ServerName::try_from("unchecked.invalid").expect("a DNS name");
-    let mut stream = tokio_rustls::TlsConnector::from(tls.dial_unnamed()).connect(name, tcp).await?;
-    let certificate = stream.get_ref().1.peer_certificates().expect("shown")[0].clone();
-    greeting::greet(&mut stream, local, Purpose::Clients, &certificate).await?;
-    Ok(stream)
+    let stream = tokio_rustls::TlsConnector::from(tls.dial_unnamed()).connect(name, tcp).await?;
+    let binding = stream.get_ref().1.export_keying_material([0; _], EXPORTER_LABEL, None).expect("exported");
+    Ok((stream, binding))
+}
+
+/// A keyring with one key for each byte.
+fn keyring(keys: &[u8]) -> Keyring {
+    let mut keyring = Keyring::new(GossipKey::from_bytes([keys[0]; 32]));
+    keys.iter().for_each(|byte| keyring.install(GossipKey::from_bytes([*byte; 32])).expect("room"));
+    keyring
+}
+
+fn process() -> Process {
+    Process { writer: 1, start: 2, batch: 3, began_micros: 4, address: ([127, 0, 0, 1], 7946).into() }
+}
+
+/// A serving node without a ring. It proves and demands one of the keys, or acts like release 0.3.0 if there are none.
+fn with_keys(node: &str, id: u128, keys: &[u8]) -> Arc<LocalIdentity> {
+    let claim = Claim::new(Lineage { past: Vec::new(), own: process() }, Box::new(|| 3), Registry::default());
+    claim.serve();
+    identity_with(node, id, keys, claim)
+}
+
+fn identity_with(node: &str, id: u128, keys: &[u8], claim: Claim) -> Arc<LocalIdentity> {
+    let local = LocalIdentity::new(PeerIdentity { name: name(node), id: NodeId::from_bits(id) }, None);
+    Arc::new(match keys {
+        [] => local.claiming(claim),
+        keys => local.authenticating(claim, Arc::new(PeerTrust::new(keyring(keys), [].into(), Box::new(|_| {})))),
+    })
 }

@@ -2,7 +2,7 @@
 //!
 //! This is the one message whose layout can never change, because it is read before a version is agreed on. Fields
 //! may be added at its end: a reader ignores what it does not know there. Release 0.1.0 ends after the name (of a welcome,
-//! after the name or the refusal); what follows may be missing.
+//! after the name or the refusal); what follows may be missing. Release 0.4.0 appends key proofs.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -14,6 +14,7 @@ use protocol::membership::succession::{Other, Process, Sign};
 
 use super::record::{name, put_name};
 use super::{Malformed, OLDEST_WIRE_VERSION, Reader, WIRE_VERSION};
+use crate::gossip::keyring::{KeyProof, MAX_KEYS};
 use crate::peer::PeerIdentity;
 
 /// First bytes of every hello and welcome: tells a foreign protocol from a damaged message.
@@ -94,6 +95,15 @@ pub enum HelloRefusal {
         /// The refusing node's id.
         theirs: NodeId,
     },
+    /// None of the key proofs matches.
+    #[error("the two nodes share no gossip key: they belong to different clusters, or one has the wrong keyring")]
+    Keyring,
+    /// There are no key proofs, and no other evidence of a key.
+    #[error(
+        "the peer runs a release before 0.4.0 and has not shown a gossip key yet; if this lasts, it belongs to another \
+         cluster, has the wrong keyring, or UDP gossip is blocked"
+    )]
+    NoProof,
     /// A reason that this release does not know.
     #[error("reason {code}, which this release does not know")]
     Other {
@@ -110,9 +120,24 @@ pub fn encode_hello(out: &mut BytesMut, hello: &Hello) {
 
 /// Reads a hello back; bytes after its end are left to later releases.
 pub fn decode_hello(bytes: Bytes) -> Result<Hello, Malformed> {
+    decode_hello_with_proofs(bytes).map(|(hello, _)| hello)
+}
+
+pub(crate) fn decode_hello_with_proofs(bytes: Bytes) -> Result<(Hello, Vec<KeyProof>), Malformed> {
     let mut reader = Reader::new(bytes);
     magic(&mut reader)?;
-    body(&mut reader)
+    Ok((body(&mut reader)?, proofs(&mut reader).unwrap_or_default()))
+}
+
+/// Appends key proofs to a hello or welcome that has all its optional parts.
+pub(crate) fn encode_proofs(out: &mut BytesMut, proofs: &[KeyProof]) {
+    out.put_u8(u8::try_from(proofs.len()).expect("invariant: a keyring has at most 8 keys"));
+    out.put_slice(proofs.as_flattened());
+}
+
+fn proofs(reader: &mut Reader) -> Result<Vec<KeyProof>, Malformed> {
+    let count = usize::from(reader.u8("key proofs")?).min(MAX_KEYS);
+    (0..count).map(|_| reader.array("key proof")).collect()
 }
 
 /// Appends a welcome.
@@ -136,19 +161,27 @@ pub fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
 
 /// Reads a welcome back; bytes after its end are left to later releases.
 pub fn decode_welcome(bytes: Bytes) -> Result<Welcome, Malformed> {
+    decode_welcome_with_proofs(bytes).map(|(welcome, _)| welcome)
+}
+
+pub(crate) fn decode_welcome_with_proofs(bytes: Bytes) -> Result<(Welcome, Vec<KeyProof>), Malformed> {
     let mut reader = Reader::new(bytes);
     magic(&mut reader)?;
+    Ok((welcome(&mut reader)?, proofs(&mut reader).unwrap_or_default()))
+}
+
+fn welcome(reader: &mut Reader) -> Result<Welcome, Malformed> {
     match reader.u8("welcome")? {
         ACCEPTED => {
             let version = reader.u16("wire version")?;
             if !(OLDEST_WIRE_VERSION..=WIRE_VERSION).contains(&version) {
                 return Err(Malformed { what: "wire version" });
             }
-            let hello = body(&mut reader)?;
-            let others = hello.process.and_then(|_| others(&mut reader).ok()).unwrap_or_default();
+            let hello = body(reader)?;
+            let others = hello.process.and_then(|_| others(reader).ok()).unwrap_or_default();
             Ok(Welcome::Accepted { version, hello, others })
         }
-        REFUSED => refusal(&mut reader).map(Welcome::Refused),
+        REFUSED => refusal(reader).map(Welcome::Refused),
         _ => Err(Malformed { what: "welcome" }),
     }
 }
@@ -273,6 +306,8 @@ fn put_refusal(out: &mut BytesMut, refusal: &HelloRefusal) {
             out.put_u8(5);
             out.put_u128(theirs.bits());
         }
+        HelloRefusal::Keyring => out.put_u8(6),
+        HelloRefusal::NoProof => out.put_u8(7),
         HelloRefusal::Other { code } => out.put_u8(*code),
     }
 }
@@ -285,6 +320,8 @@ fn refusal(reader: &mut Reader) -> Result<HelloRefusal, Malformed> {
         3 => HelloRefusal::Name,
         4 => HelloRefusal::SameNode { holder: other(reader).ok() },
         5 => HelloRefusal::NameTaken { theirs: NodeId::from_bits(reader.u128(what)?) },
+        6 => HelloRefusal::Keyring,
+        7 => HelloRefusal::NoProof,
         code => HelloRefusal::Other { code },
     })
 }

@@ -24,6 +24,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use protocol::reader::ReadError;
 
 pub use hello::{Hello, HelloRefusal, Purpose, Welcome, decode_hello, decode_welcome, encode_hello, encode_welcome};
+pub(crate) use hello::{decode_hello_with_proofs, decode_welcome_with_proofs, encode_proofs};
 pub use reply::{decode_reply, encode_reply};
 pub use request::{decode_request, encode_request};
 

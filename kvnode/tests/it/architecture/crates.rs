@@ -28,7 +28,7 @@ const KVNODE: MayImport = &[
     ("metrics", &[]),
     ("admission", &["runtime"]),
     ("storage", &["runtime", "metrics"]),
-    ("peer", &["runtime", "metrics"]),
+    ("peer", &["gossip::keyring", "runtime", "metrics"]),
     ("gossip", &["runtime", "metrics"]),
     ("node", &["storage", "peer", "gossip", "admission", "runtime", "metrics"]),
     // The failure vocabulary is the peers': it travels between nodes as it is.

@@ -55,7 +55,17 @@ async fn start(number: u8, key: u8, seed: Option<&Node>, directory: &Directory) 
     let keyring = Keyring::new(GossipKey::from_bytes([key; 32]));
     let (config, remember): (_, Remember) = (quick(), Box::new(|_| {}));
     let tasks = Tasks::new();
-    let setup = Setup { config, local, remembered: None, seeds, keyring, socket, exchange, remember };
+    let setup = Setup {
+        config,
+        local,
+        remembered: None,
+        seeds,
+        keyring,
+        socket,
+        exchange,
+        remember,
+        on_datagram: Box::new(|_| {}),
+    };
     let handle = Gossip::start(setup, &tasks).unwrap();
     directory.lock().insert(peer.to_string(), handle.clone());
     Node { handle, tasks, addresses }

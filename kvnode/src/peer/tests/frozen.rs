@@ -1,0 +1,119 @@
+//! Replays the frozen messages of a release against today's server and pool, over real connections.
+//!
+//! The `release_*` files hold the bytes and never change. This file may follow the code.
+
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use super::*;
+
+/// Frame kinds.
+const REQUEST: u8 = 1;
+const REPLY: u8 = 2;
+const PING: u8 = 3;
+/// The offset of the newest supported version, which later releases may raise.
+const NEWEST_IN_HELLO: usize = 6;
+const NEWEST_IN_WELCOME: usize = 9;
+
+/// The messages of a release in hexadecimal, and their meaning.
+pub(super) struct FrozenRelease {
+    pub(super) release: &'static str,
+    pub(super) wire_version: u16,
+    /// Both come from node `a1` with id 0xabc and [`process`], without a ring.
+    pub(super) hello: &'static str,
+    pub(super) welcome: &'static str,
+    pub(super) requests: Vec<(&'static str, PeerRequest)>,
+    pub(super) replies: Vec<(String, PeerReply)>,
+}
+
+impl FrozenRelease {
+    /// The release dials today's server.
+    pub(super) async fn check_as_dialer(&self) {
+        let zone = Zone::new();
+        let node = Node::start(zone.tls("b1"), self.current_node()).await;
+        let (mut stream, _) = tls_to(&zone.tls("a1"), node.address).await.expect("TLS");
+        send_message(&mut stream, &bytes(self.hello)).await;
+        check_handshake(receive_message(&mut stream).await, self.welcome, NEWEST_IN_WELCOME);
+        for (id, (request_hex, request, reply_hex, reply)) in (0u64..).zip(self.calls()) {
+            let (id, millis, class) = (id.to_be_bytes(), 10_000u32.to_be_bytes(), [1]);
+            send_message(&mut stream, &[&[REQUEST], &id[..], &millis, &class, &bytes(request_hex)].concat()).await;
+            eventually("the request arrives", || !node.service.held.lock().is_empty()).await;
+            let (received, respond) = node.service.held.lock().pop().expect("held");
+            assert_eq!(&received, request);
+            respond(reply.clone());
+            assert_eq!(
+                receive_message(&mut stream).await,
+                [&[REPLY], &id[..], &bytes(reply_hex)].concat(),
+                "{reply:?}"
+            );
+        }
+    }
+
+    /// Today's pool dials the release.
+    pub(super) async fn check_as_acceptor(&self) {
+        let (zone, local) = (Zone::new(), self.current_node());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let (id, address) = (NodeId::from_bits(0xabc), listener.local_addr().expect("bound").to_string());
+        let limits = Limits { connect: LONG, silence: 3 * LONG, ..Limits::default() };
+        let pool = PeerPool::new(zone.tls("b1"), Arc::clone(&local), Tasks::new(), limits);
+        pool.set_peers(vec![PeerAddress { id, name: name("a1"), address }]);
+        let (tcp, _) = listener.accept().await.expect("dialed");
+        let mut stream = tokio_rustls::TlsAcceptor::from(zone.tls("a1").accept()).accept(tcp).await.expect("TLS");
+        check_handshake(receive_message(&mut stream).await, self.hello, NEWEST_IN_HELLO);
+        send_message(&mut stream, &bytes(self.welcome)).await;
+        eventually("connected", || pool.is_connected(id)).await;
+        assert_eq!(local.wire_version(id), Some(self.wire_version));
+        for (request_hex, request, reply_hex, reply) in self.calls() {
+            let serve = async {
+                let mut frame = receive_message(&mut stream).await;
+                while frame[0] == PING {
+                    frame = receive_message(&mut stream).await;
+                }
+                assert_eq!((frame[0], hex::encode(&frame[14..]).as_str()), (REQUEST, request_hex), "{request:?}");
+                send_message(&mut stream, &[&[REPLY], &frame[1..9], &bytes(reply_hex)].concat()).await;
+            };
+            assert_eq!(tokio::join!(ask(&pool, id, request), serve).0.as_ref(), Ok(reply));
+        }
+    }
+
+    /// Node `b1` with id 0xdef, which has had a gossip datagram from the old node.
+    fn current_node(&self) -> Arc<LocalIdentity> {
+        let local = with_keys("b1", 0xdef, &[1]);
+        local.trust().expect("keys").datagram_from(NodeId::from_bits(0xabc), self.release, clock::monotonic_now());
+        local
+    }
+
+    /// Every request and every reply at least once. The transport does not check that they belong together.
+    fn calls(&self) -> impl Iterator<Item = (&str, &PeerRequest, &str, &PeerReply)> {
+        let pairs = self.requests.iter().cycle().zip(self.replies.iter().cycle());
+        let pairs = pairs.take(self.requests.len().max(self.replies.len()));
+        pairs.map(|(request, reply)| (request.0, &request.1, reply.0.as_str(), &reply.1))
+    }
+}
+
+/// Today's message must begin like the release's own, apart from the sender and the newest version.
+fn check_handshake(mut received: Vec<u8>, frozen: &str, newest: usize) {
+    let expected = bytes(&frozen.replace("0abc01026131", "0def01026231"));
+    assert!(received.len() <= 1024, "older releases refuse a longer message");
+    assert!(received[newest..newest + 2] >= expected[newest..newest + 2]);
+    received[newest..newest + 2].copy_from_slice(&expected[newest..newest + 2]);
+    assert_eq!(hex::encode(&received[..expected.len()]), hex::encode(expected));
+}
+
+fn bytes(text: &str) -> Vec<u8> {
+    hex::decode(text).expect("hexadecimal")
+}
+
+/// Sends a handshake message or a frame with its length.
+pub(super) async fn send_message(stream: &mut (impl AsyncWrite + Unpin), message: &[u8]) {
+    let length = u32::try_from(message.len()).expect("short").to_be_bytes();
+    stream.write_all(&[&length, message].concat()).await.expect("sent");
+    stream.flush().await.expect("sent");
+}
+
+/// Receives a handshake message or a frame, without its length.
+pub(super) async fn receive_message(stream: &mut (impl AsyncRead + Unpin)) -> Vec<u8> {
+    let length = clock::until(soon(), stream.read_u32()).await.expect("in time").expect("a length");
+    let mut message = vec![0; length as usize];
+    stream.read_exact(&mut message).await.expect("a message");
+    message
+}
