@@ -55,7 +55,7 @@ pub(crate) struct StateDetails {
     pub(crate) serial: Option<u64>,
     pub(crate) bytes: usize,
     compressed_bytes: usize,
-    /// Of the limit before or after compression, whichever is closer.
+    /// The share of the size limit before or after compression, whichever is higher.
     pub(crate) percent_of_limit: usize,
     pub(crate) written_at: Option<String>,
     pub(crate) written_by: Option<String>,

@@ -5,7 +5,7 @@
 //!
 //! Releases before 0.4.0 send no proofs. Such a *legacy* peer is admitted if it recently sent an authentic gossip
 //! datagram that names its old release, or if it is *exempt*: it was in the ring when this node was upgraded, and has not
-//! been upgraded since. Neither applies to an upgraded node, so nobody can pose as one by leaving the proofs out.
+//! been upgraded since. Neither applies to an upgraded node, so omitting the proofs does not impersonate one.
 //! `server::trust` stores the exemptions and solicits the datagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
