@@ -66,6 +66,10 @@ pub enum Safeguard {
     AntiEntropy,
     /// A half of the write-ahead log is reused only after the engine has synced its rows.
     SyncBeforeReuse,
+    /// A batch that changes the numbers of records and tombstones stores them.
+    TotalsInEveryBatch,
+    /// A scrub corrects those numbers.
+    ScrubRecounts,
 }
 
 impl Safeguard {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use protocol::id::{NodeId, PartitionId};
 
+use super::WriteError;
 use super::draft::{Draft, Outcome, Published};
 use super::engine::{self, Batch};
 use super::hint::{Ledger, Limits};
@@ -22,13 +23,9 @@ use super::queue::Operation;
 use super::shared::Shared;
 use super::tally::Tally;
 use super::wal::Flusher;
-use super::{WriteError, counter, keyspace};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 use crate::runtime::worker::{self, Worker};
-
-/// How often the numbers of records are saved with a batch.
-const SAVE_TOTALS_EVERY: Duration = Duration::from_secs(1);
 
 /// The operations in a batch after which the committer lets the next one gather. Writers come together, so more will.
 /// A larger batch already shares the cost of its sync well, and a pause would only delay its writers.
@@ -48,10 +45,6 @@ pub(super) struct Committer {
     shared: Arc<Shared>,
     /// The committer's own copy of the published ledger.
     ledger: Ledger,
-    totals_saved_at: Instant,
-    totals_changed: bool,
-    /// True for the last batch, which saves what is only saved now and then.
-    closing: bool,
     /// When a reopen last failed; none while the engine is up.
     down_since: Option<Instant>,
     /// Marks taken into the batch under way, to be made again if it fails.
@@ -119,30 +112,15 @@ impl Committer {
         let flusher = shared.disk.as_ref().map(|disk| Flusher::new(Arc::clone(&disk.wal), Arc::clone(&shared)));
         let flusher = flusher.map(|flusher| worker::spawn("storage-flush", flusher)).transpose()?;
         let ledger = shared.ledger.lock().clone();
-        let totals_saved_at = clock::monotonic_now();
-        let (totals_changed, closing, down_since, marking, marks, unsynced, taken) = Default::default();
+        let (down_since, marking, marks, unsynced, taken) = Default::default();
         let _alarm = Alarm(Arc::clone(&shared));
-        Ok(Self {
-            shared,
-            ledger,
-            totals_saved_at,
-            totals_changed,
-            closing,
-            down_since,
-            marking,
-            marks,
-            unsynced,
-            taken,
-            flusher,
-            _alarm,
-        })
+        Ok(Self { shared, ledger, down_since, marking, marks, unsynced, taken, flusher, _alarm })
     }
 
-    /// Commits the last batch, which saves the totals, empties the log and closes the engine.
+    /// Commits the last batch, which saves pending dirty marks, empties the log and closes the engine.
     fn close(&mut self) {
         self.shared.reclaim.stop();
         if self.shared.failure.get().is_none() {
-            self.closing = true;
             self.apply(Vec::new());
             if let Some(batch) = self.unsynced.take() {
                 self.sync(batch);
@@ -230,35 +208,19 @@ impl Committer {
             let _marked = draft.add(&Mutation::Dirty { target, partition });
             self.marking.insert((target, partition));
         }
-        let (mut batch, published) = draft.finish();
+        let (mut batch, mut published) = draft.finish();
         self.marks = published.marks;
         // The count starts a scrub. Without one, a job that retries such a change would fail for a day.
         shared.counters.damaged_reads.fetch_add(published.damaged, Ordering::Relaxed);
         self.answer(durable);
-        self.add_totals(&mut batch, &published);
+        shared.applied.lock().save_totals(&mut batch, &mut published);
         (batch, published, answers)
-    }
-
-    fn add_totals(&mut self, batch: &mut Batch, published: &Published) {
-        self.totals_changed |= published.records != 0 || published.tombstones != 0;
-        let due = self.closing || self.totals_saved_at.elapsed() >= SAVE_TOTALS_EVERY;
-        if !self.totals_changed || !due {
-            return;
-        }
-        let counters = &self.shared.counters;
-        let records = counters.records.load(Ordering::Relaxed).saturating_add_signed(published.records);
-        let tombstones = counters.tombstones.load(Ordering::Relaxed).saturating_add_signed(published.tombstones);
-        let row = keyspace::totals_row();
-        let stored = counter::encode(&row, [records, tombstones]);
-        batch.put(row, stored);
-        self.totals_saved_at = clock::monotonic_now();
-        self.totals_changed = false;
     }
 
     fn make_visible(&self, batch: Batch, tally: Tally, published: &Published) -> Result<(), engine::Error> {
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
-        self.shared.applied.lock().advance(tally, &published.changes);
+        self.shared.applied.lock().advance(tally, published);
         self.shared.digests.lock().advance(&published.restamped);
         self.shared.dead_ranges.lock().advance(&published.restamped);
         Ok(())
@@ -268,12 +230,7 @@ impl Committer {
         self.marking.clear();
         let shared = &self.shared;
         shared.index.advance(&published.restamped);
-        let add = |counter: &std::sync::atomic::AtomicU64, change: i64| {
-            let now = counter.load(Ordering::Relaxed).saturating_add_signed(change);
-            counter.store(now, Ordering::Relaxed);
-        };
-        add(&shared.counters.records, published.records);
-        add(&shared.counters.tombstones, published.tombstones);
+        *shared.counters.totals.lock() = published.totals;
         shared.counters.ending.fetch_add(published.ending, Ordering::Relaxed);
         shared.counters.emptied.fetch_add(published.emptied, Ordering::Relaxed);
         shared.counters.forgotten.fetch_add(published.forgotten, Ordering::Relaxed);

@@ -1,7 +1,6 @@
 //! Stored counters: a few numbers in a row, with the same checksum as everything else.
 //!
-//! Counters describe; nothing that is promised depends on them. One that is damaged or of an unknown format
-//! reads as absent, and counting starts again.
+//! A counter that is corrupt or of an unknown format reads as absent.
 
 use bytes::{BufMut, Bytes};
 

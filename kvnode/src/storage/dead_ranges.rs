@@ -122,7 +122,8 @@ mod tests {
                 if length == 0 {
                     let row = Bytes::from(vec![row]);
                     is_dead[usize::from(row[0])] = false;
-                    ranges.advance(&[Restamped { row, before: None, after: Some(Stamp::ZERO), version: Some(Version::NONE) }]);
+                    let (after, version) = (Some(Stamp::ZERO), Some(Version::NONE));
+                    ranges.advance(&[Restamped { row, before: None, was_tombstone: false, after, version }]);
                 } else {
                     is_dead[usize::from(row)..usize::from(row + length)].fill(true);
                     ranges.record(&[row], &[row + length], 0);

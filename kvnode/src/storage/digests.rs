@@ -22,6 +22,7 @@ const RECORDS_PER_STEP: usize = 64;
 pub(super) struct Restamped {
     pub(super) row: Bytes,
     pub(super) before: Option<Stamp>,
+    pub(super) was_tombstone: bool,
     pub(super) after: Option<Stamp>,
     /// The whole version that `after` belongs to.
     pub(super) version: Option<Version>,

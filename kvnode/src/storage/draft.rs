@@ -20,6 +20,7 @@ use super::engine::{self, Batch, Store};
 use super::hint::{Ledger, Limits, Target};
 use super::mutation::{Encoded, Mutation, Part, Replies};
 use super::tally::Change;
+use super::totals::Totals;
 use super::{WriteError, chunk, keyspace, summary};
 use crate::runtime::safeguard::Safeguard;
 pub use vote::VotesBefore;
@@ -44,10 +45,8 @@ impl Outcome {
 /// What to publish once the batch is durable.
 #[derive(Default)]
 pub(super) struct Published {
-    /// Records more, or fewer.
-    pub(super) records: i64,
-    /// Tombstones more, or fewer.
-    pub(super) tombstones: i64,
+    /// The totals after the batch.
+    pub(super) totals: Totals,
     /// Hint counts that changed.
     pub(super) targets: Ledger,
     /// Documents put or removed.
@@ -172,9 +171,6 @@ impl<'a> Draft<'a> {
         if let Some(stored) = before.filter(|stored| stored.version.stamp >= write.version.stamp) {
             return Ok(if stored.in_batch { Outcome::InBatch } else { Outcome::Durable });
         }
-        let tombstone = |version: Version| i64::from(!version.is_value);
-        self.published.records += i64::from(before.is_none());
-        self.published.tombstones += tombstone(write.version) - before.map_or(0, |stored| tombstone(stored.version));
         self.published.ending += u64::from(write.version.expires_at.is_some());
         self.replace(before, write);
         if write.version.stamp.rmw > 0 {
@@ -258,10 +254,6 @@ impl<'a> Draft<'a> {
     fn forget(&mut self, rows: &[Bytes]) -> Result<Outcome, WriteError> {
         for row in rows {
             let Some(stored) = self.stored(row)? else { continue };
-            if keyspace::is_record(row) {
-                self.published.records -= 1;
-                self.published.tombstones -= i64::from(!stored.version.is_value);
-            }
             self.acceptors.remove(row);
             self.remove(row, stored);
         }
@@ -281,7 +273,6 @@ impl<'a> Draft<'a> {
                 continue;
             }
             let record = Record { stamp: stored.version.stamp, content: Content::Tombstone };
-            self.published.tombstones += 1;
             self.published.emptied += 1;
             self.replace(Some(stored), &Encoded::new(row.clone(), &record));
         }
@@ -325,7 +316,9 @@ impl<'a> Draft<'a> {
     fn note(&mut self, row: &Bytes, before: Option<Stored>, after: Option<Stored>) {
         let stamp = |stored: Option<Stored>| stored.map(|stored| stored.version.stamp);
         let version = after.map(|stored| stored.version);
-        let restamped = Restamped { row: row.clone(), before: stamp(before), after: stamp(after), version };
+        let was_tombstone = before.is_some_and(|stored| !stored.version.is_value);
+        let restamped =
+            Restamped { row: row.clone(), before: stamp(before), was_tombstone, after: stamp(after), version };
         self.published.restamped.push(restamped);
         if self.earlier.insert(row.clone(), after).is_none() {
             let before = before.map_or(0, |stored| stored.fingerprint);

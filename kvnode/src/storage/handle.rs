@@ -37,7 +37,7 @@ use super::scrub::Scrub;
 use super::shared::Shared;
 use super::statistics::Statistics;
 use super::{Config, Engine, MAX_DOCUMENT_BYTES, MAX_DOCUMENT_NAME_BYTES, MAX_VALUE_BYTES};
-use super::{OpenError, Origin, ReadError, WriteError, counter, keyspace};
+use super::{OpenError, Origin, ReadError, WriteError, keyspace};
 use crate::runtime::worker;
 
 /// Most bytes of one operation made of several writes, so that a batch stays bounded.
@@ -382,11 +382,6 @@ fn apply_log(shared: &Shared) -> Result<(), engine::Error> {
 /// Fills the memory side of a store that was just opened.
 fn load(shared: &Shared) -> Result<(), engine::Error> {
     shared.count_from_store()?;
-    let row = keyspace::totals_row();
-    if let Some([records, tombstones]) = shared.store.get(&row)?.and_then(|stored| counter::decode(&row, &stored)) {
-        shared.counters.records.store(records, Ordering::Relaxed);
-        shared.counters.tombstones.store(tombstones, Ordering::Relaxed);
-    }
     *shared.ledger.lock() = hint::load(&*shared.store)?;
     let (start, end) = keyspace::document_range();
     let mut documents = BTreeMap::new();

@@ -125,8 +125,7 @@ impl Storage {
         let shared = self.shared();
         let mut state = shared.index.state.lock();
         // A tenth less, so that a store near the bound is not read again and again.
-        let may_fit =
-            state.overflowed_at.is_none_or(|at| shared.counters.records.load(Ordering::Relaxed) < at / 10 * 9);
+        let may_fit = state.overflowed_at.is_none_or(|at| shared.counters.totals.lock().records < at / 10 * 9);
         if state.tables.is_some() || !may_fit || shared.index.is_claimed.swap(true, Ordering::SeqCst) {
             return None;
         }

@@ -47,6 +47,7 @@ mod summary;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod wal;
 
 use std::path::PathBuf;

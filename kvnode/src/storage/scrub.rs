@@ -4,16 +4,21 @@
 //! has passed are kept beside the tally: a batch that changes a head behind the scrub changes them too, one that
 //! changes a head before it is met there. So at the end they equal the tally, or rows are missing. Each value is read as
 //! a client would read it. When to run a step, and what becomes of a store that lost something, is decided elsewhere.
+//! Records and tombstones are counted in the same way, and a scrub that finds the store intact corrects its totals.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::chunk::JoinError;
+use super::draft::Published;
+use super::engine::Batch;
 use super::shared::Shared;
-use super::tally::{Change, Sums, Tally};
+use super::tally::{Sums, Tally};
+use super::totals::Totals;
 use super::wal::Filter;
 use super::{ReadError, keyspace, record};
+use crate::runtime::safeguard::Safeguard;
 
 /// Heads read in one step: writes wait meanwhile, and a disk takes milliseconds for so many.
 const HEADS_PER_STEP: usize = 64;
@@ -22,6 +27,9 @@ const HEADS_PER_STEP: usize = 64;
 #[derive(Default)]
 pub(super) struct Applied {
     pub(super) tally: Tally,
+    totals: Totals,
+    /// The totals in the store, which differ from a correction until the next batch.
+    saved_totals: Totals,
     passed: Option<Passed>,
     scrubs: u64,
 }
@@ -30,17 +38,29 @@ struct Passed {
     scrub: u64,
     last: Bytes,
     sums: Sums,
+    totals: Totals,
 }
 
 impl Applied {
     /// Over what was found in the store; a scrub under way has to start again.
-    pub(super) fn restart(&mut self, tally: Tally) {
-        self.tally = tally;
+    pub(super) fn restart(&mut self, tally: Tally, totals: Totals) {
+        (self.tally, self.totals, self.saved_totals) = (tally, totals, totals);
         self.passed = None;
     }
 
+    /// Works out the totals after a batch, and adds them to it if they have changed.
+    pub(super) fn save_totals(&self, batch: &mut Batch, published: &mut Published) {
+        published.totals = self.totals.after(&published.restamped);
+        if published.totals != self.saved_totals && (Safeguard::TotalsInEveryBatch.is_on() || batch.is_empty()) {
+            published.totals.save(batch);
+        }
+    }
+
     /// Notes a batch that was just applied.
-    pub(super) fn advance(&mut self, mut tally: Tally, changes: &[Change]) {
+    pub(super) fn advance(&mut self, mut tally: Tally, published: &Published) {
+        let Published { changes, restamped, totals, .. } = published;
+        // Counted again, because a scrub may have corrected the totals since the batch was built.
+        (self.totals, self.saved_totals) = (self.totals.after(restamped), *totals);
         // The first scrub may have ended since the batch was sealed.
         if let (None, Some(mut sums)) = (tally.sums, self.tally.sums) {
             changes.iter().for_each(|change| sums.change(change.before, change.after));
@@ -48,6 +68,7 @@ impl Applied {
         }
         self.tally = tally;
         if let Some(passed) = &mut self.passed {
+            passed.totals = passed.totals.after(restamped.iter().filter(|change| change.row <= passed.last));
             for change in changes.iter().filter(|change| change.row <= passed.last) {
                 passed.sums.change(change.before, change.after);
             }
@@ -85,7 +106,8 @@ impl Scrub {
         let mut applied = shared.applied.lock();
         applied.scrubs += 1;
         let number = applied.scrubs;
-        applied.passed = Some(Passed { scrub: number, last: Bytes::new(), sums: Sums::default() });
+        applied.passed =
+            Some(Passed { scrub: number, last: Bytes::new(), sums: Sums::default(), totals: Totals::default() });
         filter(&shared).inspect(|filter| filter.restart());
         drop(applied);
         let mut ranges = keyspace::head_ranges().to_vec().into_iter();
@@ -122,6 +144,11 @@ impl Scrub {
         for step in self.shared.store.scan(start, end).take(HEADS_PER_STEP) {
             let (row, stored) = step.map_err(|error| self.shared.read_error(JoinError::Engine(error)))?;
             passed.sums.change(0, record::fingerprint(&stored));
+            if keyspace::is_record(&row)
+                && let Ok(head) = record::decode(&row, &stored)
+            {
+                passed.totals.count(head.version);
+            }
             passed.last = row.clone();
             rows.push(row);
         }
@@ -137,7 +164,7 @@ impl Scrub {
         let lookup_fails = self.shared.disk.as_ref().is_some_and(|disk| disk.wal.lookup_still_fails());
         let _gate = self.shared.apply_gate.read();
         let mut applied = self.shared.applied.lock();
-        let sums = self.mine(&mut applied)?.sums;
+        let Passed { sums, totals, .. } = *self.mine(&mut applied)?;
         applied.passed = None;
         // The first count of a store that an earlier release wrote: from now on it is known what there must be.
         let expected = *applied.tally.sums.get_or_insert(sums);
@@ -145,6 +172,11 @@ impl Scrub {
         let damaged = self.found.damaged.max(lookup_fails.into());
         if !lost && damaged == 0 {
             filter(&self.shared).inspect(|filter| filter.complete());
+            if applied.totals != totals && Safeguard::ScrubRecounts.is_on() {
+                tracing::info!(totals.records, totals.tombstones, "corrected the stored counts");
+                applied.totals = totals;
+                self.shared.wake_committer();
+            }
         }
         Ok(Scrubbed { lost, damaged, ..self.found })
     }

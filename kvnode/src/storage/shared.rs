@@ -24,13 +24,15 @@ use super::engine::{self, Store};
 use super::hint::Ledger;
 use super::in_flight::InFlight;
 use super::index::Index;
-use super::queue::Queue;
+use super::mutation::Mutation;
+use super::queue::{Kind, Operation, Queue};
 use super::readers::Readers;
 use super::reclaim::Reclaim;
 use super::recovery::{Disk, Opened};
 use super::scrub::Applied;
 use super::statistics::Counters;
 use super::tally::Tally;
+use super::totals::Totals;
 use super::{Config, ReadError, record, summary};
 use crate::runtime::clock;
 
@@ -111,7 +113,9 @@ impl Shared {
     pub(super) fn count_from_store(&self) -> Result<(), engine::Error> {
         let tally = Tally::load(&*self.store, self.acknowledged.known())?;
         self.acknowledged.start_from(tally.batch);
-        self.applied.lock().restart(tally);
+        let totals = Totals::load(&*self.store)?;
+        self.applied.lock().restart(tally, totals);
+        *self.counters.totals.lock() = totals;
         *self.digests.lock() = Digests::default();
         *self.dead_ranges.lock() = DeadRanges::default();
         self.index.reset();
@@ -206,6 +210,12 @@ impl Shared {
             known.insert(damaged_hint.clone());
         }
         is_news
+    }
+
+    /// Makes an idle committer run a batch. A queue that refuses this is busy or closed.
+    pub(super) fn wake_committer(&self) {
+        let nothing = Operation { mutation: Mutation::Forget { rows: Vec::new() }, done: None };
+        drop(self.queue.push(nothing, Kind::Internal));
     }
 
     /// Notes that a batch begins, or that there is none.

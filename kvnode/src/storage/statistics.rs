@@ -1,17 +1,20 @@
 //! Figures about the store, kept in atomics by whoever does the work and read as one plain struct.
 //!
-//! Counters start at zero with the process, but for the numbers of records, which are saved with a batch about
-//! once a second and at close: after a crash they may be off by the writes of the last second. They promise nothing.
+//! Counters start at zero with the process, except for the numbers of records, which are stored (see `totals`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
+use super::totals::Totals;
+
 /// Figures at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Records stored, tombstones included. An estimate after a crash.
+    /// Records stored, tombstones included.
     pub records: u64,
-    /// Tombstones among them. An estimate after a crash.
+    /// Tombstones among them.
     pub tombstones: u64,
     /// Bytes of the engine's files.
     pub store_bytes: u64,
@@ -50,8 +53,8 @@ pub struct Statistics {
 /// The counters behind [`Statistics`].
 #[derive(Default)]
 pub(super) struct Counters {
-    pub(super) records: AtomicU64,
-    pub(super) tombstones: AtomicU64,
+    /// As of the last durable batch.
+    pub(super) totals: Mutex<Totals>,
     pub(super) last_sync_nanos: AtomicU64,
     pub(super) total_sync_nanos: AtomicU64,
     pub(super) syncs: AtomicU64,
@@ -87,9 +90,10 @@ impl Counters {
     /// All but what other parts of the store know.
     pub(super) fn read(&self) -> Statistics {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let Totals { records, tombstones } = *self.totals.lock();
         Statistics {
-            records: read(&self.records),
-            tombstones: read(&self.tombstones),
+            records,
+            tombstones,
             last_sync: Duration::from_nanos(read(&self.last_sync_nanos)),
             total_sync: Duration::from_nanos(read(&self.total_sync_nanos)),
             syncs: read(&self.syncs),

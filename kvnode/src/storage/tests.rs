@@ -18,6 +18,7 @@ mod model;
 mod power_cut;
 mod reclaim;
 mod requests;
+mod totals;
 mod unreadable;
 mod votes;
 

@@ -113,8 +113,6 @@ impl Draft<'_> {
                 }
                 None => {}
             }
-            self.published.records -= 1;
-            self.published.tombstones -= 1;
             self.published.forgotten += 1;
             self.remove(row, stored);
         }

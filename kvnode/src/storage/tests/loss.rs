@@ -43,9 +43,8 @@ fn a_store_that_ends_before_what_it_acknowledged_does_not_open() {
     write(&storage, &key("a"), &value(2, "new")).unwrap();
     storage.close();
     std::fs::write(&db, older).expect("db");
-    // The third is that of the close, with the totals.
     let reason = is_damaged(Storage::open(config(folder.path())));
-    assert_eq!(reason.as_deref(), Some("it acknowledged batch 3 and ends with batch 1"));
+    assert_eq!(reason.as_deref(), Some("it acknowledged batch 2 and ends with batch 1"));
 }
 
 #[test]
