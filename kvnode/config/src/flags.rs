@@ -159,8 +159,8 @@ pub struct RunFlags {
     /// Page cache of the engine, at least 1MiB [default: up to a quarter of the memory, at least 64MiB]
     #[arg(long, value_name = "SIZE", help_heading = "Storage")]
     cache_size: Option<String>,
-    /// Refuse client writes when less than this percentage of the disk is free, 0 to 50; reserves at most 1GiB
-    /// [default: 5]
+    /// Refuse client writes when less than this percentage of the disk is free, 0 to 50 and at most 1GiB; 0 also
+    /// turns the disk reserve off [default: 5]
     #[arg(long, value_name = "PERCENT", help_heading = "Storage")]
     disk_floor: Option<String>,
     /// Hinted handoff limit for each unreachable node; beyond it, whole partitions are sent when it returns [default:

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::coordinator::state::Coordinator;
 use super::gc::state::Gc;
-use super::gc::{expiry, tombstones};
+use super::gc::{expiry, space, tombstones};
 use super::lease::LeaseStore;
 use super::membership::clocks;
 use super::membership::members::Members;
@@ -78,6 +78,8 @@ impl Groups {
         tasks.spawn("repair", full::run(Arc::clone(&self.repair)));
         tasks.spawn("tombstone gc", tombstones::run(Arc::clone(&self.gc)));
         tasks.spawn("health", health::run(Arc::clone(&self.status)));
+        tasks.spawn("full peers", health::follow_full_peers(Arc::clone(&self.status)));
+        tasks.spawn("disk space", space::run(Arc::clone(&self.gc)));
         tasks.spawn("watch", follow::run(Arc::clone(&self.watch)));
         tasks.spawn("expiry", expiry::run(Arc::clone(&self.gc)));
     }

@@ -55,8 +55,10 @@ fn take_pausing(path: &Path, mut pause: impl FnMut()) -> Result<File, Refusal> {
         }
         pause();
     }
-    file.set_len(0)?;
-    file.write_all_at(format!("{}\n", std::process::id()).as_bytes(), 0)?;
+    // Overwritten in place, because a full disk may not give a freed block back.
+    let holder = format!("{}\n", std::process::id());
+    file.write_all_at(holder.as_bytes(), 0)?;
+    file.set_len(holder.len() as u64)?;
     Ok(file)
 }
 

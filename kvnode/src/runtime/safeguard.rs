@@ -70,6 +70,14 @@ pub enum Safeguard {
     TotalsInEveryBatch,
     /// A scrub corrects those numbers.
     ScrubRecounts,
+    /// No value or hint is stored below the hard floor.
+    HardFloor,
+    /// A node keeps disk space in reserve.
+    DiskReserve,
+    /// A value is sent to no replica if too many are known to be full.
+    RefusalForFullReplicas,
+    /// A read that cannot write back to full replicas is repeated with them as its quorum.
+    ReadFromFullReplicas,
 }
 
 impl Safeguard {

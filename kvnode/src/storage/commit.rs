@@ -126,7 +126,9 @@ impl Committer {
                 self.sync(batch);
             }
         }
+        // On a full disk the log stays: a flush would use the reserve, and the next start needs the log's blocks.
         if let (Some(disk), None) = (&self.shared.disk, self.shared.failure.get())
+            && !self.shared.guard.is_below_hard_floor()
             && let Err(error) = disk.wal.empty()
         {
             tracing::warn!(%error, "the write-ahead log was not emptied; the next start of this release applies it");
@@ -154,8 +156,13 @@ impl Committer {
         if let Some(disk) = &shared.disk {
             // An entry of the log is atomic anyway, and so the tally needs no list of changes.
             batch.join();
-            if let Err(error) = disk.wal.make_room(batch.bytes()) {
-                return self.give_up(&error, answers);
+            match disk.wal.make_room(batch.bytes()) {
+                Ok(()) => {}
+                // Nothing was written, so clients may be told that it was not applied.
+                Err(engine::Error::Full) if shared.guard.is_full() => {
+                    return self.reject(&WriteError::BelowFloor, answers);
+                }
+                Err(error) => return self.give_up(&error, answers),
             }
         }
         let tally = shared.applied.lock().tally.seal(&mut batch, &published.changes);
@@ -193,7 +200,14 @@ impl Committer {
     fn draft(&mut self, shared: &Shared, operations: Vec<Operation>) -> (Batch, Published, Answers) {
         let age_micros = u64::try_from(shared.config.hint_age.as_micros()).unwrap_or(u64::MAX);
         let limits = Limits { bytes: shared.config.hint_bytes_per_target, age_micros };
-        let mut draft = Draft::new(&*shared.store, &self.ledger, limits, clock::wall_micros(), self.marks);
+        let mut draft = Draft::new(
+            &*shared.store,
+            &self.ledger,
+            limits,
+            shared.guard.allowance(),
+            clock::wall_micros(),
+            self.marks,
+        );
         draft.reserve(operations.iter().map(|it| it.mutation.operations()).sum());
         let (mut answers, mut durable) = (Answers::with_capacity(operations.len()), Answers::new());
         for operation in operations {
@@ -212,6 +226,7 @@ impl Committer {
         self.marks = published.marks;
         // The count starts a scrub. Without one, a job that retries such a change would fail for a day.
         shared.counters.damaged_reads.fetch_add(published.damaged, Ordering::Relaxed);
+        shared.counters.refused_disk_full.fetch_add(published.refused, Ordering::Relaxed);
         self.answer(durable);
         shared.applied.lock().save_totals(&mut batch, &mut published);
         (batch, published, answers)
@@ -248,7 +263,7 @@ impl Committer {
     }
 
     /// Ends a batch that is not durable.
-    fn give_up(&mut self, error: &engine::Error, mut answers: Answers) {
+    fn give_up(&mut self, error: &engine::Error, answers: Answers) {
         let outcome = if *error == engine::Error::Full {
             // The rows of this batch must be gone from the engine before any response. A log shows none of them.
             if self.shared.disk.is_none() {
@@ -261,6 +276,10 @@ impl Committer {
             fail(&self.shared, &reason);
             WriteError::Failed { reason: reason.into() }
         };
+        self.reject(&outcome, answers);
+    }
+
+    fn reject(&mut self, outcome: &WriteError, mut answers: Answers) {
         self.shared.unhinted.lock().append(&mut self.marking);
         answers.iter_mut().for_each(|(_, answer)| *answer = Err(outcome.clone()));
         self.answer(answers);

@@ -1,18 +1,22 @@
-//! Watches free space, so that client values are refused before the engine meets a full disk.
+//! Watches free space, so that values are refused before the engine meets a full disk.
 //!
-//! No engine we know goes on after a failed append; refusing early keeps the node able to delete and to repair.
-//! Asked at every client write, it asks the system at most once a second. It deletes nothing.
+//! Below the floor, clients' values and hints are refused. Below the hard floor, half of it, so is every other value.
+//! Space that the `reserve` lacks, or that the log's rows will take in the engine, does not count as free. The committer
+//! measures before each batch, and other callers use a measurement that is at most a second old.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 
+use super::reserve::Reserve;
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 
-/// How old an answer may be: at 200 MB/s a disk loses 200 MB in that time, a fifth of the highest floor.
+/// How old a measurement may be while nothing is written.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// How much shall stay free: a share of the disk, and never more than a number of bytes.
@@ -25,9 +29,8 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// 5 %, and at most 1 GiB. What is still written below the floor does not grow with the disk: 200 MB between two
-    /// looks, up to 192 MiB that wait in the queue, the segments that the engine copies to reclaim others; the rest is
-    /// for tombstones, hints and repairs until somebody makes room.
+    /// 5 %, and at most 1 GiB. The upper half is for queued writes and read repair, and the lower half for deletes and
+    /// the engine's own work. Neither grows with the disk.
     pub const DEFAULT: Self = Self { percent: 5, most_bytes: 1 << 30 };
 
     /// None at all.
@@ -44,10 +47,31 @@ impl Floor {
 /// The free space of a store's file system, at most a second old.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that the daemon's user can still write.
+    /// Bytes that the daemon's user can still write, less those that the store has set aside.
     pub free_bytes: u64,
     /// Client values are refused when less than this is free.
     pub floor_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The bytes above the hard floor; the maximum without a floor.
+    fn room_bytes(self) -> u64 {
+        if self.floor_bytes == 0 { u64::MAX } else { self.free_bytes.saturating_sub(self.floor_bytes / 2) }
+    }
+}
+
+/// The space that one batch may use for anything but deletes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Allowance {
+    room_bytes: u64,
+    pub(super) takes_hints: bool,
+}
+
+impl Allowance {
+    /// Deducts a row, which is written to the log and to the engine. False if it does not fit.
+    pub(super) fn spend(&mut self, bytes: usize) -> bool {
+        self.room_bytes.checked_sub(2 * bytes as u64).map(|left| self.room_bytes = left).is_some()
+    }
 }
 
 /// The size of the file system that holds a directory, in bytes; the maximum if it is unknown.
@@ -65,6 +89,9 @@ pub(super) struct DiskGuard {
     next_check: AtomicU64,
     full: AtomicBool,
     space: Mutex<Option<DiskSpace>>,
+    pub(super) reserve: Arc<Reserve>,
+    /// The bytes of rows that are only in the log so far.
+    pub(super) unflushed_bytes: AtomicU64,
 }
 
 impl DiskGuard {
@@ -78,7 +105,54 @@ impl DiskGuard {
             next_check: AtomicU64::new(0),
             full: AtomicBool::new(false),
             space: Mutex::new(None),
+            reserve: Arc::default(),
+            unflushed_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// The guard of a locked data directory, with its reserve.
+    pub(super) fn with_reserve(directory: PathBuf, floor: Floor) -> Self {
+        let disk_bytes = disk_bytes(&directory);
+        let reserve = Arc::new(Reserve::open(&directory, floor.of(disk_bytes) > 0, disk_bytes));
+        Self { reserve, ..Self::new(Some(directory), floor) }
+    }
+
+    /// Sizes the reserve for a store, as far as the free space allows. Blocks for the disk.
+    pub(super) fn refill_reserve(&self, store_bytes: u64) {
+        if let Some(disk_bytes) = self.folder.as_deref().map(disk_bytes) {
+            self.reserve.fit_to(store_bytes, disk_bytes);
+            self.reserve.refill(self.floor.of(disk_bytes));
+            self.measure();
+        }
+    }
+
+    /// Measures the space for the next batch.
+    pub(super) fn allowance(&self) -> Allowance {
+        match self.measure().filter(|_| Safeguard::HardFloor.is_on()) {
+            Some(space) => {
+                Allowance { room_bytes: space.room_bytes(), takes_hints: space.free_bytes >= space.floor_bytes }
+            }
+            None => Allowance { room_bytes: u64::MAX, takes_hints: true },
+        }
+    }
+
+    pub(super) fn is_below_hard_floor(&self) -> bool {
+        self.is_full() && self.space.lock().is_some_and(|space| space.room_bytes() == 0)
+    }
+
+    /// Asks the file system now.
+    pub(super) fn measure(&self) -> Option<DiskSpace> {
+        // Read before and after, so that space on its way into or out of the reserve never counts as free.
+        let deficit = self.reserve.deficit();
+        let found = statvfs(self.folder.as_deref()?).ok()?;
+        let set_aside = deficit.max(self.reserve.deficit()) + self.unflushed_bytes.load(Ordering::Relaxed);
+        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+        let free_bytes = bytes(found.blocks_available()).saturating_sub(set_aside);
+        let floor_bytes = self.floor.of(bytes(found.blocks()));
+        let mut space = self.space.lock();
+        self.full.store(free_bytes < floor_bytes, Ordering::Relaxed);
+        *space = Some(DiskSpace { free_bytes, floor_bytes });
+        *space
     }
 
     /// None without a directory, or if its file system has never answered.
@@ -89,17 +163,13 @@ impl DiskGuard {
 
     /// Whether less than the floor is free.
     pub(super) fn is_full(&self) -> bool {
-        let Some(folder) = &self.folder else { return false };
         let now = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let due = self.next_check.load(Ordering::Relaxed);
         let next = now.saturating_add(u64::try_from(MAX_AGE.as_millis()).unwrap_or(u64::MAX));
         let mine =
             now >= due && self.next_check.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok();
-        if mine && let Ok(space) = statvfs(folder) {
-            let bytes = |blocks: u64| blocks.saturating_mul(space.fragment_size());
-            let (free_bytes, floor_bytes) = (bytes(space.blocks_available()), self.floor.of(bytes(space.blocks())));
-            self.full.store(free_bytes < floor_bytes, Ordering::Relaxed);
-            *self.space.lock() = Some(DiskSpace { free_bytes, floor_bytes });
+        if mine {
+            self.measure();
         }
         self.full.load(Ordering::Relaxed)
     }

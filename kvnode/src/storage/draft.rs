@@ -16,6 +16,7 @@ use protocol::stamp::Stamp;
 
 use super::chunk::JoinError;
 use super::digests::Restamped;
+use super::disk_guard::Allowance;
 use super::engine::{self, Batch, Store};
 use super::hint::{Ledger, Limits, Target};
 use super::mutation::{Encoded, Mutation, Part, Replies};
@@ -65,6 +66,8 @@ pub(super) struct Published {
     pub(super) forgotten: u64,
     /// Changes that met a corrupt record.
     pub(super) damaged: u64,
+    /// Changes refused at the hard floor.
+    pub(super) refused: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -81,6 +84,7 @@ pub(super) struct Draft<'a> {
     store: &'a dyn Store,
     ledger: &'a Ledger,
     limits: Limits,
+    allowance: Allowance,
     now_micros: u64,
     /// What the batch has changed so far.
     earlier: HashMap<Bytes, Option<Stored>>,
@@ -94,10 +98,17 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     /// An empty batch; `now_micros` is wall time, for the age of hints, `marks` those published by the batch before.
-    pub(super) fn new(store: &'a dyn Store, ledger: &'a Ledger, limits: Limits, now_micros: u64, marks: u64) -> Self {
+    pub(super) fn new(
+        store: &'a dyn Store,
+        ledger: &'a Ledger,
+        limits: Limits,
+        allowance: Allowance,
+        now_micros: u64,
+        marks: u64,
+    ) -> Self {
         let (earlier, acceptors, buffer, batch) = Default::default();
         let published = Published { marks, ..Published::default() };
-        Self { store, ledger, limits, now_micros, earlier, acceptors, buffer, batch, published }
+        Self { store, ledger, limits, allowance, now_micros, earlier, acceptors, buffer, batch, published }
     }
 
     /// Makes room for so many changes at once; growing step by step hashes every row twice more.
@@ -171,6 +182,10 @@ impl<'a> Draft<'a> {
         if let Some(stored) = before.filter(|stored| stored.version.stamp >= write.version.stamp) {
             return Ok(if stored.in_batch { Outcome::InBatch } else { Outcome::Durable });
         }
+        // After the comparison: a read may need a full replica to confirm a record that it already has.
+        if write.version.is_value {
+            self.spend(write.size())?;
+        }
         self.published.ending += u64::from(write.version.expires_at.is_some());
         self.replace(before, write);
         if write.version.stamp.rmw > 0 {
@@ -179,10 +194,19 @@ impl<'a> Draft<'a> {
         Ok(Outcome::InBatch)
     }
 
+    fn spend(&mut self, bytes: usize) -> Result<(), WriteError> {
+        let fits = self.allowance.spend(bytes);
+        self.published.refused += u64::from(!fits);
+        if fits { Ok(()) } else { Err(WriteError::BelowFloor) }
+    }
+
     fn hint(&mut self, target: NodeId, partition: PartitionId, hint: &Encoded) -> Result<Outcome, WriteError> {
         let before = self.stored(&hint.row)?;
         if before.is_some_and(|stored| stored.version.stamp >= hint.version.stamp) {
             return Ok(Outcome::Durable);
+        }
+        if !self.allowance.takes_hints || !self.allowance.spend(hint.size()) {
+            return Ok(self.mark(target, partition));
         }
         let (limits, now, size) = (self.limits, self.now_micros, hint.size() as u64);
         let count = self.target(target);

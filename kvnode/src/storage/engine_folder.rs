@@ -98,6 +98,15 @@ pub(super) fn allocated(file: &Metadata) -> u64 {
     file.blocks() * STAT_BLOCK_BYTES
 }
 
+/// Bytes of the files of an engine that is not open, without the log and the copies.
+pub(super) fn engine_bytes(folder: &Path) -> u64 {
+    let entries = folder.read_dir().into_iter().flatten().flatten().filter(|entry| entry.file_name() != OPEN_MARK);
+    let bytes = |entry: std::fs::DirEntry| {
+        entry.metadata().map_or(0, |found| if found.is_dir() { engine_bytes(&entry.path()) } else { allocated(&found) })
+    };
+    entries.map(bytes).sum()
+}
+
 /// Takes all rights from group and others. What belongs to another user (a mounted volume) stays as its owner wants it.
 pub(super) fn close_to_others(path: &Path, mode: u32) -> io::Result<()> {
     let found = path.metadata()?.permissions().mode();

@@ -16,7 +16,7 @@ use ::fjall::{AbstractTree as _, DatabaseBuilder, Keyspace, KeyspaceCreateOption
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::disk_guard::{DiskGuard, Floor};
+use super::disk_guard::{DiskGuard, Floor, disk_bytes};
 use super::engine::{Batch, Error, Rows};
 use super::engine_folder;
 use super::on_disk::{Database, failed_sync, from_io};
@@ -35,6 +35,10 @@ const LEAST_MEMTABLE_BYTES: u64 = 256 << 10;
 const OPEN_TABLES: usize = 128;
 /// Full memtables that may wait for the worker. fjall itself stalls at four, without a deadline.
 const MAX_SEALED: usize = 2;
+/// The memtable of a paused store may grow to this size. Then the worker runs, whatever the free space.
+const MOST_PAUSED_BYTES: u64 = 2 * MOST_MEMTABLE_BYTES;
+/// The runs in level 0 at which fjall makes writes wait for its worker.
+const STALLING_RUNS: usize = 20;
 /// How long a write waits for the worker before the store fails: far longer than any compaction.
 const MAX_STALL: Duration = Duration::from_secs(600);
 const STALL_CHECK_EVERY: Duration = Duration::from_millis(5);
@@ -46,6 +50,8 @@ pub(super) struct Fjall {
     files: PathBuf,
     memtable: Mutex<Memtable>,
     max_stall: Duration,
+    /// Whether it has no worker, so that it writes only its journal.
+    is_paused: bool,
 }
 
 /// The active memtable as of the last commit.
@@ -57,14 +63,22 @@ struct Memtable {
 }
 
 impl Fjall {
-    fn load(files: &Path, cache_bytes: u64) -> ::fjall::Result<Self> {
-        Self::load_with(::fjall::Database::builder(files), files, cache_bytes)
+    fn load(files: &Path, cache_bytes: u64, is_paused: bool) -> ::fjall::Result<Self> {
+        Self::load_with(::fjall::Database::builder(files), files, cache_bytes, is_paused)
     }
 
-    fn load_with(builder: DatabaseBuilder<::fjall::Database>, files: &Path, cache_bytes: u64) -> ::fjall::Result<Self> {
-        let limit = MOST_MEMTABLE_BYTES.min(cache_bytes / 4);
+    fn load_with(
+        builder: DatabaseBuilder<::fjall::Database>,
+        files: &Path,
+        cache_bytes: u64,
+        is_paused: bool,
+    ) -> ::fjall::Result<Self> {
+        // A table must fit below the floor of a small disk.
+        let limit = (disk_bytes(files.parent().unwrap_or(files)) / 128)
+            .clamp(LEAST_MEMTABLE_BYTES, MOST_MEMTABLE_BYTES)
+            .min(cache_bytes / 4);
         // Of two workers one spins for as long as the other compacts.
-        let builder = builder.worker_threads(1).max_cached_files(Some(OPEN_TABLES));
+        let builder = builder.worker_threads_unchecked(usize::from(!is_paused)).max_cached_files(Some(OPEN_TABLES));
         let db = builder.cache_size(cache_bytes).open()?;
         // With filters and indexes in memory a read takes one block from the disk.
         let options = KeyspaceCreateOptions::default()
@@ -75,7 +89,7 @@ impl Fjall {
             .index_block_pinning_policy(PinningPolicy::all(true));
         let rows = db.keyspace(KEYSPACE, || options)?;
         let memtable = Mutex::new(Memtable { id: rows.tree.active_memtable().id(), bytes: 0, limit });
-        Ok(Self { rows, db, files: files.to_owned(), memtable, max_stall: MAX_STALL })
+        Ok(Self { rows, db, files: files.to_owned(), memtable, max_stall: MAX_STALL, is_paused })
     }
 
     /// Seals a full memtable before the next commit, and waits while too many are sealed.
@@ -88,7 +102,7 @@ impl Fjall {
             // A store keeps the limit that it was created with, which fjall does not disclose. It is at most this.
             memtable.limit = memtable.limit.min(memtable.bytes);
         }
-        if active.size() <= memtable.limit {
+        if active.size() <= memtable.limit || self.is_paused {
             return Ok(());
         }
         drop(active);
@@ -118,21 +132,21 @@ impl Fjall {
         if new.exists() {
             std::fs::remove_dir_all(&new).map_err(|error| from_io(&error))?;
         }
-        Self::load(&new, cache_bytes).map_err(|error| from_fjall(&error))?.close()?;
+        Self::load(&new, cache_bytes, false).map_err(|error| from_fjall(&error))?.close()?;
         let renamed = std::fs::rename(new, folder.join(FILES));
         renamed.and_then(|()| engine_folder::sync_folder(folder)).map_err(|error| from_io(&error))
     }
 
     /// fjall drops a last entry whose end is missing, but refuses one whose end reached the disk before its middle. So the
     /// end is taken away. If that batch was acknowledged, the tally says so.
-    fn load_without_last_entry(files: &Path, cache_bytes: u64) -> io::Result<::fjall::Result<Self>> {
+    fn load_without_last_entry(files: &Path, cache_bytes: u64, is_paused: bool) -> io::Result<::fjall::Result<Self>> {
         let (_, path) = journals(files)?.pop_last().ok_or(io::ErrorKind::NotFound)?;
         let bytes = std::fs::read(&path)?;
         let last = bytes.iter().rposition(|byte| *byte != 0);
-        let Some(last) = last else { return Ok(Self::load(files, cache_bytes)) };
+        let Some(last) = last else { return Ok(Self::load(files, cache_bytes, is_paused)) };
         let journal = OpenOptions::new().write(true).open(path)?;
         journal.write_all_at(&[0], last as u64)?;
-        let loaded = Self::load(files, cache_bytes);
+        let loaded = Self::load(files, cache_bytes, is_paused);
         if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
             // The damage is elsewhere, and the file stays as it was found.
             journal.write_all_at(&bytes[last..=last], last as u64)?;
@@ -140,24 +154,45 @@ impl Fjall {
         Ok(loaded)
     }
 
-    /// fjall does not say why its worker gave up. Without room for a table, that is taken for the reason.
+    /// fjall does not say why its worker gave up. Without room for a few tables, which a loan from the reserve may have
+    /// freed since, that is taken for the reason.
     fn ran_full(&self, error: &::fjall::Error) -> bool {
-        let floor = Floor { percent: 100, most_bytes: MOST_MEMTABLE_BYTES };
+        let floor = Floor { percent: 100, most_bytes: 3 * MOST_MEMTABLE_BYTES };
         matches!(error, ::fjall::Error::Poisoned) && DiskGuard::new(Some(self.files.clone()), floor).is_full()
+    }
+
+    fn recover(folder: &Path, cache_bytes: u64, is_paused: bool) -> Result<Self, Error> {
+        let files = folder.join(FILES);
+        if !files.try_exists().map_err(|error| from_io(&error))? {
+            Self::create(folder, cache_bytes)?;
+        }
+        let mut loaded = Self::load(&files, cache_bytes, is_paused);
+        if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
+            loaded = Self::load_without_last_entry(&files, cache_bytes, is_paused).map_err(|error| from_io(&error))?;
+        }
+        loaded.map_err(|error| from_fjall(&error))
     }
 }
 
 impl Database for Fjall {
     fn open(folder: &Path, cache_bytes: u64) -> Result<Self, Error> {
-        let files = folder.join(FILES);
-        if !files.try_exists().map_err(|error| from_io(&error))? {
-            Self::create(folder, cache_bytes)?;
+        Self::recover(folder, cache_bytes, false)
+    }
+
+    fn open_paused(folder: &Path, cache_bytes: u64) -> Result<Self, Error> {
+        let paused = Self::recover(folder, cache_bytes, true)?;
+        let stalls =
+            paused.rows.sealed_memtable_count() > MAX_SEALED + 1 || paused.rows.tree.l0_run_count() >= STALLING_RUNS;
+        if !stalls && !paused.must_resume(true) {
+            return Ok(paused);
         }
-        let mut loaded = Self::load(&files, cache_bytes);
-        if matches!(loaded, Err(::fjall::Error::JournalRecovery(_))) {
-            loaded = Self::load_without_last_entry(&files, cache_bytes).map_err(|error| from_io(&error))?;
-        }
-        loaded.map_err(|error| from_fjall(&error))
+        drop(paused);
+        Self::open(folder, cache_bytes)
+    }
+
+    fn must_resume(&self, is_short_of_space: bool) -> bool {
+        let limit = || if is_short_of_space { MOST_PAUSED_BYTES } else { self.memtable.lock().limit };
+        self.is_paused && self.rows.tree.active_memtable().size() > limit()
     }
 
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -273,7 +308,7 @@ mod tests {
         let factory: Arc<dyn Factory> = Arc::new(brake.clone());
         let builder = ::fjall::Database::builder(folder.path());
         let builder = builder.with_compaction_filter_factories(Arc::new(move |_| Some(Arc::clone(&factory))));
-        let mut store = Fjall::load_with(builder, folder.path(), 4 * LEAST_MEMTABLE_BYTES).expect("opens");
+        let mut store = Fjall::load_with(builder, folder.path(), 4 * LEAST_MEMTABLE_BYTES, false).expect("opens");
         // Small, so that more commits fit into a memtable than requests into the worker's queue.
         let put = |store: &Fjall, number: u32| {
             let mut batch = Batch::default();

@@ -74,15 +74,22 @@ impl Storage {
             }
             config.engine = in_use;
         }
-        let parts = open_engine(&config)?;
-        let guarded = held.is_some().then(|| folder.clone());
-        let quarantined = guarded.as_deref().and_then(quarantine::last);
-        let guard = DiskGuard::new(guarded, config.free_floor);
+        let floor = config.free_floor;
+        let guard = Arc::new(if is_on_disk {
+            DiskGuard::with_reserve(folder.clone(), floor)
+        } else {
+            DiskGuard::new(None, floor)
+        });
+        let loan = guard.reserve.borrow(guard.reserve.target());
+        let parts = open_engine(&config, &guard)?;
+        let quarantined = is_on_disk.then(|| quarantine::last(&folder)).flatten();
         let shared = Arc::new(Shared::new(config, parts, guard));
         load(&shared).and_then(|()| apply_log(&shared)).map_err(|error| {
             shared.store.close();
             open_error(&shared.config, &error)
         })?;
+        drop(loan);
+        shared.guard.refill_reserve(shared.store.size_on_disk());
         shared.readers.expect_misses(shared.store.size_on_disk());
         let thread = Committer::new(Arc::clone(&shared)).and_then(|it| worker::spawn("storage-commit", it));
         let thread = thread.map_err(|error| {
@@ -231,6 +238,23 @@ impl Storage {
         self.shared().guard.is_full()
     }
 
+    /// Whether the engine ran out of space and has not reopened, so that reads fail too.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.shared().disk.as_ref().is_some_and(|disk| disk.wal.is_engine_down())
+    }
+
+    /// Resizes the reserve, and revives an engine or a flush that ran out of space. A node calls it periodically,
+    /// because a full store gets no writes that would. Blocks for the disk.
+    pub(crate) fn maintain_space(&self) {
+        let shared = self.shared();
+        let Some(disk) = &shared.disk else { return };
+        // The flusher reports a final error.
+        if matches!(disk.wal.revive_engine(), Ok(()) | Err(engine::Error::Full)) {
+            disk.wal.retry_if_due();
+            shared.guard.refill_reserve(shared.store.size_on_disk());
+        }
+    }
+
     /// The free space of the store's file system; none for a store in memory.
     #[must_use]
     pub fn disk_space(&self) -> Option<super::DiskSpace> {
@@ -373,7 +397,7 @@ fn latest_version(shared: &Shared, row: &[u8]) -> Result<Version, ReadError> {
 /// Moves a replayed log to the engine. An engine too corrupt to take it is found here, where it can be quarantined;
 /// later it would stop the node after every start. On a full disk the rows stay in memory.
 fn apply_log(shared: &Shared) -> Result<(), engine::Error> {
-    match shared.disk.as_ref().map(|disk| disk.wal.flush_all()) {
+    match shared.disk.as_ref().filter(|_| !shared.guard.is_below_hard_floor()).map(|disk| disk.wal.flush_all()) {
         None | Some(Err(engine::Error::Full)) => Ok(()),
         Some(outcome) => outcome,
     }

@@ -38,6 +38,7 @@ mod readers;
 mod reclaim;
 mod record;
 mod recovery;
+mod reserve;
 mod scan;
 mod scrub;
 mod shared;
@@ -121,7 +122,8 @@ pub struct Config {
     pub queue_writes: usize,
     /// Bytes of those writes; more are refused as overloaded.
     pub queue_bytes: usize,
-    /// Client values are refused while less than this is free.
+    /// Client values are refused while less than this is free, and all values below half of it. Without a floor the
+    /// store keeps no reserve either.
     pub free_floor: Floor,
     /// Bytes of hints kept per target; past it the partition is marked dirty instead.
     pub hint_bytes_per_target: u64,
@@ -165,7 +167,7 @@ impl Config {
 pub enum Origin {
     /// A client's put or delete; values are refused while the disk is nearly full.
     Client,
-    /// Read repair, hints, partition pushes: always let through, else replicas could not heal.
+    /// Read repair, hints, partition pushes: values are accepted down to the hard floor.
     Repair,
 }
 

@@ -16,6 +16,7 @@ use parking_lot::{Mutex, RwLock};
 
 use self::copy::Stage;
 pub(super) use self::copy::{Copied, Rewrite};
+use super::disk_guard::DiskGuard;
 use super::engine::{Batch, Error, Rows, Store};
 use super::{engine_copies, engine_folder};
 
@@ -31,6 +32,14 @@ pub(super) trait Database: Sized + Send + Sync + 'static {
     }
     /// Opens or creates, in a folder that was prepared.
     fn open(folder: &Path, cache_bytes: u64) -> Result<Self, Error>;
+    /// The same without background work, which would use up the reserve of a full disk.
+    fn open_paused(folder: &Path, cache_bytes: u64) -> Result<Self, Error> {
+        Self::open(folder, cache_bytes)
+    }
+    /// Whether it was opened paused, and must be reopened before it takes more writes.
+    fn must_resume(&self, _is_short_of_space: bool) -> bool {
+        false
+    }
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error>;
     fn apply(&self, batch: Batch) -> Result<(), Error>;
     fn sync(&self) -> Result<(), Error>;
@@ -44,6 +53,7 @@ pub(super) trait Database: Sized + Send + Sync + 'static {
 pub(super) struct OnDisk<D> {
     folder: PathBuf,
     cache_bytes: u64,
+    guard: Arc<DiskGuard>,
     /// Or why it is down.
     database: RwLock<Result<D, Error>>,
     /// Set by a write or sync that failed for good: what is cached may not be on the disk, and a close is not clean.
@@ -62,14 +72,14 @@ pub(super) struct OnDisk<D> {
 
 impl<D: Database> OnDisk<D> {
     /// Opens or creates; everything found is durable when this returns.
-    pub(super) fn open(folder: PathBuf, cache_bytes: u64) -> Result<Self, Error> {
+    pub(super) fn open(folder: PathBuf, cache_bytes: u64, guard: Arc<DiskGuard>) -> Result<Self, Error> {
         engine_copies::settle(&folder).map_err(|error| from_io(&error))?;
-        let database = RwLock::new(Ok(Self::load(&folder, 0, cache_bytes)?));
+        let database = RwLock::new(Ok(Self::load(&folder, 0, cache_bytes, &guard)?));
         let (failed, home, files, rewrite, is_undecided, scans) = Default::default();
-        Ok(Self { folder, cache_bytes, database, failed, home, files, rewrite, is_undecided, scans })
+        Ok(Self { folder, cache_bytes, guard, database, failed, home, files, rewrite, is_undecided, scans })
     }
 
-    fn load(folder: &Path, home: u64, cache_bytes: u64) -> Result<D, Error> {
+    fn load(folder: &Path, home: u64, cache_bytes: u64, guard: &DiskGuard) -> Result<D, Error> {
         let files = engine_copies::path(folder, home);
         // Somebody else's files are not to be touched, let alone dropped from the cache.
         D::wait_until_unused(&files)?;
@@ -77,7 +87,8 @@ impl<D: Database> OnDisk<D> {
         if home > 0 {
             engine_folder::remove_leftovers(&files).map_err(|error| from_io(&error))?;
         }
-        guarded(|| D::open(&files, cache_bytes))
+        let open = if guard.is_below_hard_floor() { D::open_paused } else { D::open };
+        guarded(|| open(&files, cache_bytes))
     }
 
     fn with<T>(&self, act: impl FnOnce(&D) -> Result<T, Error>) -> Result<T, Error> {
@@ -105,7 +116,8 @@ impl<D: Database> Store for OnDisk<D> {
     fn apply(&self, batch: Batch) -> Result<(), Error> {
         let mut stage = self.rewrite.lock();
         copy::mirror(&mut stage, &batch);
-        self.write(|database| database.apply(batch))
+        let is_short = self.guard.is_below_hard_floor();
+        self.write(|database| if database.must_resume(is_short) { Err(Error::Full) } else { database.apply(batch) })
     }
 
     fn sync(&self) -> Result<(), Error> {
@@ -131,7 +143,9 @@ impl<D: Database> Store for OnDisk<D> {
     }
 
     fn size_on_disk(&self) -> u64 {
-        self.with(|database| database.size_on_disk().map_err(|error| from_io(&error))).unwrap_or(0)
+        let size = self.with(|database| database.size_on_disk().map_err(|error| from_io(&error)));
+        let home = self.home.load(Ordering::Relaxed);
+        size.unwrap_or_else(|_| engine_folder::engine_bytes(&engine_copies::path(&self.folder, home)))
     }
 
     fn reopen(&self) -> Result<(), Error> {
@@ -143,7 +157,7 @@ impl<D: Database> Store for OnDisk<D> {
         }
         // It must let go of its files before they can be opened again.
         *database = Err(Error::Busy);
-        *database = Self::load(&self.folder, self.home.load(Ordering::Relaxed), self.cache_bytes);
+        *database = Self::load(&self.folder, self.home.load(Ordering::Relaxed), self.cache_bytes, &self.guard);
         database.as_ref().map(|_| ()).map_err(Error::clone)
     }
 

@@ -1,7 +1,8 @@
 //! Returns disk space: empties the log and rewrites the engine, on a thread of its own, while the store is in use.
 //!
-//! The thread rests as long as it works, and gives up before the copy would make the node refuse writes. The rewrite
-//! itself is in `on_disk::copy`. Progress is kept in memory only, so a restart forgets it.
+//! The thread rests as long as it works, and gives up before the copy would make the node refuse writes. A node that
+//! is at its floor already uses the rest of the disk and the reserve. The rewrite itself is in `on_disk::copy`. Progress
+//! is kept in memory only, so a restart forgets it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use parking_lot::Mutex;
 
 use super::Storage;
 use super::commit::Alarm;
-use super::disk_guard::{DiskGuard, DiskSpace};
-use super::engine::Error;
+use super::disk_guard::DiskSpace;
+use super::engine::{Error, Store as _};
 use super::on_disk::{Copied, Rewrite};
+use super::reserve::Loan;
 use super::shared::Shared;
 use super::wal::Wal;
 use crate::runtime::clock;
@@ -20,6 +22,8 @@ use crate::runtime::worker::{self, Worker};
 
 /// Free space kept above the disk floor, for the writes between two checks.
 const MARGIN_BYTES: u64 = 64 << 20;
+/// Free space that each step borrows: an engine may write a whole segment or table at once.
+const STEP_LOAN_BYTES: u64 = 128 << 20;
 const MIN_REST: Duration = Duration::from_millis(1);
 const MAX_REST: Duration = Duration::from_millis(100);
 
@@ -67,7 +71,7 @@ impl Storage {
             let bytes_before = shared.store.size_on_disk();
             let outcome = shared.disk.as_ref().map_or(Some(Ok(bytes_before)), |disk| {
                 let (wal, engine) = (Arc::clone(&disk.wal), Arc::clone(&disk.engine));
-                let job = Job { alarm: Alarm(Arc::clone(shared)), wal, engine, reserve: None };
+                let job = Job { alarm: Alarm(Arc::clone(shared)), wal, engine, limit: None, loan: None };
                 let spawned = worker::spawn("storage-reclaim", job).map(|thread| state.thread = Some(thread));
                 spawned.err().map(|error| Err(format!("cannot start a thread: {error}")))
             });
@@ -83,9 +87,23 @@ impl Storage {
     }
 }
 
-/// The free space at which the copy is given up. A node that is below its floor already may use half of the rest.
-fn reserve(DiskSpace { free_bytes, floor_bytes }: DiskSpace) -> u64 {
-    free_bytes.checked_sub(floor_bytes).map_or(free_bytes / 2, |above| floor_bytes + MARGIN_BYTES.min(above / 2))
+/// When the copy is given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Limit {
+    /// At this much free space, so that the node keeps accepting writes.
+    Free(u64),
+    /// When this much is left of the free space and the reserve together.
+    Spendable(u64),
+}
+
+impl Limit {
+    /// A node with less room above its floor than in its reserve is about to refuse writes anyway.
+    fn new(DiskSpace { free_bytes, floor_bytes }: DiskSpace, reserve_bytes: u64) -> Self {
+        match free_bytes.checked_sub(floor_bytes).filter(|above| *above >= reserve_bytes) {
+            Some(above) => Self::Free(floor_bytes + MARGIN_BYTES.min(above / 2)),
+            None => Self::Spendable(reserve_bytes / 16),
+        }
+    }
 }
 
 struct Job {
@@ -93,7 +111,8 @@ struct Job {
     wal: Arc<Wal>,
     engine: Arc<dyn Rewrite>,
     /// `None` before the first step.
-    reserve: Option<u64>,
+    limit: Option<Limit>,
+    loan: Option<Loan>,
 }
 
 impl Job {
@@ -101,19 +120,37 @@ impl Job {
         if shared.reclaim.0.lock().is_stopped || shared.failure.get().is_some() {
             return Err(Error::Failed { reason: "the node is stopping".into() });
         }
-        let space = || DiskGuard::new(Some(shared.config.directory.clone()), shared.config.free_floor).space();
-        let Some(reserved) = self.reserve else {
-            self.wal.empty()?;
-            self.reserve = Some(space().map_or(0, reserve));
+        let guard = &shared.guard;
+        let Some(limit) = self.limit else {
+            self.wal.revive_engine()?;
+            self.empty_log(shared)?;
+            self.limit =
+                Some(guard.measure().map_or(Limit::Free(0), |space| Limit::new(space, guard.reserve.target())));
             return Ok(Copied::More(0));
         };
-        let copied = self.engine.rewrite_step()?;
+        self.loan = matches!(limit, Limit::Spendable(_)).then(|| guard.reserve.borrow(STEP_LOAN_BYTES));
+        let copied = self.engine.rewrite_step(&|row| self.wal.latest_change(row))?;
+        self.wal.sync()?;
+        let is_at_limit = || match limit {
+            Limit::Free(bytes) => guard.measure().is_some_and(|space| space.free_bytes < bytes),
+            Limit::Spendable(bytes) => guard.reserve.spendable_bytes() < bytes,
+        };
         match copied {
-            Copied::More(1..) if space().is_some_and(|space| space.free_bytes < reserved) => return Err(Error::Full),
+            Copied::More(1..) if is_at_limit() => return Err(Error::Full),
             Copied::More(0) | Copied::Done => shared.readers.expect_misses(shared.store.size_on_disk()),
             Copied::More(_) => {}
         }
+        if copied == Copied::Done && self.loan.take().is_some() {
+            guard.refill_reserve(shared.store.size_on_disk());
+            self.empty_log(shared)?;
+        }
         Ok(copied)
+    }
+
+    /// Does nothing on a full disk, where a flush would take the space that the copy needs.
+    fn empty_log(&self, shared: &Shared) -> Result<(), Error> {
+        shared.guard.measure();
+        if shared.guard.is_full() { Ok(()) } else { self.wal.empty() }
     }
 }
 
@@ -131,10 +168,15 @@ impl Worker for Job {
                 return true;
             }
             Ok(Copied::Done) => Ok(shared.store.size_on_disk()),
-            Err(Error::Full) => Err("the disk has no room for a copy of the live data; enlarge the volume".to_owned()),
+            Err(Error::Full) => {
+                Err("the disk has no room for a copy of the live data; delete more keys or enlarge the volume"
+                    .to_owned())
+            }
             Err(error) => Err(error.to_string()),
         };
         self.engine.abandon_rewrite();
+        self.loan = None;
+        shared.guard.measure();
         match &outcome {
             Ok(store_bytes) => tracing::info!(store_bytes, "reclaimed disk space"),
             Err(reason) => tracing::warn!(%reason, "could not reclaim disk space"),
@@ -150,8 +192,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_never_takes_a_node_below_its_floor() {
-        let mib = |free: u64| reserve(DiskSpace { free_bytes: free << 20, floor_bytes: 100 << 20 }) >> 20;
-        assert_eq!([1000, 120, 100, 60, 0].map(mib), [164, 110, 100, 30, 0]);
+    fn only_a_node_near_its_floor_copies_into_the_reserve() {
+        let limit = |free: u64| Limit::new(DiskSpace { free_bytes: free << 20, floor_bytes: 100 << 20 }, 64 << 20);
+        assert_eq!([1000, 164].map(limit), [Limit::Free(164 << 20), Limit::Free(132 << 20)]);
+        assert_eq!([163, 60, 0].map(limit), [Limit::Spendable(4 << 20); 3]);
     }
 }

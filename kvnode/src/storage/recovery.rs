@@ -109,17 +109,17 @@ pub(super) struct Disk {
 }
 
 /// Opens the engine; its data folder, if it has one, is held.
-pub(super) fn open_engine(config: &Config) -> Result<Opened, OpenError> {
+pub(super) fn open_engine(config: &Config, guard: &Arc<DiskGuard>) -> Result<Opened, OpenError> {
     match &config.engine {
-        Engine::Sled => open_on_disk::<Sled>(config),
-        Engine::Fjall => open_on_disk::<Fjall>(config),
+        Engine::Sled => open_on_disk::<Sled>(config, guard),
+        Engine::Fjall => open_on_disk::<Fjall>(config, guard),
         Engine::Memory(memory) => {
             Ok(Opened { store: Box::new(memory.clone()), acknowledged: Acknowledged::default(), disk: None })
         }
     }
 }
 
-fn open_on_disk<D: Database>(config: &Config) -> Result<Opened, OpenError> {
+fn open_on_disk<D: Database>(config: &Config, guard: &Arc<DiskGuard>) -> Result<Opened, OpenError> {
     let engine = config.directory.join(config.engine.name());
     let io_error =
         |error: std::io::Error| open_error(config, &engine::Error::Failed { reason: error.to_string().into() });
@@ -128,11 +128,11 @@ fn open_on_disk<D: Database>(config: &Config) -> Result<Opened, OpenError> {
         return Err(open_error(config, &engine::Error::Damaged { reason: reason.into() }));
     }
     let limits = Limits::new(config.cache_bytes, disk_bytes(&config.directory));
-    let store = OnDisk::<D>::open(engine.clone(), limits.engine_cache(config.cache_bytes));
+    let store = OnDisk::<D>::open(engine.clone(), limits.engine_cache(config.cache_bytes), Arc::clone(guard));
     let store = Arc::new(store.map_err(|error| open_error(config, &error))?);
     let acknowledged = Acknowledged::open(&engine).map_err(io_error)?;
-    let guard = DiskGuard::new(Some(config.directory.clone()), config.free_floor);
-    let wal = Wal::open(store.clone(), &engine.join(OPEN_MARK), limits, guard).inspect_err(|_| store.close());
+    let wal =
+        Wal::open(store.clone(), &engine.join(OPEN_MARK), limits, Arc::clone(guard)).inspect_err(|_| store.close());
     let wal = Arc::new(wal.map_err(|error| open_error(config, &error))?);
     Ok(Opened { store: Box::new(Arc::clone(&wal)), acknowledged, disk: Some(Disk { wal, engine: store }) })
 }

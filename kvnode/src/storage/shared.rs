@@ -49,7 +49,7 @@ pub(super) struct Shared {
     pub(super) reclaim: Reclaim,
     pub(super) in_flight: InFlight,
     pub(super) queue: Queue,
-    pub(super) guard: DiskGuard,
+    pub(super) guard: Arc<DiskGuard>,
     pub(super) counters: Counters,
     /// Hint counts as of the last sync. Only the committer changes them.
     pub(super) ledger: Mutex<Ledger>,
@@ -81,7 +81,7 @@ pub(super) struct Shared {
 
 impl Shared {
     /// State over an open engine, with what was loaded from it.
-    pub(super) fn new(config: Config, Opened { store, acknowledged, disk }: Opened, guard: DiskGuard) -> Self {
+    pub(super) fn new(config: Config, Opened { store, acknowledged, disk }: Opened, guard: Arc<DiskGuard>) -> Self {
         Self {
             queue: Queue::new(config.queue_writes, config.queue_bytes),
             readers: Readers::new(disk.as_ref().map(|_| config.cache_bytes)),

@@ -10,6 +10,7 @@ mod ended;
 mod engines;
 mod faults;
 mod filter;
+mod floors;
 mod hints;
 mod index;
 mod listing;

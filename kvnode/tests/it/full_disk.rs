@@ -1,83 +1,264 @@
-//! Each engine on a real file system that runs full: it says so, loses nothing, and goes on when there is room again.
+//! Each engine on tmpfs and ext4: it never fills a disk, and still works on one that another program has filled.
 
+use std::fs::{File, OpenOptions};
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::Command;
 
-use kvnode::storage::{Config, Engine, Origin, Storage, WriteError};
+use kvnode::storage::{Config, Engine, Floor, Origin, Storage, WriteError};
 use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Value};
 use protocol::stamp::Stamp;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::oneshot;
 
 use super::bulk;
 use super::cluster::{PATIENCE, eventually};
 
 const PARTITION: PartitionId = PartitionId(0);
-const DISK_MIB: usize = 64;
+const VALUE_BYTES: usize = 100_000;
 
-/// A small file system in memory.
+/// A small file system.
 struct Disk(tempfile::TempDir);
 
 impl Disk {
-    fn mount() -> Option<Self> {
-        let folder = tempfile::tempdir().expect("a folder");
-        let size = format!("size={DISK_MIB}m");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder.path()).output();
-        mounted.is_ok_and(|output| output.status.success()).then(|| Self(folder))
+    fn mount(kind: &str, mib: u64) -> Option<Self> {
+        let disk = Self(tempfile::tempdir().expect("a directory"));
+        std::fs::create_dir(disk.path("")).expect("created");
+        let run = |line: &str| {
+            let mut command = Command::new("sh");
+            command.args(["-c", line]).current_dir(&disk.0).output().is_ok_and(|output| output.status.success())
+        };
+        let is_mounted = if kind == "ext4" {
+            File::create(disk.0.path().join("image")).and_then(|image| image.set_len(mib << 20)).expect("created");
+            run("mkfs.ext4 -qF -b 4096 image && mount -o loop image mount")
+        } else {
+            run(&format!("mount -t tmpfs -o size={mib}m tmpfs mount"))
+        };
+        if !is_mounted {
+            testkit::skip(&format!("a full disk needs the right to create and mount {kind}"));
+        }
+        is_mounted.then_some(disk)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("mount").join(name)
+    }
+
+    fn config(&self, engine: &Engine) -> Config {
+        Config { engine: engine.clone(), cache_bytes: 16 << 20, ..Config::new(self.path("data")) }
+    }
+
+    fn free_bytes(&self) -> u64 {
+        let space = nix::sys::statvfs::statvfs(&self.path("")).expect("mounted");
+        space.blocks_available() * space.fragment_size()
+    }
+
+    fn leave(&self, free_bytes: u64) -> File {
+        let filler = OpenOptions::new().create(true).append(true).open(self.path("filler")).expect("created");
+        let length = filler.metadata().expect("a file").len() + self.free_bytes().saturating_sub(free_bytes);
+        nix::fcntl::posix_fallocate(&filler, 0, length.max(1).try_into().expect("small")).expect("it fits");
+        filler
+    }
+
+    /// Takes every block, also those that ext4 keeps for root.
+    fn fill(&self) {
+        let mut filler = self.leave(32 << 20);
+        while filler.write_all(&[1; 4096]).is_ok() {}
+    }
+
+    fn free(&self) {
+        std::fs::remove_file(self.path("filler")).expect("removed");
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        drop(Command::new("umount").arg("--lazy").arg(self.0.path()).status());
+        drop(Command::new("umount").arg("--lazy").arg(self.path("")).output());
     }
 }
 
-fn item(number: usize) -> (Key, Record) {
-    let value = Value { bytes: bulk::value(number, 0, 10_000).into(), content_type: None, expires_at: None };
-    let record = Record { stamp: Stamp { time: 1, writer: 1, rmw: 0 }, content: Content::Value(value) };
-    (Key::parse(bulk::key(number).into_bytes()).expect("a key"), record)
+/// Each engine on each kind of file system.
+fn disks(mib: u64) -> impl Iterator<Item = (Disk, Config)> {
+    let cases = ["tmpfs", "ext4"].into_iter().flat_map(|kind| Engine::ON_DISK.map(|engine| (kind, engine)));
+    cases.filter_map(move |(kind, engine)| {
+        println!("{} on {kind}", engine.name());
+        let disk = Disk::mount(kind, mib)?;
+        let config = disk.config(&engine);
+        Some((disk, config))
+    })
 }
 
-/// As a repair, which the floor of free space lets pass.
-async fn write(storage: &Storage, number: usize) -> Result<(), WriteError> {
-    let ((key, record), (sender, receiver)) = (item(number), oneshot::channel());
-    storage.write(PARTITION, &key, &record, Origin::Repair, move |outcome| drop(sender.send(outcome)));
+fn key(number: usize) -> Key {
+    Key::parse(bulk::key(number).into_bytes()).expect("a key")
+}
+
+/// Bytes that no engine compresses.
+fn noise(seed: usize, length: usize) -> Vec<u8> {
+    let mut bytes = vec![0; length];
+    StdRng::seed_from_u64(seed as u64).fill_bytes(&mut bytes);
+    bytes
+}
+
+fn value(number: usize, bytes: usize) -> Record {
+    let value = Value { bytes: noise(number, bytes).into(), content_type: None, expires_at: None };
+    Record { stamp: Stamp { time: 1, writer: 1, rmw: 0 }, content: Content::Value(value) }
+}
+
+fn tombstone() -> Record {
+    Record { stamp: Stamp { time: 2, writer: 1, rmw: 0 }, content: Content::Tombstone }
+}
+
+/// As a repair, which only the hard floor stops.
+async fn write(storage: &Storage, number: usize, record: Record) -> Result<(), WriteError> {
+    let (sender, receiver) = oneshot::channel();
+    storage.write(PARTITION, &key(number), &record, Origin::Repair, move |outcome| drop(sender.send(outcome)));
     receiver.await.expect("a completion")
 }
 
-async fn check(disk: &Disk, engine: &Engine, free_kib: usize) {
-    let (data, ballast) = (disk.0.path().join("data"), disk.0.path().join("ballast"));
-    std::fs::write(&ballast, vec![1; (DISK_MIB << 20) - (free_kib << 10)]).expect("it fits");
-    let config = Config { engine: engine.clone(), cache_bytes: 4 << 20, ..Config::new(&data) };
-    let storage = Storage::open(config.clone()).expect("opens");
-    let mut acknowledged = 0;
-    let refusal = loop {
-        match write(&storage, acknowledged).await {
-            Ok(()) => acknowledged += 1,
-            Err(error) => break error,
+async fn write_until_refused(storage: &Storage, bytes: usize) -> (usize, WriteError) {
+    let mut written = 0;
+    loop {
+        match write(storage, written, value(written, bytes)).await {
+            Ok(()) => written += 1,
+            Err(error) => return (written, error),
         }
-    };
-    let case = format!("{}, {free_kib} KiB, {acknowledged} writes", engine.name());
-    assert!(acknowledged > 0 && refusal == WriteError::DiskFull, "{case}: {refusal}");
-    std::fs::remove_file(ballast).expect("removed");
-    eventually(&case, PATIENCE, async || write(&storage, acknowledged).await.map_err(|error| error.to_string())).await;
-    storage.close();
-    let found = Storage::open(config).expect("opens again").scan(&[PARTITION], b"", b"", 1000, true).expect("readable");
-    assert!(found.items.into_iter().eq((0..=acknowledged).map(item)), "{case}");
+    }
 }
 
+async fn await_write(storage: &Storage, number: usize, bytes: usize) {
+    let attempt = async || write(storage, number, value(number, bytes)).await.map_err(|error| error.to_string());
+    eventually("a write succeeds", PATIENCE, attempt).await;
+}
+
+async fn assert_holds(storage: &Storage, number: usize, record: Record) {
+    let (sender, receiver) = oneshot::channel();
+    storage.read(PARTITION, &key(number), move |found| drop(sender.send(found)));
+    assert!(receiver.await.expect("a completion").expect("readable") == Some(record), "key {number} differs");
+}
+
+async fn reclaim(storage: &Storage) -> Result<u64, String> {
+    storage.reclaim();
+    eventually("reclaiming ends", PATIENCE, async || storage.reclaimed().outcome.ok_or_else(String::new)).await.0
+}
+
+/// Restarts a store. The other program takes whatever becomes free meanwhile.
+fn restart_filled(disk: &Disk, storage: &Storage, config: &Config) -> Storage {
+    disk.fill();
+    storage.close();
+    disk.fill();
+    let storage = Storage::open(config.clone()).expect("opens on a full disk");
+    disk.fill();
+    storage.put_document_blocking("start", "recorded".into()).expect("a node can record its start");
+    storage
+}
+
+#[tokio::test]
+async fn repairs_stop_at_the_hard_floor() {
+    for (disk, config) in disks(300) {
+        let storage = Storage::open(config).expect("opens");
+        let floor_bytes = storage.disk_space().expect("on disk").floor_bytes;
+        disk.leave(2 * floor_bytes);
+        let (written, refusal) = write_until_refused(&storage, VALUE_BYTES).await;
+        assert!(written > 0 && refusal == WriteError::BelowFloor, "{refusal} after {written} writes");
+        storage.close();
+        // An engine needs more for the last rows than their size.
+        assert!(disk.free_bytes() > floor_bytes / 4, "{} bytes are free", disk.free_bytes());
+    }
+}
+
+#[tokio::test]
+async fn filled_disk_still_starts_reads_deletes_and_reclaims() {
+    const KEYS: usize = 520;
+    for (disk, config) in disks(400) {
+        let storage = Storage::open(config.clone()).expect("opens");
+        for number in 0..KEYS {
+            write(&storage, number, value(number, VALUE_BYTES)).await.expect("written");
+        }
+        let storage = restart_filled(&disk, &storage, &config);
+        assert_eq!(write(&storage, KEYS, value(KEYS, 1)).await, Err(WriteError::BelowFloor));
+        for number in 20..KEYS {
+            disk.fill();
+            write(&storage, number, tombstone()).await.expect("deleted");
+        }
+        let storage = restart_filled(&disk, &storage, &config);
+        assert_holds(&storage, 0, value(0, VALUE_BYTES)).await;
+        let before = storage.statistics().store_bytes;
+        let after = reclaim(&storage).await.expect("reclaimed");
+        assert!(after < before / 2, "{before} bytes became {after}");
+        await_write(&storage, KEYS, VALUE_BYTES).await;
+        storage.close();
+        let storage = Storage::open(config).expect("opens");
+        for number in 0..=KEYS {
+            let is_deleted = (20..KEYS).contains(&number);
+            assert_holds(&storage, number, if is_deleted { tombstone() } else { value(number, VALUE_BYTES) }).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "deep: storage"]
+async fn deletes_leave_enough_of_the_reserve_to_start_and_read() {
+    for (disk, config) in disks(400) {
+        let storage = Storage::open(config.clone()).expect("opens");
+        await_write(&storage, 0, VALUE_BYTES).await;
+        disk.fill();
+        for round in 0..usize::MAX {
+            let long_key = |number: usize| Key::parse(noise(100 * round + number, 1000)).expect("a key");
+            let deletes = (0..100).map(|number| (PARTITION, long_key(number), tombstone())).collect();
+            let (sender, receiver) = oneshot::channel();
+            storage.write_many(deletes, move |outcome| drop(sender.send(outcome)));
+            if let Err(refusal) = receiver.await.expect("a completion") {
+                assert!(round > 30 && refusal == WriteError::BelowFloor, "{refusal} in round {round}");
+                break;
+            }
+        }
+        let storage = restart_filled(&disk, &storage, &config);
+        assert_holds(&storage, 0, value(0, VALUE_BYTES)).await;
+        disk.free();
+        for number in 1..60 {
+            await_write(&storage, number, VALUE_BYTES).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "deep: storage"]
+async fn reclaim_without_room_fails_and_restores_the_reserve() {
+    for (disk, config) in disks(40) {
+        let storage = Storage::open(config).expect("opens");
+        let (written, _) = write_until_refused(&storage, VALUE_BYTES).await;
+        disk.fill();
+        let outcome = reclaim(&storage).await;
+        assert!(outcome.as_ref().is_err_and(|reason| reason.contains("no room")), "{outcome:?}");
+        assert!(disk.path("data/reserve").metadata().expect("a file").len() > 3 << 20);
+        assert_holds(&storage, 0, value(0, VALUE_BYTES)).await;
+        assert_eq!(write(&storage, written - 1, tombstone()).await, Ok(()));
+    }
+}
+
+/// Without a floor there is no reserve, so the engine itself runs out of space.
 #[tokio::test]
 async fn an_engine_that_ran_full_loses_nothing_and_goes_on() {
     for engine in &Engine::ON_DISK {
         // The first is too small for fjall's journal, the second for its first table.
         for free_kib in [700, 1800] {
-            let Some(disk) = Disk::mount() else {
-                testkit::skip("a full disk needs the right to mount");
-                return;
-            };
-            check(&disk, engine, free_kib).await;
+            let Some(disk) = Disk::mount("tmpfs", 64) else { return };
+            disk.leave(free_kib << 10);
+            let config = Config { cache_bytes: 4 << 20, free_floor: Floor::NONE, ..disk.config(engine) };
+            let storage = Storage::open(config.clone()).expect("opens");
+            let (written, refusal) = write_until_refused(&storage, 10_000).await;
+            let (case, store_bytes) = (format!("{}, {free_kib} KiB", engine.name()), storage.statistics().store_bytes);
+            assert!(written > 0 && refusal == WriteError::DiskFull, "{case}: {refusal}");
+            assert!(store_bytes > (free_kib << 10) * 2 / 3, "{case}: the store reports {store_bytes} bytes");
+            disk.free();
+            await_write(&storage, written, 10_000).await;
+            storage.close();
+            let found =
+                Storage::open(config).expect("opens").scan(&[PARTITION], b"", b"", 1000, true).expect("readable");
+            assert!(found.items.into_iter().eq((0..=written).map(|it| (key(it), value(it, 10_000)))), "{case}");
         }
     }
 }

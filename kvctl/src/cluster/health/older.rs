@@ -149,7 +149,8 @@ pub(crate) mod tests {
         assert_eq!(summary("alive", "ok", None), "3 of 3 nodes, epoch 7, every partition has 3 of 3 replicas");
         assert_eq!(
             summary("dead", "[-]disk failed: the disk is below its free-space floor\n", None),
-            "a1 is down; the disk of c1 is full; 16 of 16 partitions refuse new values; reads work"
+            "a1 is down; the disk of c1 is full; 16 of 16 partitions refuse new values; \
+             reads can fail for keys that a full node lacks"
         );
         let rebuild = RingChangeDocument { rebuilding: vec!["b1".to_owned()], ..change(&[], &[]) };
         assert!(

@@ -1,12 +1,13 @@
 //! Starts tombstone GC now and waits until every node has finished it.
 //!
 //! The cluster also does this daily by itself. The nodes continue if kvctl is interrupted.
+//! GC needs every node to store the writes that it missed, so nodes with full disks reclaim their space before it.
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use kvclient::Client;
-use kvnode::api::types::DeletesDocument;
+use kvnode::api::types::{DeletesDocument, ThisNode};
 use kvnode::runtime::clock;
 use serde::Serialize;
 
@@ -22,6 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Between two observations.
 const PERIOD: Duration = Duration::from_millis(500);
+
+/// The repairs before GC have begun by then, so their reports are not those of an earlier run.
+const REPAIRS_BEGIN: Duration = Duration::from_secs(15);
+
+/// How long GC may stand still beside a full disk.
+const MAX_IDLE: Duration = Duration::from_secs(30);
 
 #[derive(Serialize)]
 pub(crate) struct Compacted {
@@ -51,22 +58,33 @@ pub(crate) async fn run(
     let Some((_, first)) = clients.first() else {
         return Err(CommandError::new(Exit::Findings, "no node is in the ring yet").hint("kvctl cluster status"));
     };
-    let up_to = first.compact().await?.up_to_micros;
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
-    let task = session.ui.progress().task("tombstone GC");
-    let after =
-        try_join_all(clients.iter().map(|(name, client)| forgotten(name, client, up_to, deadline, &task))).await?;
-    drop(task);
-    let mut stores = if reclaims { reclaim::run(session, &clients, deadline).await? } else { Vec::new() }.into_iter();
-    let nodes: Vec<Compacted> = clients
-        .into_iter()
-        .zip(before.into_iter().zip(after))
-        .map(|((name, _), (before, after))| {
-            let (tombstones_before, tombstones) = (before.tombstones, after.tombstones);
-            Compacted { name, tombstones_before, tombstones, store: stores.next() }
-        })
-        .collect();
-    Ok(nodes)
+    let (mut early, mut failures) = (vec![None; clients.len()], Vec::new());
+    for (node, store) in clients.iter().zip(&mut early).filter(|_| reclaims) {
+        if is_full(&node.1.cluster().await?.this_node) {
+            // A store full of tombstones may fit after GC.
+            *store = reclaim::run(session, &clients, node, deadline).await?.inspect_err(|it| session.ui.note(it)).ok();
+        }
+    }
+    let up_to = first.compact().await?.up_to_micros;
+    let after = await_gc(&clients, up_to, deadline, &session.ui.progress().task("tombstone GC")).await?;
+    let mut nodes = Vec::new();
+    for (index, node) in clients.iter().enumerate() {
+        let mut store = early[index];
+        if reclaims {
+            match reclaim::run(session, &clients, node, deadline).await? {
+                Ok(last) => store = Some(Reclaimed { bytes: last.bytes, ..store.unwrap_or(last) }),
+                Err(reason) => failures.extend(store.is_none().then_some(reason)),
+            }
+        }
+        let (tombstones_before, tombstones) = (before[index].tombstones, after[index].tombstones);
+        nodes.push(Compacted { name: node.0.clone(), tombstones_before, tombstones, store });
+    }
+    if failures.is_empty() { Ok(nodes) } else { Err(CommandError::failed(failures.join("; ")).hint(reclaim::AGAIN)) }
+}
+
+fn is_full(node: &ThisNode) -> bool {
+    node.disk.is_some_and(|disk| disk.free_bytes < disk.floor_bytes)
 }
 
 async fn deletes(client: &Client) -> Result<DeletesDocument, CommandError> {
@@ -77,20 +95,37 @@ async fn deletes(client: &Client) -> Result<DeletesDocument, CommandError> {
     })
 }
 
-/// Waits until a node has forgotten. One that is restarted meanwhile does it then.
-async fn forgotten(
-    name: &str,
-    client: &Client,
+/// Waits until every node has dropped its tombstones. One that is restarted meanwhile does it then.
+async fn await_gc(
+    clients: &[(String, Client)],
     up_to: u64,
     deadline: Option<Instant>,
     task: &Task,
-) -> Result<DeletesDocument, CommandError> {
+) -> Result<Vec<DeletesDocument>, CommandError> {
+    let began = clock::monotonic_now();
+    let (mut known, mut active_at) = (vec![None::<DeletesDocument>; clients.len()], began);
     loop {
-        if let Ok(deletes) = deletes(client).await
-            && deletes.forgotten_up_to_micros >= up_to
-        {
-            return Ok(deletes);
+        let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
+        let mut blocking = Vec::new();
+        for (((name, _), report), known) in clients.iter().zip(reports).zip(&mut known) {
+            let Ok(node) = report.map(|report| report.this_node) else { continue };
+            let (is_repairing, unread) = node.repair.as_ref().map_or((false, 0), |it| (it.running, it.unread));
+            if std::mem::replace(known, node.deletes) != node.deletes || is_repairing {
+                active_at = clock::monotonic_now();
+            }
+            if is_full(&node) && is_stuck(unread, began.elapsed(), active_at.elapsed()) {
+                blocking.push(name.clone());
+            }
         }
+        let Some(late) = known.iter().position(|it| it.is_none_or(|it| it.forgotten_up_to_micros < up_to)) else {
+            return Ok(known.into_iter().flatten().collect());
+        };
+        if !blocking.is_empty() {
+            let reason = format!("tombstone GC cannot finish while the disk is full on {}", blocking.join(", "));
+            let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
+            return Err(CommandError::new(Exit::Findings, reason).hint(hint));
+        }
+        let name = &clients[late].0;
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
             let reason = format!("{name} is still removing tombstones and continues in the background");
             return Err(CommandError::new(Exit::TimedOut, reason).hint("to keep waiting: kvctl compact"));
@@ -98,6 +133,11 @@ async fn forgotten(
         task.waiting(&format!("{name} to drop its tombstones"));
         clock::sleep(PERIOD).await;
     }
+}
+
+/// Whether a full node holds GC up: it cannot repair some partitions, or no node makes progress.
+fn is_stuck(unrepaired_partitions: usize, waited: Duration, idle: Duration) -> bool {
+    (unrepaired_partitions > 0 && waited >= REPAIRS_BEGIN) || idle >= MAX_IDLE
 }
 
 pub(crate) fn away_in_words(away: &[String]) -> String {

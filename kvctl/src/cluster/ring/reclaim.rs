@@ -19,7 +19,7 @@ use crate::ui::table;
 const PERIOD: Duration = Duration::from_millis(200);
 /// How long a node may stay unreachable before the command gives up.
 const MAX_SILENCE: Duration = Duration::from_secs(60);
-const AGAIN: &str = "to continue: kvctl compact --reclaim";
+pub(super) const AGAIN: &str = "to continue: kvctl compact --reclaim";
 
 /// The size of a node's store before and after, in bytes.
 #[derive(Serialize, Clone, Copy)]
@@ -44,29 +44,24 @@ async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
     }
 }
 
-/// Returns the results in the order of `clients`.
+/// Waits for rewrites that are running, then rewrites the store of one node. The inner error is that node's own failure.
 pub(super) async fn run(
     session: &Session,
     clients: &[(String, Client)],
+    (name, client): &(String, Client),
     deadline: Option<Instant>,
-) -> Result<Vec<Reclaimed>, CommandError> {
+) -> Result<Result<Reclaimed, String>, CommandError> {
     let task = session.ui.progress().task("reclaim disk space");
     for ((name, client), is_running) in clients.iter().zip(running(clients).await?) {
         if is_running {
             ended(name, client, deadline, &task).await?;
         }
     }
-    let mut results = Vec::new();
-    for (name, client) in clients {
-        client.reclaim().await?;
-        let ReclaimDocument { bytes_before, bytes_after, error, .. } = ended(name, client, deadline, &task).await?;
-        let Some(bytes) = bytes_after else {
-            let reason = error.unwrap_or_else(|| "it restarted meanwhile".to_owned());
-            return Err(CommandError::failed(format!("{name} did not reclaim its disk space: {reason}")).hint(AGAIN));
-        };
-        results.push(Reclaimed { bytes_before, bytes });
-    }
-    Ok(results)
+    client.reclaim().await?;
+    let ReclaimDocument { bytes_before, bytes_after, error, .. } = ended(name, client, deadline, &task).await?;
+    Ok(bytes_after.map(|bytes| Reclaimed { bytes_before, bytes }).ok_or_else(|| {
+        format!("{name} did not reclaim its disk space: {}", error.as_deref().unwrap_or("it restarted meanwhile"))
+    }))
 }
 
 async fn ended(

@@ -125,6 +125,27 @@ fn up_moves_data_to_a_small_disk_only_if_the_risk_is_accepted() {
     assert!(bed.children.last_mut().and_then(|up| up.wait().ok()).is_some_and(|status| status.success()));
 }
 
+/// Needs root for a small file system.
+#[test]
+#[ignore = "deep: health"]
+fn compact_names_a_full_disk_and_reclaims_it_after_deletes() {
+    let mut bed = Bed::new();
+    bed.give_a1_a_small_disk();
+    bed.local.succeeds("cluster up");
+    let is_healthy = |status: &Value| (status["verdict"] == "healthy").then_some(());
+    bed.await_status("a1 is rebuilt", is_healthy);
+    bed.add_data();
+    bed.add_data();
+    bed.leave_mebibytes(0);
+    bed.local.succeeds("kv put missed value");
+    assert!(bed.local.exits(10, "compact").contains("the disk is full on a1"));
+
+    bed.local.succeeds("kv delete --prefix bulk/ --yes");
+    bed.local.succeeds("compact --reclaim");
+    bed.await_status("a1 has space again", is_healthy);
+    assert_eq!(bed.local.succeeds("kv get missed --consistency all"), "value");
+}
+
 /// A local cluster with some keys, and the processes and mounts that the test added to it.
 struct Bed {
     local: Local,
@@ -321,7 +342,7 @@ impl Bed {
         self.fill_the_disk();
     }
 
-    /// The floor does not keep a disk from filling completely, so a1 must also recover from writes that really fail.
+    /// Another program takes all free space, and a1 misses the writes that follow.
     fn write_to_a1_without_any_space(&mut self) {
         self.give_a1_a_small_disk();
         self.local.succeeds("cluster up");

@@ -85,6 +85,9 @@ fn unreachable(facts: &Facts, member: &Member) -> Option<Condition> {
     let mut next = bring_back(member);
     let texts = if !member.is_reachable() {
         (format!("{name} does not respond"), format!("{observer} gets no report from it"))
+    } else if !member.serves() && member.has_full_disk() {
+        next = free_space(member);
+        (format!("{name} serves no reads"), "it has no space to reopen its store, or is still starting".to_owned())
     } else if !member.serves() {
         next = advice(format!("wait for {name} to start"), &[]);
         (format!("{name} is starting"), "it has no ring yet, or its id is not confirmed".to_owned())

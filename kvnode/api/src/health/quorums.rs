@@ -22,9 +22,16 @@ pub(super) fn count(facts: &Facts) -> (Availability, NextFailure) {
     let (readable, writable) = (usable(facts, Member::serves), usable(facts, Member::accepts_values));
     let below_quorum = |all: &[Vec<Replica<'_>>]| all.iter().filter(|replicas| replicas.len() < quorum).count();
     let (unreadable, unwritable) = (below_quorum(&readable), below_quorum(&writable));
+    // A read writes the newest value back to a quorum, which must then include a full replica.
+    let needs_full_replica = readable.iter().zip(&writable).any(|(readable, writable)| {
+        writable.len() < quorum
+            && readable.len() < facts.replicas
+            && readable.iter().flatten().any(|it| it.has_full_disk())
+    });
+    let reads = if needs_full_replica { "reads can fail for keys that a full node lacks" } else { "reads work" };
     let summary = match (unreadable, unwritable - unreadable) {
         (0, 0) => "reads and writes continue".to_owned(),
-        (0, _) => format!("{unwritable} of {partitions} partitions refuse new values; reads work"),
+        (0, _) => format!("{unwritable} of {partitions} partitions refuse new values; {reads}"),
         (_, 0) => format!("{unreadable} of {partitions} partitions have no quorum"),
         (_, more) => format!("{unreadable} of {partitions} partitions have no quorum, {more} more refuse new values"),
     };

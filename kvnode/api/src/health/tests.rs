@@ -119,6 +119,17 @@ fn full_disks_stop_writes_but_not_reads() {
 }
 
 #[test]
+fn stores_closed_by_full_disks_serve_no_reads() {
+    let close = |facts: &mut Facts, member| {
+        let report = report(facts, member);
+        (report.disk_full, report.starting) = (true, true);
+    };
+    let health = assess(&three(|it| (0..2).for_each(|member| close(it, member))));
+    assert_eq!(health.availability.summary, "4 of 4 partitions have no quorum");
+    assert_eq!(health.conditions[0].summary, "a1 serves no reads");
+}
+
+#[test]
 fn a_rebuilt_partition_counts_as_soon_as_it_is_complete() {
     let health = assess(&three(|it| rebuild(it, &[1, 3], 0)));
     assert_eq!((health.verdict, &health.availability.usable_replicas[..]), (Verdict::Degraded, &[3, 2, 3, 2][..]));

@@ -281,7 +281,8 @@ pub struct NodeReport {
     pub epoch: u64,
     /// For how long it has known of a later epoch without adopting it.
     pub epoch_lag_seconds: u64,
-    /// True until it has a ring and its peers have confirmed its id; it serves no replica before that.
+    /// True until it has a ring and its peers have confirmed its id, and while a full disk keeps its store closed. It
+    /// serves no replica meanwhile.
     pub starting: bool,
     /// Whether it sends clients away.
     pub draining: bool,

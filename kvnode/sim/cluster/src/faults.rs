@@ -54,6 +54,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: Step) {
             nodes::start(sim, index);
         }
         Step::Truncate(index) => truncate(sim, index).await,
+        Step::Miscount(index) => miscount(sim, index).await,
         Step::Corrupt(index) => corrupt(sim, node(index).host),
         Step::BreakBlock(index) => break_block(sim, node(index).host),
         Step::Arm(ambush) => sim.ambush.set(Some(ambush)),
@@ -112,6 +113,16 @@ async fn truncate(sim: &Rc<Sim>, index: usize) {
     disk::rows(node.host, |rows| *rows = earlier.unwrap_or_default());
     sim.history.borrow_mut().has_lost_store = true;
     nodes::start(sim, index);
+}
+
+async fn miscount(sim: &Sim, index: usize) {
+    // A clean stop empties the log, whose counts would replace the false ones.
+    let node = sim.nodes.get(index);
+    node.stop();
+    sleep_millis(3000).await;
+    node.kill();
+    let (row, wrong) = kvsim_daemon::rows::encode_totals([3, 1000]);
+    disk::rows(node.host, |rows| rows.get_mut(&row).map(|stored| *stored = wrong));
 }
 
 /// Rows begin with `r` for records, `p` for votes and `h` for hints. A target (in hints), a partition and the key follow.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 use kvnode_api::types::{Condition, ConditionKind, HealthDocument, Severity, Verdict};
-use kvsim_world::disk::{self, Fault};
+use kvsim_world::disk;
 use protocol::id::EpochNumber;
 use rand::RngExt as _;
 
@@ -34,7 +34,7 @@ fn defects(sim: &Sim, observer: usize) -> BTreeSet<(EpochNumber, &'static str, &
         let kinds = [
             (!node.is_running(), "is down"),
             (node.host.is_paused(), "is paused"),
-            (matches!(disk::fault(node.host), Fault::Full | Fault::NearlyFull), "has a full disk"),
+            (disk::fault(node.host).is_below_floor(), "has a full disk"),
             (ring.rebuild_of(member.id).is_some(), "is being rebuilt"),
             (stores.id_of(NAMES[index]) != Some(member.id), "has lost its store"),
         ];

@@ -2,13 +2,14 @@
 //!
 //! `plan` draws a scenario, and `run` executes it: `nodes` starts the processes, `faults` carries out the steps, and
 //! `clients` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
-//! `stores` what the disks hold, and `recovery` that the cluster works again after the faults. `scale` stands alone.
-//! `docs/internals/simulator.md` says how to use it.
+//! `stores` what the disks hold, and `recovery` and `full_disks` that the cluster works after the faults.
+//! `scale` stands alone. `docs/internals/simulator.md` says how to use it.
 
 mod ambush;
 mod cli;
 mod clients;
 mod faults;
+mod full_disks;
 mod health;
 mod history;
 mod http;

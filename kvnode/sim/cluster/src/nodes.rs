@@ -61,6 +61,7 @@ impl Nodes {
         let node = |index: usize| {
             let (config, (is_running, is_enabled, kills)) =
                 (configure(plan, index, &hosts, directory.path()), Default::default());
+            kvsim_world::disk::set_reserve_file(hosts[index], config.data_dir.join("reserve"));
             Node { host: hosts[index], config, is_running, is_enabled, kills }
         };
         self.nodes.get_or_init(|| (0..plan.hosts).map(node).collect());

@@ -47,6 +47,8 @@ pub(crate) enum Step {
     Wipe(usize),
     /// Restarts a node on a store that lacks its last acknowledged batches.
     Truncate(usize),
+    /// Stops a node and falsifies its stored counts, as a crash under an older release does.
+    Miscount(usize),
     /// Flips one bit of one record, vote or hint.
     Corrupt(usize),
     /// Makes a block of records or votes unreadable for the storage engine.
@@ -263,6 +265,7 @@ impl Drawing {
         let (node, other) = (self.random.random_range(0..self.hosts), self.random.random_range(0..self.hosts));
         let random = &mut self.random;
         let (steps, ending) = match kind {
+            Kind::Restart if random.random_ratio(1, 10) => (vec![Miscount(node)], Some(Start(node))),
             Kind::Restart => (vec![pick(random, &[Kill(node), PowerCut(node), Stop(node)])], Some(Start(node))),
             Kind::Outage => {
                 let down = WaitMillis(pick(random, &[10, 2000, 8000]));
@@ -279,7 +282,10 @@ impl Drawing {
                 (vec![SetClock { node: self.clock_node, ahead_seconds }], None)
             }
             Kind::Disk => {
-                let fault = pick(random, &[Fault::Slow, Fault::NearlyFull, Fault::Full, Fault::FailingSyncs]);
+                let fault = pick(
+                    random,
+                    &[Fault::Slow, Fault::Low, Fault::NearlyFull, Fault::Filled, Fault::Full, Fault::FailingSyncs],
+                );
                 (vec![Disk(node, fault)], Some(Disk(node, Fault::None)))
             }
             Kind::Loss => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use kvnode_api::types::{ClusterDocument, CompactAsked, ExplainDocument, RepairAsked, RingDocument};
+use kvsim_world::disk::Fault;
 use kvsim_world::time;
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
@@ -22,7 +23,7 @@ use crate::plan::{NAMES, Step};
 use crate::run::{Rule, Sim, sleep_millis};
 use crate::stores::key_of;
 use crate::watchers::Watcher;
-use crate::{faults, health, nodes, operator};
+use crate::{faults, full_disks, health, nodes, operator};
 
 /// How long each check may take to pass. The slowest ordinary retry, of a refused hint, comes after a minute.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -51,7 +52,7 @@ fn has_lost_two(sim: &Sim) -> bool {
     sim.stores.borrow().lost() >= 2
 }
 
-fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+pub(crate) fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
@@ -75,7 +76,7 @@ async fn settled_ring(sim: &Sim) -> Result<RingDocument, String> {
     Ok(ring)
 }
 
-pub(crate) async fn check(sim: &Sim, watchers: &[Rc<Watcher>]) -> Option<()> {
+pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()> {
     let ring = eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?;
     if ring.change.is_some() {
         sim.count("aborted rings at the end", 1);
@@ -117,10 +118,24 @@ pub(crate) async fn check(sim: &Sim, watchers: &[Rc<Watcher>]) -> Option<()> {
     if sim.history.borrow().corrupted.is_empty() {
         for member in operator::members(&eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?) {
             eventually(sim, Rule::Health, async || health::is_healthy(sim, member).await).await?;
+            eventually(sim, Rule::Counts, async || reports_exact_counts(sim, member).await).await?;
+        }
+        if sim.plan.steps.iter().any(|step| matches!(step, Step::Disk(_, Fault::Filled))) {
+            full_disks::check(sim).await;
+            return Some(());
         }
         serves_without_one_node(sim).await;
     }
     Some(())
+}
+
+async fn reports_exact_counts(sim: &Sim, node: usize) -> Result<(), String> {
+    let metrics = Request::new("GET /metrics").send(sim, node).await.map_err(|error| format!("{error:?}"))?.body;
+    let gauge =
+        |name| metrics.lines().find_map(|line| line.strip_prefix(name)?.trim_end_matches(".0").parse::<u64>().ok());
+    let reported = gauge("kvnode_store_records ").zip(gauge("kvnode_tombstones ")).map(<[u64; 2]>::from);
+    let stored = sim.stores.borrow().count_of(NAMES[node]);
+    require(reported == stored, || format!("{} reports the counts {reported:?}, not {stored:?}", NAMES[node]))
 }
 
 async fn read(sim: &Sim, node: usize, key: &str) -> Result<Option<(usize, String)>, String> {

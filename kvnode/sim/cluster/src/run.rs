@@ -29,7 +29,7 @@ use crate::{clients, faults, health, operator, recovery, watchers};
 pub(crate) enum Rule {
     /// 1 and 6: an acknowledged write is synced in two zones, and every later quorum holds it.
     Durable,
-    /// 2.
+    /// 2 and 8.
     Linearizable,
     /// 3.
     Deleted,
@@ -47,6 +47,10 @@ pub(crate) enum Rule {
     Availability,
     /// The health verdict is HEALTHY when all is well, and only then.
     Health,
+    /// Nothing but deletes is stored below the hard floor, and a node with a filled disk still works.
+    DiskSpace,
+    /// The stored and reported numbers of records and tombstones are exact.
+    Counts,
     /// No task panics, and no node stops without a reason.
     NoCrash,
 }

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, Detail, Violation};
 
-const ALL: [Safeguard; 30] = [
+const ALL: [Safeguard; 36] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -38,6 +38,12 @@ const ALL: [Safeguard; 30] = [
     Safeguard::SyncBeforeAck,
     Safeguard::AntiEntropy,
     Safeguard::SyncBeforeReuse,
+    Safeguard::TotalsInEveryBatch,
+    Safeguard::ScrubRecounts,
+    Safeguard::HardFloor,
+    Safeguard::DiskReserve,
+    Safeguard::RefusalForFullReplicas,
+    Safeguard::ReadFromFullReplicas,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

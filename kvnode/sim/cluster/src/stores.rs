@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use kvsim_daemon::rows::{self, Row};
-use kvsim_world::disk::{Changes, StoreId};
+use kvsim_world::disk::{self, Changes, Fault, StoreId};
 use protocol::id::{EpochNumber, NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
@@ -35,9 +35,16 @@ struct Store {
     proposed: BTreeMap<Key, Stamp>,
     /// The highest stamp that each key ever had here.
     highest: BTreeMap<Key, Stamp>,
+    /// The numbers of records and tombstones that it has stored.
+    totals: [u64; 2],
 }
 
 impl Store {
+    /// The true numbers of records and tombstones.
+    fn count(&self) -> [u64; 2] {
+        [self.records.len(), self.records.values().filter(|version| !version.is_value).count()].map(|it| it as u64)
+    }
+
     fn version(&self, key: &Key) -> Version {
         self.records.get(key).copied().unwrap_or(Version::NONE)
     }
@@ -124,6 +131,7 @@ impl Stores {
             let Ok(decoded) = catch_unwind(AssertUnwindSafe(|| rows::decode(row, value.as_ref(), changes))) else {
                 return sim.fail(Rule::NoCrash, format!("the row {row:?} cannot be decoded"));
             };
+            self.check_floors(sim, at, &decoded);
             let moment = match decoded {
                 Row::Record(key, Some(record)) => Some(self.on_record(sim, at, &key, &record)),
                 Row::Record(key, None) => {
@@ -138,6 +146,10 @@ impl Stores {
                     moment
                 }
                 Row::Hint => Some(Moment::Hint),
+                Row::Totals(totals) => {
+                    self.stores.entry(at).or_default().totals = totals;
+                    None
+                }
                 Row::Document(_, None) | Row::Other => None,
             };
             has_new_quorums |= matches!(moment, Some(Moment::Epoch | Moment::Progress));
@@ -147,6 +159,44 @@ impl Stores {
             self.keys.keys().for_each(|key| self.check_quorums(sim, key));
         }
         removed.iter().for_each(|key| self.check_quorums(sim, key));
+        self.check_totals(sim, at);
+    }
+
+    /// A crash may follow any batch, so each must leave exact counts. Falsified ones are checked at the end of the run.
+    fn check_totals(&self, sim: &Sim, at: StoreId) {
+        let Some(store) = self.stores.get(&at).filter(|store| store.totals != store.count()) else { return };
+        if !sim.plan.steps.contains(&Step::Miscount(at.host.number() - 1)) {
+            sim.fail(
+                Rule::Counts,
+                format!("{} has synced the counts {:?}, not {:?}", name_of(at), store.totals, store.count()),
+            );
+        }
+    }
+
+    /// No hint is stored below the floor, and no new value below the hard floor.
+    fn check_floors(&self, sim: &Sim, at: StoreId, row: &Row) {
+        let fault = disk::fault_at_append(at.host);
+        let is_new_value = match row {
+            Row::Record(_, Some(record)) => record.version().is_value,
+            Row::Votes(key, Some(Acceptor { accepted: Some(accepted), .. })) => {
+                let known = self.stores.get(&at).and_then(|store| store.proposed.get(key));
+                accepted.proposal.record.as_ref().is_some_and(|it| it.version().is_value && known != Some(&it.stamp))
+            }
+            _ => false,
+        };
+        if fault.is_below_floor() && (matches!(row, Row::Hint) || (is_new_value && fault != Fault::Low)) {
+            sim.fail(Rule::DiskSpace, format!("{} stores a value or a hint while its disk is {fault:?}", name_of(at)));
+        }
+    }
+
+    /// The true numbers of records and tombstones of a node.
+    pub(crate) fn count_of(&self, name: &str) -> Option<[u64; 2]> {
+        self.of_host(name).map(Store::count)
+    }
+
+    /// Whether any store has held a record of a key, or holds a proposal for it.
+    pub(crate) fn has_stored(&self, key: &Key) -> bool {
+        self.stores.values().any(|store| store.highest.contains_key(key) || store.proposed.contains_key(key))
     }
 
     fn on_document(&mut self, sim: &Sim, at: StoreId, name: &str, bytes: &[u8]) -> Option<Moment> {

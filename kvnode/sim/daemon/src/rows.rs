@@ -2,6 +2,8 @@
 //!
 //! The decoders are private to `storage`, so their files are compiled once more here.
 
+#[path = "../../../src/storage/counter.rs"]
+mod counter;
 #[path = "../../../src/storage/keyspace.rs"]
 mod keyspace;
 #[path = "../../../src/storage/proposal.rs"]
@@ -22,6 +24,8 @@ pub enum Row {
     Votes(Key, Option<Acceptor>),
     Document(String, Option<Bytes>),
     Hint,
+    /// The numbers of records and tombstones.
+    Totals([u64; 2]),
     Other,
 }
 
@@ -60,6 +64,14 @@ pub fn decode(row: &Bytes, stored: Option<&Bytes>, batch: &[(Bytes, Option<Bytes
         (Some(key), _) => Row::Votes(key, bytes().and_then(proposal::decode)),
         (_, Some(name)) if DOCUMENTS.contains(&name) => Row::Document(name.to_owned(), bytes()),
         _ if stored.is_some() && keyspace::parse_hint(row).is_some() => Row::Hint,
+        _ if *row == keyspace::totals_row() => {
+            Row::Totals(stored.and_then(|it| counter::decode(row, it)).expect("intact totals"))
+        }
         _ => Row::Other,
     }
+}
+
+/// The row that states these numbers of records and tombstones.
+pub fn encode_totals(totals: [u64; 2]) -> (Bytes, Bytes) {
+    (keyspace::totals_row(), counter::encode(&keyspace::totals_row(), totals))
 }

@@ -21,17 +21,21 @@ pub fn half_bytes(_desired: u64) -> u64 {
 
 pub struct WalFile {
     file: File,
+    /// With the unsynced writes.
+    length: u64,
     unsynced: Vec<(u64, Vec<u8>)>,
 }
 
 impl WalFile {
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-        Ok(Self { file, unsynced: Vec::new() })
+        Ok(Self { length: file.metadata()?.len(), file, unsynced: Vec::new() })
     }
 
     pub fn write_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        disk::check_write(Host::current())?;
+        let end = offset + bytes.len() as u64;
+        disk::append(Host::current(), end.saturating_sub(self.length))?;
+        self.length = self.length.max(end);
         self.unsynced.push((offset, bytes.to_vec()));
         Ok(())
     }

@@ -84,6 +84,8 @@ impl Config {
 
     /// Opens the store in that directory, or creates one.
     pub fn open(&self) -> Result<Db, Error> {
+        // Like sled, it writes as it opens.
+        disk::allocate(Host::current(), 1 << 20).map_err(Error::Io)?;
         let file = self.0.join("db");
         let number = fs::read_to_string(&file).ok().and_then(|text| text.trim_end().parse().ok());
         let is_copy = self.0.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"copy-"));

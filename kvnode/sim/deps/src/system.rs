@@ -5,7 +5,17 @@
 use std::time::Duration;
 
 use kvsim_world::net::TcpStream;
-pub use nix::{errno, fcntl, unistd};
+pub use nix::{errno, unistd};
+
+/// Operations on files.
+pub mod fcntl {
+    pub use nix::fcntl::*;
+
+    /// Only sets the length, which the simulated disk counts as used.
+    pub fn posix_fallocate(file: &std::fs::File, offset: i64, length: i64) -> nix::Result<()> {
+        nix::unistd::ftruncate(file, offset + length)
+    }
+}
 
 /// System calls.
 pub mod sys {
@@ -13,36 +23,36 @@ pub mod sys {
 
     /// Free space.
     pub mod statvfs {
-        use kvsim_world::disk::{self, Fault};
+        use kvsim_world::disk;
         use kvsim_world::host::Host;
 
-        /// Blocks of 4 KiB: a disk of 64 GiB.
-        const BLOCKS: u64 = 1 << 24;
+        const BLOCK_BYTES: u64 = 4096;
 
         /// The free blocks of a disk.
         pub struct Statvfs(u64);
 
         /// The space of the current host's disk, whatever the path.
         pub fn statvfs(_path: &std::path::Path) -> nix::Result<Statvfs> {
-            Ok(Statvfs(match disk::fault(Host::current()) {
-                Fault::Full => 0,
-                // 32 MiB: below the floor, and too little for a second store.
-                Fault::NearlyFull => 1 << 13,
-                _ => BLOCKS / 2,
-            }))
+            Ok(Statvfs(disk::free_bytes(Host::current()) / BLOCK_BYTES))
         }
 
         impl Statvfs {
             /// The size of a block in bytes.
             #[must_use]
             pub fn fragment_size(&self) -> u64 {
-                4096
+                BLOCK_BYTES
             }
 
             /// All blocks.
             #[must_use]
             pub fn blocks(&self) -> u64 {
-                BLOCKS
+                disk::DISK_BYTES / BLOCK_BYTES
+            }
+
+            /// The free blocks for root, which has none of its own.
+            #[must_use]
+            pub fn blocks_free(&self) -> u64 {
+                self.0
             }
 
             /// The free blocks.

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -38,9 +39,13 @@ pub enum Fault {
     None,
     /// An access takes up to 300 ms.
     Slow,
-    /// It reports almost no free space, but still accepts writes.
+    /// Its free space is between the floor and the hard floor.
+    Low,
+    /// Its free space is below the hard floor, but it still accepts writes.
     NearlyFull,
-    /// Writes fail for lack of space.
+    /// Another program has taken all free space. Writes use up what the node releases from its reserve.
+    Filled,
+    /// Writes fail for lack of space, whatever the node releases.
     Full,
     /// Syncs fail with an I/O error.
     FailingSyncs,
@@ -48,9 +53,26 @@ pub enum Fault {
     IgnoredSyncs,
 }
 
+impl Fault {
+    /// Whether the disk is below the default floor.
+    #[must_use]
+    pub fn is_below_floor(self) -> bool {
+        matches!(self, Self::Low | Self::NearlyFull | Self::Filled | Self::Full)
+    }
+}
+
+/// The size of every disk.
+pub const DISK_BYTES: u64 = 64 << 30;
+
 #[derive(Default)]
 struct Disk {
     fault: Fault,
+    /// The fault at the last write to the log.
+    fault_at_append: Fault,
+    /// The node's reserve, a real file without blocks.
+    reserve: PathBuf,
+    /// Under [`Fault::Filled`], the free bytes and those of the reserve together.
+    spendable_bytes: u64,
     /// Every set of engine files ever created here, quarantined ones and copies included.
     engines: Vec<Files>,
     /// The one that holds the open store.
@@ -121,7 +143,10 @@ impl Engine {
 
     /// Applies changes atomically. They are visible at once, and durable after the next [`Engine::sync`].
     pub fn write(self, changes: Changes) -> io::Result<()> {
-        check_write(self.host)?;
+        allocate(
+            self.host,
+            changes.iter().map(|(row, value)| row.len() + value.as_ref().map_or(0, Bytes::len)).sum::<usize>() as u64,
+        )?;
         self.with(|files| files.unsynced.push(apply(&mut files.rows, changes)));
         Ok(())
     }
@@ -172,7 +197,41 @@ pub fn switches(host: Host) -> u64 {
 
 /// Replaces the fault of a host's disk.
 pub fn set_fault(host: Host, fault: Fault) {
-    with(host, |disk| disk.fault = fault);
+    let reserved = reserve_bytes(host);
+    with(host, |disk| (disk.fault, disk.spendable_bytes) = (fault, reserved));
+}
+
+/// Names the file with which a host's node reserves space.
+pub fn set_reserve_file(host: Host, path: PathBuf) {
+    with(host, |disk| disk.reserve = path);
+}
+
+fn reserve_bytes(host: Host) -> u64 {
+    with(host, |disk| disk.reserve.metadata().map_or(0, |file| file.len()))
+}
+
+/// The free space of a host's disk.
+#[must_use]
+pub fn free_bytes(host: Host) -> u64 {
+    match fault(host) {
+        Fault::Full => 0,
+        Fault::Filled => with(host, |disk| disk.spendable_bytes).saturating_sub(reserve_bytes(host)),
+        // Too little for a second store.
+        Fault::NearlyFull => 32 << 20,
+        Fault::Low => 768 << 20,
+        _ => DISK_BYTES / 2,
+    }
+}
+
+/// Like [`allocate`], for a write to the log.
+pub fn append(host: Host, new_bytes: u64) -> io::Result<()> {
+    allocate(host, new_bytes).inspect(|()| with(host, |disk| disk.fault_at_append = disk.fault))
+}
+
+/// The fault under which the last entry of the log was written.
+#[must_use]
+pub fn fault_at_append(host: Host) -> Fault {
+    with(host, |disk| disk.fault_at_append)
 }
 
 /// The fault of a host's disk.
@@ -191,11 +250,16 @@ pub fn rows<T>(host: Host, access: impl FnOnce(&mut Rows) -> T) -> Option<T> {
     with(host, |disk| disk.engines.get_mut(disk.open).map(|files| access(&mut files.rows)))
 }
 
-/// Fails if the host cannot write now.
-pub fn check_write(host: Host) -> io::Result<()> {
+/// Takes the space for a write. Fails if the host cannot write now.
+pub fn allocate(host: Host, bytes: u64) -> io::Result<()> {
     match fault(host) {
         _ if host.is_dying() => Err(io::Error::other("the process was killed")),
         Fault::Full => Err(ErrorKind::StorageFull.into()),
+        Fault::Filled if free_bytes(host) < bytes => Err(ErrorKind::StorageFull.into()),
+        Fault::Filled => {
+            with(host, |disk| disk.spendable_bytes -= bytes);
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

@@ -11,7 +11,7 @@ use std::time::Instant;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::key::Key;
 use protocol::register::replicas::{self, Ask, Event, MAX_ASKED, ReplicaIndex};
-use protocol::register::{Reply, Request};
+use protocol::register::{Refusal, Reply, Request};
 
 use super::hedging::{self, Why};
 use super::outbox::{Letter, Operation, Outbox, Sender, Sharing};
@@ -195,8 +195,11 @@ impl<M: Machine> Flight<M> {
 
 impl<M: Machine> Operation for Flight<M> {
     fn on_event(self: Arc<Self>, event: Event, outbox: &mut Outbox) {
-        if let Event::Reply { reply: Reply::Refused(refusal), .. } = &event {
+        if let Event::Reply { from, reply: Reply::Refused(refusal), .. } = &event {
             self.target.coordinator.was_refused(*refusal);
+            if *refusal == Refusal::DiskFull {
+                self.target.coordinator.replica.set_disk_full(self.target.route.node(*from), true);
+            }
         }
         let mut state = self.state.lock();
         if let Event::Reply { from, .. } | Event::Unreached { from, .. } = &event {

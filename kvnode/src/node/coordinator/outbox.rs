@@ -252,7 +252,7 @@ impl Links {
             return onward.deliver(sender, Err(CallError::NotConnected));
         }
         let (request, class) = match request {
-            // What a read writes back is repair, which a nearly full disk still takes.
+            // What a read writes back is repair, which a disk takes down to its hard floor.
             Request::Write { partition, key, record } if origin == Origin::Repair => {
                 (PeerRequest::WriteMany { epoch, records: vec![(partition, key, record)] }, Class::Repair)
             }

@@ -23,6 +23,7 @@ use super::state::Coordinator;
 use crate::node::membership::clocks;
 use crate::node::operation::{Failed, Got, Options};
 use crate::peer::{FailureKind, OperationFailure};
+use crate::runtime::safeguard::Safeguard;
 use crate::storage::Origin;
 
 /// What goes along with the questions of a machine.
@@ -59,6 +60,20 @@ struct Reader {
     machine: Get,
     progress: get::Progress,
     answer: oneshot::Sender<Result<Found, Failed>>,
+    sharing: Sharing,
+    /// Whether this is the second attempt, which asks the full replicas.
+    is_repeated: bool,
+}
+
+impl Reader {
+    /// A failed write may have left a newer value on a minority, which full replicas cannot store. Those form a quorum
+    /// without it, and a new read from any quorum is linearizable.
+    fn repeat_on_full_replicas(self, Target { coordinator, route, key, options, .. }: &Target, outbox: &mut Outbox) {
+        let (route, mut sends) = (route.preferring(|node| coordinator.replica.is_disk_full(node)), Sends::new());
+        let (machine, sharing) = (Get::start(route.asked(), options.consistency, &mut sends), self.sharing);
+        let reader = Self { machine, progress: get::Progress::Pending, is_repeated: true, ..self };
+        flight::start(Target::new(coordinator, route, key.clone(), *options), reader, sends, sharing, outbox);
+    }
 }
 
 impl Machine for Reader {
@@ -74,13 +89,19 @@ impl Machine for Reader {
     }
 
     fn may_hedge(&self) -> bool {
-        true
+        !self.is_repeated
     }
 
-    fn finish(self, Target { coordinator, route, options, .. }: &Target, _outbox: &mut Outbox) {
+    fn finish(self, target: &Target, outbox: &mut Outbox) {
+        let Target { coordinator, route, options, .. } = target;
         let (record, repaired) = match self.progress {
             get::Progress::Pending => return,
             get::Progress::Done { record, repaired } => (record, repaired),
+            get::Progress::Failed(Failure { kind: Kind::Refused(Refusal::DiskFull), .. })
+                if !self.is_repeated && Safeguard::ReadFromFullReplicas.is_on() =>
+            {
+                return self.repeat_on_full_replicas(target, outbox);
+            }
             get::Progress::Failed(failure) => return drop(self.answer.send(Err(failed(route, failure)))),
         };
         if repaired {
@@ -106,7 +127,8 @@ pub(super) fn start_read(
 ) -> oneshot::Receiver<Result<Found, Failed>> {
     let ((answer, answered), mut sends) = (oneshot::channel(), Sends::new());
     let machine = Get::start(target.route.asked(), target.options.consistency, &mut sends);
-    flight::start(target, Reader { machine, progress: get::Progress::Pending, answer }, sends, sharing, outbox);
+    let reader = Reader { machine, progress: get::Progress::Pending, answer, sharing, is_repeated: false };
+    flight::start(target, reader, sends, sharing, outbox);
     answered
 }
 
@@ -167,9 +189,15 @@ pub(super) fn vote(
     let ask = if matches!(load, Load::Ballot(_)) { Ask::Prepare } else { Ask::Accept };
     let ((answer, answered), mut sends, mut outbox) = (oneshot::channel(), Sends::new(), Outbox::new());
     let (machine, request) = (Vote::start(route.asked(), ask, &mut sends), request_for(ask, &route, &key, load));
-    let voter = Voter { machine, request, progress: vote::Progress::Pending, answer };
-    flight::start(Target::new(coordinator, route, key, options), voter, sends, Sharing::Allowed, &mut outbox);
-    coordinator.schedule.defer(outbox);
+    let record = if let Load::Proposal(_, proposal) = load { proposal.record.as_ref() } else { None };
+    let value = record.filter(|record| record.version().is_value);
+    if let Some(failure) = value.and_then(|_| coordinator.lack_of_space(&route, Consistency::Quorum)) {
+        drop(answer.send((vote::Progress::Failed(failure), Vec::new())));
+    } else {
+        let voter = Voter { machine, request, progress: vote::Progress::Pending, answer };
+        flight::start(Target::new(coordinator, route, key, options), voter, sends, Sharing::Allowed, &mut outbox);
+        coordinator.schedule.defer(outbox);
+    }
     async move { answered.await.unwrap_or((vote::Progress::Pending, Vec::new())) }
 }
 

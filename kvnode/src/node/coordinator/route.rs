@@ -56,6 +56,13 @@ impl Route {
         Self { epoch, partition, nodes, zones, order, count, moving, this }
     }
 
+    /// The same route with these nodes first.
+    pub(super) fn preferring(&self, is_first: impl Fn(NodeId) -> bool) -> Self {
+        let (mut route, is_first) = (self.clone(), self.nodes.map(is_first));
+        route.order[..self.count].sort_by_key(|replica| !is_first[replica.index()]);
+        route
+    }
+
     /// Whom an operation may ask.
     pub(super) fn asked(&self) -> Asked<'_> {
         Asked { preference: self.preference(), moving: self.moving }

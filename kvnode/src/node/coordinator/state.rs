@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 use protocol::id::{NodeId, PartitionId};
 use protocol::key::Key;
+use protocol::quorum::Consistency;
 use protocol::register::Refusal;
-use protocol::register::replicas::ReplicaIndex;
+use protocol::register::replicas::{Failure, Kind, ReplicaIndex};
 use protocol::ring::epoch::RingEpoch;
 use protocol::stamp::Stamp;
 
@@ -29,6 +30,7 @@ use crate::node::parts::Parts;
 use crate::node::replica::state::Replica;
 use crate::peer::client::PeerPool;
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::runtime::tasks::Tasks;
 use crate::storage::Storage;
 
@@ -105,8 +107,24 @@ impl Coordinator {
 
     /// Whether a message to this replica would leave this node now.
     pub(super) fn can_send_to(&self, route: &Route, replica: ReplicaIndex) -> bool {
-        let node = route.node(replica);
-        route.is_self(replica) || (self.members.is_usable(node) && self.peers.is_connected(node))
+        self.reaches(route.node(replica))
+    }
+
+    fn reaches(&self, node: NodeId) -> bool {
+        node == self.id || (self.members.is_usable(node) && self.peers.is_connected(node))
+    }
+
+    /// The failure of a value that only full disks keep from succeeding. Sending it would fill the other replicas too.
+    pub(super) fn lack_of_space(&self, route: &Route, consistency: Consistency) -> Option<Failure> {
+        let is_full = |node: NodeId| self.replica.is_disk_full(node);
+        if !route.nodes().iter().copied().any(is_full) || !Safeguard::RefusalForFullReplicas.is_on() {
+            return None;
+        }
+        let required = consistency.required(route.asked().copies());
+        let reached = route.epoch.copies_among(route.partition, |node| self.reaches(node.id));
+        let received = route.epoch.copies_among(route.partition, |node| self.reaches(node.id) && !is_full(node.id));
+        let failure = Failure { kind: Kind::Refused(Refusal::DiskFull), may_be_applied: false, required, received };
+        (received < required && required <= reached).then_some(failure)
     }
 
     /// Whether new work should go to this peer rather than to another.

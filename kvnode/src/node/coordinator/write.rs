@@ -87,6 +87,11 @@ pub(super) fn write_then(target: Target, writing: Writing, answer: impl Answer) 
 /// Starts a write, and leaves its first requests in the outbox.
 pub(super) fn start(target: Target, writing: Writing, answer: impl Answer, outbox: &mut Outbox) {
     let (asked, zones, consistency) = (target.route.asked(), target.route.zones(), target.options.consistency);
+    if matches!(writing, Writing::New(Some(_)))
+        && let Some(failure) = target.coordinator.lack_of_space(&target.route, consistency)
+    {
+        return answer(Err(failed(&target.route, failure)));
+    }
     let mut sends = Sends::new();
     let (machine, progress, content) = match writing {
         Writing::New(intent) => {

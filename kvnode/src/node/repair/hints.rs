@@ -39,7 +39,7 @@ const TRY_REFUSED_EVERY: Duration = Duration::from_secs(60);
 const MAX_PASSED_OVER: usize = 1000;
 /// Refusals in a row, one record each, after which it is not the records but the target.
 const GIVE_UP_AFTER: usize = 8;
-/// How long such a target is left alone: a full disk or a failed store does not pass in less.
+/// How long such a target is left alone: a failed store does not pass in less.
 const REST: Duration = Duration::from_secs(10);
 
 /// A record on its way to a target.
@@ -80,7 +80,11 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         for (target, count) in counts {
             let passed_over = passed_over.entry(target).or_default();
             let reachable = repair.members.is_usable(target) && repair.peers.is_connected(target);
-            if reachable && passed_over.leaves_work(&count, clock::monotonic_now()) {
+            // A full target gets its deletes through anti-entropy.
+            if reachable
+                && !repair.replica.is_disk_full(target)
+                && passed_over.leaves_work(&count, clock::monotonic_now())
+            {
                 deliver(&repair, target, passed_over).await;
             }
             if !passed_over.hints.is_empty() || !passed_over.partitions.is_empty() {
@@ -336,11 +340,18 @@ impl Delivery {
 }
 
 async fn send(repair: &Arc<Repair>, target: NodeId, epoch: EpochNumber, records: Vec<Owed>) -> Answer {
+    if repair.replica.is_disk_full(target) {
+        return Answer::Failed;
+    }
     let request = PeerRequest::WriteMany { epoch, records };
     let deadline = clock::monotonic_now() + BATCH_DEADLINE;
     match repair.peers.request(target, &request, Class::Hints, deadline).await {
         Ok(PeerReply::WrittenMany) => Answer::Written,
         Ok(PeerReply::Refused(Refusal::StoreFailed | Refusal::NotReplica)) => Answer::Refused,
+        Ok(PeerReply::Refused(Refusal::DiskFull)) => {
+            repair.replica.set_disk_full(target, true);
+            Answer::Failed
+        }
         _ => Answer::Failed,
     }
 }

@@ -146,25 +146,43 @@ impl Pull<'_> {
     }
 
     async fn compare(&self, start: &mut Bytes, end: Option<&Bytes>) -> Option<usize> {
-        let mut taken = 0;
+        let (mut taken, mut is_complete) = (0, true);
         loop {
             let Page { items, more, next, began } = self.page(Part::Records, start, end, false).await?;
             let newer = self.newer(&items).await?;
             self.rest(began).await;
-            for together in newer.chunks(if newer.len() > FEW { newer.len() } else { 1 }) {
-                let mut first = together.first()?.to_bytes();
-                let end = Bytes::from(successor(together.last()?.as_bytes()));
-                self.copy(&mut first, Some(&end)).await?;
-            }
-            if self.known == Known::Whole {
-                self.repair.metrics.repaired_records.inc_by(newer.len() as u64);
+            if self.known == Known::Whole && self.repair.storage.disk_full() {
+                let is_newer = |(key, _): &(Key, Record)| newer.binary_search(key).is_ok();
+                let (values, tombstones): (Vec<_>, Vec<_>) =
+                    items.into_iter().filter(is_newer).partition(|(_, record)| record.version().is_value);
+                let count = tombstones.len() as u64;
+                self.store(tombstones, Part::Records).await.then_some(())?;
+                self.repair.metrics.repaired_records.inc_by(count);
+                // The space below the floor is kept for reads, unless tombstone GC waits for these values.
+                let values: Vec<Key> = values.into_iter().map(|(key, _)| key).collect();
+                let may_copy = values.is_empty() || self.ring.floor().is_pending();
+                is_complete = is_complete && may_copy && self.copy_keys(&values).await.is_some();
+            } else {
+                self.copy_keys(&newer).await?;
             }
             self.note_progress(start, &next, end);
             (*start, taken) = (next, taken + newer.len());
             if !more {
-                return Some(taken);
+                return is_complete.then_some(taken);
             }
         }
+    }
+
+    async fn copy_keys(&self, keys: &[Key]) -> Option<()> {
+        for together in keys.chunks(if keys.len() > FEW { keys.len() } else { 1 }) {
+            let mut first = together.first()?.to_bytes();
+            let end = Bytes::from(successor(together.last()?.as_bytes()));
+            self.copy(&mut first, Some(&end)).await?;
+        }
+        if self.known == Known::Whole {
+            self.repair.metrics.repaired_records.inc_by(keys.len() as u64);
+        }
+        Some(())
     }
 
     /// Only the main cursor counts: ranges with an `end` are read again at each attempt.

@@ -123,6 +123,10 @@ pub(in crate::node) fn catch_up(replica: &Arc<Replica>, partition: PartitionId, 
     if has_passed || replica.holds(replica.epoch_number(), partition) == Err(Refusal::NotReplica) {
         return;
     }
+    // Anti-entropy brings the value once there is space.
+    if record.version().is_value && replica.storage.disk_full() {
+        return;
+    }
     let (later, written, stamp) = (Arc::clone(replica), key.clone(), record.stamp);
     replica.storage.write(partition, key, record, Origin::Repair, move |result| match result {
         Ok(()) => later.feed.note(&written, stamp),

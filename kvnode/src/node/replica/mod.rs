@@ -2,11 +2,12 @@
 //!
 //! Reading order: `state`, `fence` (which requests are admitted), `local`, `many`, `pages` and `scans` (their
 //! execution), `replica_sets` (which partitions a listing plans together), `feed` and `saved_feed` (what watchers learn
-//! of writes), `claim` (whether this process may use its node id).
+//! of writes), `claim` (whether this process may use its node id), `full_disks` (which nodes refuse values).
 
 pub mod claim;
 mod feed;
 pub(super) mod fence;
+mod full_disks;
 pub(super) mod local;
 pub(super) mod many;
 pub(super) mod pages;

@@ -46,6 +46,7 @@ pub(in crate::node) struct Replica {
     pub(in crate::node) stale: ArcSwap<BTreeSet<PartitionId>>,
     pub(in crate::node) feed: Recorder,
     pub(in crate::node) scans: Scans,
+    pub(super) full_peers: RwLock<BTreeSet<NodeId>>,
     hybrid: Mutex<HybridClock>,
     /// Set when another process turns out to own this node's id.
     pub(super) displaced: watch::Sender<Option<Contest>>,
@@ -66,6 +67,7 @@ impl Replica {
             stale: ArcSwap::default(),
             feed: Recorder::new(parts.writer, saved_feed),
             scans: Scans::new(parts, members),
+            full_peers: RwLock::default(),
             hybrid: Mutex::new(HybridClock::new(parts.writer)),
             displaced: watch::Sender::new(None),
         }

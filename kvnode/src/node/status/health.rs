@@ -20,6 +20,8 @@ use crate::runtime::clock;
 
 /// Shortest pause between background rounds.
 const PERIOD: Duration = Duration::from_secs(2);
+/// The same for peers whose disks are full.
+const FULL_PERIOD: Duration = Duration::from_millis(250);
 /// Pause for each member. Everybody asks everybody, so this limits a node to 20 reports a second in a large cluster.
 const PERIOD_PER_MEMBER: Duration = Duration::from_millis(50);
 /// A member that takes longer is unreachable. Half of the time that kvctl gives a node to respond.
@@ -34,6 +36,15 @@ pub(in crate::node) async fn run(status: Arc<Status>) {
         let members = u32::try_from(status.members.gossip.members().len()).unwrap_or(u32::MAX);
         clock::sleep(PERIOD.max(PERIOD_PER_MEMBER * members)).await;
         current(&status).await;
+    }
+}
+
+/// Asks the peers with full disks more often, because this node refuses writes until it learns that they have space.
+pub(in crate::node) async fn follow_full_peers(status: Arc<Status>) {
+    loop {
+        let (peers, deadline) = (status.replica.full_peers(), clock::monotonic_now() + DEADLINE);
+        join_all(peers.iter().map(|peer| ask(&status, *peer, deadline))).await;
+        clock::sleep(FULL_PERIOD.max(PERIOD_PER_MEMBER * u32::try_from(peers.len()).unwrap_or(u32::MAX))).await;
     }
 }
 
@@ -79,6 +90,12 @@ async fn collect(status: &Status, deadline: Instant) -> BTreeMap<NodeId, Contact
 }
 
 async fn ask(status: &Status, peer: NodeId, deadline: Instant) -> Contact {
+    let contact = request_report(status, peer, deadline).await;
+    status.replica.set_disk_full(peer, matches!(&contact, Contact::Reported(report) if report.disk_full));
+    contact
+}
+
+async fn request_report(status: &Status, peer: NodeId, deadline: Instant) -> Contact {
     for _ in 0..ATTEMPTS {
         if status.peers.is_connected(peer) {
             if !status.members.speaks(peer, wire::REPORTS) {

@@ -52,17 +52,18 @@ pub(super) fn own(status: &Status) -> NodeReport {
         ring.is_some() && members.iter().any(|record| record.state.is_present() && record.member.facts.epoch > epoch);
     let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, is_behind, clock::monotonic_now());
     let peers = ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id).filter(|node| *node != status.id);
+    let is_out_of_space = storage.is_out_of_space();
     NodeReport {
         started: times::moment(status.started_micros).unwrap_or_default(),
         pid: std::process::id(),
         uptime_seconds: status.started_at.elapsed().as_secs(),
         epoch: epoch.0,
         epoch_lag_seconds,
-        starting: ring.is_none() || !status.members.local.claim().is_none_or(Claim::is_serving),
+        starting: is_out_of_space || ring.is_none() || !status.members.local.claim().is_none_or(Claim::is_serving),
         draining: status.members.is_draining(),
         keys: statistics.records.saturating_sub(statistics.tombstones),
         store_bytes: statistics.store_bytes,
-        disk_full: storage.disk_full(),
+        disk_full: is_out_of_space || storage.disk_full(),
         disk: storage.disk_space().map(|it| DiskDocument { free_bytes: it.free_bytes, floor_bytes: it.floor_bytes }),
         engine: Some(storage.engine_name().to_owned()),
         quarantine: view::quarantine_notice(status),

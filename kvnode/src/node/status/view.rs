@@ -235,7 +235,8 @@ pub(in crate::node) fn readiness(status: &Status) -> Vec<Check> {
         .members
         .is_draining()
         .then(|| "draining: the node finishes its current requests and asks for no new ones".to_owned());
-    let full = status.storage.disk_full().then(|| "the disk is below its free-space floor".to_owned());
+    let is_full = status.storage.disk_full() || status.storage.is_out_of_space();
+    let full = is_full.then(|| "the disk is below its free-space floor".to_owned());
     let rebuild = lost(status).map(|Copied { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
     });

@@ -49,13 +49,16 @@ impl Vote {
 
     /// Bytes it adds to the queue.
     pub(in crate::storage) fn size(&self) -> usize {
+        self.record_row.len() + self.record().map_or(0, Record::value_bytes)
+    }
+
+    fn record(&self) -> Option<&Record> {
         let proposal = match &self.ask {
             Ask::Prepare(_) => None,
             Ask::Accept(_, proposal) => Some(proposal),
             Ask::TakeOver(acceptor) => acceptor.accepted.as_ref().map(|accepted| &accepted.proposal),
         };
-        let record = proposal.and_then(|proposal| proposal.record.as_ref());
-        self.record_row.len() + record.map_or(0, Record::value_bytes)
+        proposal?.record.as_ref()
     }
 }
 
@@ -70,6 +73,11 @@ impl Draft<'_> {
             let outcome =
                 if stored.is_some_and(|stored| stored.in_batch) { Outcome::InBatch } else { Outcome::Durable };
             return Ok((Reply::Promised { newest, accepted: None }, outcome));
+        }
+        // A conditional delete needs votes too, but only on a key that exists.
+        let is_new_key = stored.is_none() && acceptor == Acceptor::NEW;
+        if vote.record().map_or(is_new_key, |record| record.version().is_value) {
+            self.spend(vote.size())?;
         }
         if matches!(vote.ask, Ask::Accept(..)) && !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;

@@ -28,10 +28,14 @@ pub(in crate::storage) enum Copied {
     Done,
 }
 
+/// Looks up a change that is in the log and perhaps not in the engine; `Some(None)` for a removed row.
+type LatestChange<'a> = &'a dyn Fn(&[u8]) -> Option<Option<Bytes>>;
+
 /// An engine that can rewrite itself.
 pub(in crate::storage) trait Rewrite: Send + Sync {
-    /// Does the next step, or the first. An error ends the rewrite.
-    fn rewrite_step(&self) -> Result<Copied, Error>;
+    /// Does the next step, or the first. An error ends the rewrite. Rows are copied with their latest changes, so that
+    /// deletes free space even if the old engine has no room for them. The log must be synced before the next step.
+    fn rewrite_step(&self, latest: LatestChange<'_>) -> Result<Copied, Error>;
     /// Ends a rewrite early.
     fn abandon_rewrite(&self);
 }
@@ -99,7 +103,7 @@ impl<D: Database> OnDisk<D> {
     }
 
     /// Opening and closing an engine can take seconds, so writes never wait for that.
-    fn advance(&self) -> Result<Copied, Error> {
+    fn advance(&self, latest: LatestChange<'_>) -> Result<Copied, Error> {
         let mut stage = self.rewrite.lock();
         match stage.take() {
             None => {
@@ -110,7 +114,7 @@ impl<D: Database> OnDisk<D> {
                 *self.rewrite.lock() = Some(Stage::Copying { copy, last: Bytes::new() });
             }
             Some(Stage::Copying { copy, mut last }) => {
-                let batch = self.rows_after(&mut last)?;
+                let batch = self.rows_after(&mut last, latest)?;
                 if batch.is_empty() {
                     *stage = Some(Stage::Reopening { backlog: Vec::new(), bytes: 0 });
                     drop(stage);
@@ -135,14 +139,19 @@ impl<D: Database> OnDisk<D> {
         Ok(Copied::More(0))
     }
 
-    fn rows_after(&self, last: &mut Bytes) -> Result<Batch, Error> {
-        let mut batch = Batch::default();
-        for step in self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]) {
-            let (row, value) = step?;
-            *last = row.clone();
-            batch.put(row, value);
-            if batch.bytes() >= STEP_BYTES {
+    /// The tally and the last row stay as they are in the engine: one marks where a replay begins, and both are compared.
+    fn rows_after(&self, last: &mut Bytes, latest: LatestChange<'_>) -> Result<Batch, Error> {
+        let (mut batch, mut read_bytes) = (Batch::default(), 0);
+        let mut rows = self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]).peekable();
+        while let Some((row, value)) = rows.next().transpose()? {
+            read_bytes += row.len() + value.len();
+            if read_bytes >= STEP_BYTES || rows.peek().is_none() {
+                *last = row.clone();
+                batch.put(row, value);
                 break;
+            }
+            if let Some(value) = latest(&row).filter(|_| row != keyspace::tally_row()).unwrap_or(Some(value)) {
+                batch.put(row, value);
             }
         }
         Ok(batch)
@@ -195,10 +204,10 @@ impl<D: Database> OnDisk<D> {
 }
 
 impl<D: Database> Rewrite for OnDisk<D> {
-    fn rewrite_step(&self) -> Result<Copied, Error> {
+    fn rewrite_step(&self, latest: LatestChange<'_>) -> Result<Copied, Error> {
         let _files = self.files.lock();
         self.with(|_| Ok(()))?;
-        let outcome = guarded(|| self.advance());
+        let outcome = guarded(|| self.advance(latest));
         if matches!(outcome, Ok(Copied::More(_))) {
             return outcome;
         }

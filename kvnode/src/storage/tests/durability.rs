@@ -62,14 +62,15 @@ fn the_highest_stamp_wins_whatever_the_order() {
 
 #[test]
 fn a_replaced_long_value_leaves_no_chunks() {
+    const TOTALS: usize = 1;
     let memory = MemoryStore::new();
     let storage = open_memory(&memory);
     for time in 1..5 {
         write(&storage, &key("k"), &value(time, vec![1; 40_000])).unwrap();
     }
-    assert_eq!(memory.row_count(), TALLY + 1 + 10);
+    assert_eq!(memory.row_count(), TALLY + TOTALS + 1 + 10);
     write(&storage, &key("k"), &tombstone(9)).unwrap();
-    assert_eq!(memory.row_count(), TALLY + 1);
+    assert_eq!(memory.row_count(), TALLY + TOTALS + 1);
 }
 
 #[test]

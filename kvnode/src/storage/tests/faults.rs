@@ -55,7 +55,8 @@ fn a_store_that_ran_full_waits_for_what_passes_and_ends_on_the_rest() {
 #[test]
 fn sled_opens_again_once_the_last_scan_has_ended() {
     let folder = tempfile::tempdir().expect("folder");
-    let store = OnDisk::<Sled>::open(folder.path().join("sled"), 1 << 20).expect("opens");
+    let guard = Arc::new(crate::storage::disk_guard::DiskGuard::new(None, Floor::NONE));
+    let store = OnDisk::<Sled>::open(folder.path().join("sled"), 1 << 20, guard).expect("opens");
     let mut batch = Batch::default();
     batch.put(Bytes::from_static(b"row"), Bytes::from_static(b"value"));
     store.apply(batch).and_then(|()| store.sync()).expect("durable");
@@ -197,23 +198,6 @@ fn a_second_open_names_folder_and_process() {
     let _first = Storage::open(Config::new(folder.path())).expect("opens");
     let message = Storage::open(Config::new(folder.path())).err().expect("held").to_string();
     assert_eq!(message, format!("{} is in use by process {}", folder.path().display(), std::process::id()));
-}
-
-#[test]
-fn below_the_floor_only_client_values_are_refused() {
-    let folder = tempfile::tempdir().expect("folder");
-    // No disk has more than everything free.
-    let free_floor = Floor { percent: 101, most_bytes: u64::MAX };
-    let config = Config { free_floor, ..Config::new(folder.path()) };
-    let storage = Storage::open(config).expect("opens");
-    assert!(storage.disk_full());
-    assert_eq!(write(&storage, &key("k"), &value(1, "v")), Err(WriteError::BelowFloor));
-    assert_eq!(write(&storage, &key("k"), &tombstone(2)), Ok(()));
-    let (sender, receiver) = channel();
-    storage
-        .write(P, &key("k"), &value(3, "v"), Origin::Repair, move |outcome| sender.send(outcome).unwrap_or_default());
-    assert_eq!(receiver.recv_timeout(LOST), Ok(Ok(())));
-    assert_eq!(storage.statistics().refused_disk_full, 1);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_crash_after_any_step_of_a_rewrite_loses_nothing() {
         for time in 1.. {
             write(&storage, &key("busy"), &value(time, "v")).expect("written");
             flush(&storage);
-            let step = disk.engine.rewrite_step().expect("a step");
+            let step = disk.engine.rewrite_step(&|row| disk.wal.latest_change(row)).expect("a step");
             let crashed = copy_of(directory.path());
             check(&Storage::open(on_disk(engine, crashed.path())).expect("opens"), time);
             if step == Copied::Done {
@@ -75,5 +75,21 @@ fn a_crash_after_any_step_of_a_rewrite_loses_nothing() {
                 break;
             }
         }
+    }
+}
+
+#[test]
+fn rewrite_drops_values_whose_deletes_are_only_in_the_log() {
+    for engine in &Engine::ON_DISK {
+        let directory = tempfile::tempdir().expect("a directory");
+        let storage = mostly_deleted(on_disk(engine, directory.path()));
+        write(&storage, &key("busy"), &value(1, "v")).expect("written");
+        let (disk, mut copied) = (storage.shared().disk.as_ref().expect("on disk"), 0);
+        while let Copied::More(bytes) = disk.engine.rewrite_step(&|row| disk.wal.latest_change(row)).expect("a step") {
+            copied += bytes;
+        }
+        assert!(copied < 1 << 20 && !directory.path().join(engine.name()).join("db").exists(), "{copied} bytes");
+        check(&storage, 1);
+        check(&Storage::open(on_disk(engine, copy_of(directory.path()).path())).expect("opens"), 1);
     }
 }

@@ -68,8 +68,8 @@ fn a_proposed_value_is_let_go_when_its_record_is_written() {
     assert_eq!(vote(&storage, ballot(2), Some(proposal)), Ok(Reply::Accepted));
     assert!(memory.row_count() > 10);
     assert_eq!(write(&storage, &key("k"), &record), Ok(()));
-    // The record with its ten chunks, the votes without the value, and the tally.
-    assert_eq!(memory.row_count(), 1 + 10 + 1 + 1);
+    // The record with its ten chunks, the votes without the value, the tally and the totals.
+    assert_eq!(memory.row_count(), 1 + 10 + 1 + 2);
     let Ok(Reply::Promised { newest, accepted: Some(accepted) }) = vote(&storage, ballot(3), None) else {
         panic!("no promise")
     };

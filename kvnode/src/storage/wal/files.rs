@@ -17,7 +17,7 @@ use crate::storage::on_disk::{failed_sync, from_io};
 const NAMES: [&str; 2] = ["0.log", "1.log"];
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// The most zeros written at once. With entries of one page, one sync in 256 waits for them.
-const MAX_GROWTH_BYTES: u64 = 1 << 20;
+pub(super) const MAX_GROWTH_BYTES: u64 = 1 << 20;
 
 pub(super) struct Files {
     directory: PathBuf,
@@ -142,6 +142,11 @@ impl Files {
         let other = 1 - self.half;
         (self.open[other], self.lengths[other]) = (None, 0);
         absent_is_fine(std::fs::remove_file(self.directory.join(NAMES[other]))).map_err(|error| from_io(&error))
+    }
+
+    /// The size of the file that is appended to.
+    pub(super) fn length(&self) -> u64 {
+        self.lengths[self.half]
     }
 
     pub(super) fn bytes(&self) -> u64 {

@@ -1,8 +1,8 @@
 //! Moves the frozen table to the engine, in order and in small steps, and then writes the mark.
 //!
 //! A thread of its own does this. A writer that needs the frozen half runs the same steps, which holds it back while the
-//! flush lags. On a full disk the table stays in memory and its entries in the log; the engine is reopened, and the
-//! flush starts again when a write arrives a second or more later.
+//! flush lags. On a full disk the flush borrows from the reserve. When that is spent, the table stays in memory and its
+//! entries in the log, and the flush is retried a second or more later. An engine that ran out of space is reopened.
 //!
 //! The thread works as late as it can, and in step with the writers. It then never holds a core for long, and it can skip
 //! the rows that have been rewritten in the active half meanwhile, because a replay restores those.
@@ -21,6 +21,7 @@ use crate::runtime::safeguard::Safeguard;
 use crate::runtime::worker::Worker;
 use crate::storage::commit::{Alarm, fail};
 use crate::storage::engine::{Batch, Error};
+use crate::storage::reserve::Loan;
 use crate::storage::shared::Shared;
 use crate::storage::{keyspace, tally};
 
@@ -50,6 +51,10 @@ pub(super) struct Progress {
     /// The last entry that is durable in the engine.
     mark: u64,
     rests: u64,
+    /// Set while the flush uses the reserve.
+    loan: Option<Loan>,
+    /// Whether this attempt has reopened the engine already.
+    has_reopened: bool,
 }
 
 impl Progress {
@@ -91,24 +96,51 @@ impl Wal {
         self.unless_ended()?;
         let Some(table) = self.tables.read().frozen.clone() else { return Ok(()) };
         let Signal { stalled_at: None, is_down } = *self.signal.lock() else { return Err(Error::Full) };
+        let has_unsynced_rows = progress.unsynced_bytes > 0;
         let outcome = if is_down {
-            self.reopen_engine(progress.mark)
-        } else {
+            self.reopen_engine(&mut progress)
+        } else if self.guard.reserve.lend_to_flush(&mut progress.loan, has_unsynced_rows) {
             match self.write_step(&mut progress, &table) {
-                Err(Error::Full) => self.reopen_engine(progress.mark).and(Err(Error::Full)),
+                Err(Error::Full) if progress.has_reopened => self.reopen_engine(&mut progress).and(Err(Error::Full)),
+                // The engine may have run out of space in the background, and work again once it is reopened.
+                Err(Error::Full) => self.reopen_engine(&mut progress),
                 other => other,
             }
+        } else {
+            Err(Error::Full)
         };
         if outcome == Err(Error::Full) {
-            *progress = Progress { rests: progress.rests, ..Progress::new(progress.mark) };
+            (progress.loan, progress.has_reopened) = (None, false);
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
         self.noting(outcome)
     }
 
+    pub(in crate::storage) fn is_engine_down(&self) -> bool {
+        self.signal.lock().is_down
+    }
+
+    /// Reopens an engine that is down, or whose background work has run out of space and left partial files.
+    pub(in crate::storage) fn revive_engine(&self) -> Result<(), Error> {
+        if !self.is_engine_down() && !self.guard.is_below_hard_floor() {
+            return self.unless_ended();
+        }
+        let mut progress = self.flush.lock();
+        self.unless_ended()?;
+        let outcome = match progress.unsynced_bytes {
+            _ if self.is_engine_down() => Err(Error::Full),
+            0 => self.engine.sync(),
+            // Syncing these needs space, which is left to the flush.
+            _ => Ok(()),
+        };
+        self.noting(if outcome == Err(Error::Full) { self.reopen_engine(&mut progress) } else { outcome })
+    }
+
     /// Writes the next rows, syncs them, or writes the mark.
     fn write_step(&self, progress: &mut Progress, table: &Table) -> Result<(), Error> {
-        if progress.unsynced_bytes < SYNC_BYTES
+        // sled buffers its writes, so only a sync shows how much of the reserve a step has used.
+        let sync_bytes = if progress.loan.is_some() { 1 } else { SYNC_BYTES };
+        if progress.unsynced_bytes < sync_bytes
             && let Some(batch) = self.next_rows(progress, table)
         {
             progress.unsynced_bytes += batch.bytes();
@@ -125,7 +157,9 @@ impl Wal {
         }
         if is_last {
             *progress = Progress::new(tally::last_batch(&*self.engine)?);
-            self.tables.write().frozen = None;
+            let mut tables = self.tables.write();
+            tables.frozen = None;
+            self.count_unflushed(&tables);
         }
         Ok(())
     }
@@ -150,7 +184,14 @@ impl Wal {
     }
 
     /// [`Error::Full`] stands for every reason that passes with time.
-    fn reopen_engine(&self, mark: u64) -> Result<(), Error> {
+    fn reopen_engine(&self, progress: &mut Progress) -> Result<(), Error> {
+        // Opening reads the whole engine, which is wasted while nothing can be written.
+        if self.is_engine_down() && self.guard.reserve.spendable_bytes() < SYNC_BYTES as u64 {
+            return Err(Error::Full);
+        }
+        let (mark, _loan) = (progress.mark, self.guard.reserve.borrow(self.guard.reserve.target()));
+        *progress = Progress { rests: progress.rests, has_reopened: true, ..Progress::new(mark) };
+        self.guard.measure();
         self.signal.lock().is_down = true;
         match self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine)) {
             Ok(found) if found < mark => Err(Error::Damaged {
@@ -175,7 +216,11 @@ impl Wal {
         let position = self.position.load(Ordering::Relaxed).max(progress.rests * BYTES_PER_REST);
         let filled = (FULL * position / half_bytes).max(FULL * active.bytes() as u64 / table_bytes);
         let needed = SPREAD_OVER * (frozen.bytes() as u64).saturating_sub(progress.passed_bytes) / table_bytes;
-        let may_rest = filled + needed < DUE_AT && self.ended.get().is_none() && !self.signal.lock().is_down;
+        let is_urgent = progress.loan.is_some()
+            || self.guard.is_below_hard_floor()
+            || self.ended.get().is_some()
+            || self.is_engine_down();
+        let may_rest = filled + needed < DUE_AT && !is_urgent;
         progress.rests += u64::from(may_rest);
         may_rest
     }

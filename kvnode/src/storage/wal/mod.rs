@@ -40,6 +40,10 @@ use crate::runtime::wal_file;
 
 const MIN_HALF_BYTES: u64 = 64 << 10;
 const MAX_HALF_BYTES: u64 = 32 << 20;
+/// Below the hard floor a half grows only to this size, so that the log does not use up the reserve.
+const SHORT_HALF_BYTES: u64 = 4 << 20;
+/// Entries after a start that may exceed a half whose flush waits for space. A node cannot start without writing.
+const STARTUP_ENTRIES: u64 = 32;
 /// The smallest cache that an engine is given.
 const MIN_CACHE_BYTES: u64 = 1 << 20;
 
@@ -81,7 +85,7 @@ struct Tables {
 pub(super) struct Wal {
     engine: Arc<dyn Store>,
     limits: Limits,
-    guard: DiskGuard,
+    guard: Arc<DiskGuard>,
     files: Mutex<Files>,
     flush: Mutex<Progress>,
     signal: Mutex<Signal>,
@@ -93,6 +97,8 @@ pub(super) struct Wal {
     position: AtomicU64,
     /// The number of the last entry that this process has synced, for the flusher too.
     synced: AtomicU64,
+    /// The number of the last entry that was replayed.
+    replayed: u64,
     /// The first final error, or [`Error::Closed`].
     ended: OnceLock<Error>,
     /// The last row that the engine could not look up.
@@ -105,7 +111,7 @@ impl Wal {
         engine: Arc<dyn Store>,
         directory: &Path,
         limits: Limits,
-        guard: DiskGuard,
+        guard: Arc<DiskGuard>,
     ) -> Result<Self, Error> {
         let mark = tally::last_batch(&*engine)?;
         let (files, [newer, older]) = files::replay(directory, mark)?;
@@ -117,6 +123,7 @@ impl Wal {
             file_bytes: AtomicU64::new(files.bytes()),
             position: AtomicU64::new(files.position),
             synced: AtomicU64::new(0),
+            replayed: files.number,
             files: Mutex::new(files),
             flush: Mutex::new(Progress::new(mark)),
             signal: Mutex::default(),
@@ -170,10 +177,14 @@ impl Wal {
         active.peek(row, look) || frozen.as_ref().is_some_and(|it| it.peek(row, look)) || self.filter.excludes(row)
     }
 
-    fn get_recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
+    /// The log's latest change of a row, synced or not; `Some(None)` if it removes the row.
+    pub(super) fn latest_change(&self, row: &[u8]) -> Option<Option<Bytes>> {
         let tables = self.tables.read();
-        let changed = tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row));
-        changed.or_else(|| self.filter.excludes(row).then_some(None))
+        tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
+    }
+
+    fn get_recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
+        self.latest_change(row).or_else(|| self.filter.excludes(row).then_some(None))
     }
 
     fn get_stored(&self, row: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -194,8 +205,40 @@ impl Wal {
     fn fit(&self, files: &mut Files, bytes: usize) -> Result<(), Error> {
         self.unless_ended()?;
         let (bytes, table) = (bytes as u64, self.tables.read().active.bytes() as u64);
-        let fits = files.position + bytes <= self.limits.half_bytes && table + bytes <= self.limits.table_bytes;
-        if fits { Ok(()) } else { self.turn_over(files) }
+        let fits = files.position + bytes <= self.half_bytes(files) && table + bytes <= self.limits.table_bytes;
+        match if fits { Ok(()) } else { self.turn_over(files) } {
+            Err(Error::Full) if self.may_overrun(files, table) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Whether the active half may exceed its limits while the flush waits for space.
+    fn may_overrun(&self, files: &Files, table_bytes: u64) -> bool {
+        let has_room = || files.position.max(table_bytes) < MAX_HALF_BYTES && self.guard.reserve.has_room_for_deletes();
+        self.guard.is_full() && (files.number < self.replayed + STARTUP_ENTRIES || has_room())
+    }
+
+    fn half_bytes(&self, files: &Files) -> u64 {
+        let most = if self.guard.is_below_hard_floor() { files.length().max(SHORT_HALF_BYTES) } else { u64::MAX };
+        self.limits.half_bytes.min(most)
+    }
+
+    /// Appends an entry, with space from the reserve if the disk has none.
+    fn append(&self, files: &mut Files, pages: &[u8]) -> Result<(), Error> {
+        // A half that overruns also grows in steps, so that few entries need a loan.
+        let half_bytes = Some(self.half_bytes(files)).filter(|limit| files.position < *limit).unwrap_or(u64::MAX);
+        match files.append(pages, half_bytes) {
+            Err(Error::Full) => {
+                let _loan = self.guard.reserve.borrow(pages.len() as u64 + 2 * files::MAX_GROWTH_BYTES);
+                files.append(pages, half_bytes)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn count_unflushed(&self, Tables { active, frozen }: &Tables) {
+        let bytes = active.bytes() + frozen.as_ref().map_or(0, |table| table.bytes());
+        self.guard.unflushed_bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
     fn turn_over(&self, files: &mut Files) -> Result<(), Error> {
@@ -249,16 +292,22 @@ impl Store for Arc<Wal> {
     /// The batch must begin with the tally of the next batch. It is atomic, whether it is joined or not.
     fn apply(&self, batch: Batch) -> Result<(), Error> {
         let mut files = self.files.lock();
-        self.fit(&mut files, batch.bytes())?;
+        match self.fit(&mut files, batch.bytes()) {
+            // `make_room` has admitted this batch, which has only gained its tally since.
+            Err(Error::Full) if self.guard.is_full() => {}
+            outcome => outcome?,
+        }
         let (number, changes) = (files.number + 1, batch.into_changes());
         if changes.first().and_then(|(row, value)| tally::batch_of(row, value.as_ref()?)) != Some(number) {
             return Err(self.end(Error::Failed { reason: format!("batch {number} lacks its tally").into() }));
         }
-        self.noting(files.append(&entry::encode(number, &changes), self.limits.half_bytes))?;
+        self.noting(self.append(&mut files, &entry::encode(number, &changes)))?;
         self.file_bytes.store(files.bytes(), Ordering::Relaxed);
         self.position.store(files.position, Ordering::Relaxed);
         self.filter.add(changes.iter().filter(|(_, value)| value.is_some()).map(|(row, _)| &row[..]));
-        self.tables.read().active.insert(number, changes);
+        let tables = self.tables.read();
+        tables.active.insert(number, changes);
+        self.count_unflushed(&tables);
         Ok(())
     }
 

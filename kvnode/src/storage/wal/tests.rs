@@ -38,7 +38,7 @@ struct Rig {
 }
 
 fn open(engine: &MemoryStore, directory: &Path, limits: Limits) -> Result<Arc<Wal>, Error> {
-    Wal::open(Arc::new(engine.clone()), directory, limits, DiskGuard::new(None, Floor::NONE)).map(Arc::new)
+    Wal::open(Arc::new(engine.clone()), directory, limits, DiskGuard::new(None, Floor::NONE).into()).map(Arc::new)
 }
 
 impl Rig {

@@ -95,3 +95,14 @@ fn a_node_that_responds_between_two_pauses_may_count_as_healthy() {
     let steps = [Pause(C1), WaitMillis(290), Resume(C1), WaitMillis(10)].repeat(60);
     assert_passes(scripted(IDLE, &steps));
 }
+
+/// a1 misses deletes while it is down, and returns with a full disk, to which no hints are sent.
+#[test]
+fn full_node_catches_up_on_deletes() {
+    let missed = [PutCold(A1), WaitMillis(1000), Kill(A1), DeleteCold(B1), Disk(A1, Fault::Filled)];
+    let steps = [&missed[..], &[Start(A1), WaitMillis(25_000)]].concat();
+    let outcome = run::execute(scripted(IDLE, &steps), Detail::Events);
+    let while_full = outcome.trace.iter().take_while(|line| !line.contains("all faults end"));
+    assert_eq!(while_full.filter(|line| line.contains("a1 syncs k/cold") && line.contains("tombstone")).count(), 6);
+    assert_eq!(outcome.violations, []);
+}

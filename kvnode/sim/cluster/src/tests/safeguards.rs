@@ -233,3 +233,26 @@ fn refuted_a_log_that_is_reused_before_the_engine_has_synced() {
     let steps = [&[PutCold(A1), SECOND].repeat(4)[..], &[KillAll]].concat();
     check_refuted(Safeguard::SyncBeforeReuse, Rule::Liveness, &scripted(IDLE, &steps));
 }
+
+#[test]
+fn refuted_counts_that_are_saved_later() {
+    check_refuted(Safeguard::TotalsInEveryBatch, Rule::Counts, &scripted(IDLE, &[PutCold(A1), Kill(A1)]));
+}
+
+#[test]
+fn refuted_wrong_counts_that_stay() {
+    check_refuted(Safeguard::ScrubRecounts, Rule::Counts, &scripted(IDLE, &[PutCold(A1), Miscount(A1)]));
+}
+
+#[test]
+fn refuted_read_repair_below_the_hard_floor() {
+    let steps = [Disk(A1, Fault::NearlyFull), WaitMillis(2000), PutCold(B1), WaitMillis(4000)];
+    check_refuted(Safeguard::HardFloor, Rule::DiskSpace, &scripted(READERS, &steps));
+}
+
+#[test]
+fn refuted_filled_disks_without_each_of_their_safeguards() {
+    for safeguard in [Safeguard::DiskReserve, Safeguard::RefusalForFullReplicas, Safeguard::ReadFromFullReplicas] {
+        check_refuted(safeguard, Rule::DiskSpace, &scripted(IDLE, &[PutCold(A1), Disk(A1, Fault::Filled)]));
+    }
+}

@@ -1,0 +1,19 @@
+//! Has the store maintain its disk reserve, and recover from a full disk, while no writes arrive.
+//!
+//! The work is done by `Storage::maintain_space`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::state::Gc;
+use crate::runtime::clock;
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+pub(in crate::node) async fn run(gc: Arc<Gc>) {
+    loop {
+        clock::sleep(PERIOD).await;
+        let storage = gc.storage.clone();
+        gc.tasks.run_blocking("disk space", move || storage.maintain_space()).await;
+    }
+}
