@@ -46,11 +46,13 @@ pub(super) struct Source<'a> {
     /// Where the current run of dead rows starts.
     position: Vec<u8>,
     end: Vec<u8>,
+    /// The last row of the latest unreadable block; empty before the first.
+    block_end: Vec<u8>,
 }
 
 impl<'a> Source<'a> {
     pub(super) fn new(shared: &'a Shared, (position, end): Range) -> Self {
-        Self { shared, rows: None, position, end }
+        Self { shared, rows: None, position, end, block_end: Vec::new() }
     }
 
     /// The next row and its stored head.
@@ -78,7 +80,8 @@ impl<'a> Source<'a> {
         Ok(None)
     }
 
-    /// The next row and its stored head, or without a head the last possible row of a block that cannot be read.
+    /// The next row and its stored head, or without a head the last possible row of a block that cannot be read. Rows
+    /// that the log holds are readable, and split such a block.
     pub(super) fn next_past_unreadable(&mut self) -> Result<Option<(Bytes, Option<Bytes>)>, engine::Error> {
         let mut read = self.read();
         if is_unreadable(&read) {
@@ -92,11 +95,22 @@ impl<'a> Source<'a> {
             return Ok(next.map(|(row, stored)| (row, Some(stored))));
         }
         self.rows = None;
-        let last = unreadable::last_row(&self.position, |start| {
-            let first = (start < &self.end[..]).then(|| self.shared.store.scan(start, &self.end).next());
-            let first = first.flatten().transpose();
-            if is_unreadable(&first) { Ok(true) } else { first.map(|_| false) }
-        })?;
+        if self.block_end < self.position {
+            self.block_end = unreadable::last_row(&self.position, |start| {
+                let first = (start < &self.end[..]).then(|| self.shared.store.scan(start, &self.end).next());
+                let first = first.flatten().transpose();
+                if is_unreadable(&first) { Ok(true) } else { first.map(|_| false) }
+            })?;
+        }
+        let logged = self.shared.disk.as_ref().and_then(|disk| disk.wal.first_logged(&self.position, &self.end));
+        let last = match logged.filter(|(row, _)| row[..] <= self.block_end[..]) {
+            Some((row, stored)) if row == self.position => {
+                self.move_behind(&row);
+                return Ok(Some((row, Some(stored))));
+            }
+            Some((row, _)) => unreadable::row_before(&row),
+            None => self.block_end.clone(),
+        };
         self.move_behind(&last);
         // No key is empty, so nothing was skipped.
         if last.len() == KEY_OFFSET { self.next_past_unreadable() } else { Ok(Some((last.into(), None))) }

@@ -15,6 +15,16 @@ pub(super) fn first_row_from(position: &[u8]) -> Vec<u8> {
     if position.len() > MAX_ROW_BYTES { keyspace::after(&position[..MAX_ROW_BYTES]) } else { position.to_vec() }
 }
 
+/// The last possible row before this one.
+pub(super) fn row_before(row: &[u8]) -> Vec<u8> {
+    let mut before = row.to_vec();
+    if let Some(byte) = before.pop().and_then(|last| last.checked_sub(1)) {
+        before.push(byte);
+        before.resize(MAX_ROW_BYTES, u8::MAX);
+    }
+    before
+}
+
 /// The last row of the partition from which a scan fails, given that it fails from `first`.
 pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Result<bool, E>) -> Result<Vec<u8>, E> {
     // The search widens from `first`, so that it does not mistake another unreadable block for this one.

@@ -48,5 +48,12 @@ fn a_marking_scan_skips_only_the_keys_of_an_unreadable_block() {
     // The engine's iterator reads ahead, so it loses the rows right before the block too.
     let readable: Vec<usize> = skipped.clone().filter(|number| read(&storage, &key_at(*number)).is_ok()).collect();
     assert!(skipped.len() < 30 && readable.len() <= 2, "{readable:?} of {skipped:?}");
-    println!("{readable:?} of {skipped:?}");
+
+    // New keys in the block's range are only in the log. The engine's filter answers their lookups.
+    let logged = ["a", "a\0", "b"].map(|suffix| (key(&format!("key-{:05}{suffix}", marker + 2)), value(2, "v")));
+    write_all(&storage, logged.iter().cloned().map(|(key, record)| (P, key, record)).collect());
+    let items = storage.scan_marking_corrupt(&[P], b"", b"", KEYS, true).expect("a page").items;
+    let times: Vec<u64> = items[marker..marker + 7].iter().map(|(_, record)| record.stamp.time).collect();
+    assert_eq!(times, [0, 2, 2, 0, 2, 0, 1], "each gap has a marker");
+    assert!(logged.iter().all(|item| items.contains(item)) && items.is_sorted_by(|one, next| one.0 < next.0));
 }

@@ -183,6 +183,12 @@ impl Wal {
         tables.active.get(row).or_else(|| tables.frozen.as_ref()?.get(row))
     }
 
+    /// The first row of a range that the log holds, without reading the engine.
+    pub(super) fn first_logged(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
+        let Tables { active, frozen } = self.tables.read().clone();
+        Merged::new(std::iter::once(active).chain(frozen), Box::new(std::iter::empty()), start, end).next()?.ok()
+    }
+
     fn get_recent(&self, row: &[u8]) -> Option<Option<Bytes>> {
         self.latest_change(row).or_else(|| self.filter.excludes(row).then_some(None))
     }

@@ -54,7 +54,9 @@ fn a_forced_recovery_ends_the_wait_after_two_lost_stores() {
 fn the_last_replica_is_copied_past_an_unreadable_block() {
     let mut lost_keys = 0;
     for seed in 1..=4 {
-        let steps = [PutCold(A1), SwapCold(A1), WaitMillis(3000), BreakBlock(A1), Wipe(B1), Wipe(C1)];
+        // A clean stop empties the log, which would save those rows of the block that it holds.
+        let flushed = [PutCold(A1), SwapCold(A1), WaitMillis(1000), Stop(A1), WaitMillis(3000), Start(A1)];
+        let steps = [&flushed[..], &[WaitMillis(3000), BreakBlock(A1), Wipe(B1), Wipe(C1)]].concat();
         let outcome = run::execute(Plan { seed, ..scripted(IDLE, &steps) }, Detail::Logs);
         assert_eq!((&outcome.violations[..], outcome.counts.get("forced recoveries")), (&[][..], Some(&1)), "{seed}");
         let line = |text: &str| outcome.trace.iter().find(|line| line.contains(text)).expect(text);
