@@ -20,3 +20,5 @@ pub const KV_DELETE_PREFIX: HeaderName = HeaderName::from_static("kv-delete-pref
 pub const KV_VERSION: HeaderName = HeaderName::from_static("kv-version");
 /// Numbers the updates of a session, whose id is then in [`KV_OPERATION`].
 pub const KV_SEQUENCE: HeaderName = HeaderName::from_static("kv-sequence");
+/// The id of the cluster, on listings. A cluster that is created again under the same name gets a new id.
+pub const KV_CLUSTER: HeaderName = HeaderName::from_static("kv-cluster");

@@ -1,4 +1,4 @@
-//! Listings beyond one plain page: iteration over a prefix, pages with a delimiter, and counting.
+//! Listings beyond one plain page: iteration over a prefix, pages with a delimiter, counting, and the cluster id.
 //!
 //! None of them is a snapshot. Delimiters and counts need release 0.3.0 on the node that is asked.
 
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::operations::{list_pairs, with_query};
 use super::send::Call;
 use super::{Client, Error, ListQuery};
+use kvnode_api::headers::KV_CLUSTER;
 use kvnode_api::key_text;
 use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem, Outcome};
 
@@ -31,6 +32,20 @@ impl Client {
     /// One page in which keys that have the delimiter after the prefix are replaced by their common prefixes.
     pub async fn list_delimited(&self, query: &ListQuery, delimiter: &[u8]) -> Result<DelimitedListDocument, Error> {
         self.send(&listing(query, ("delimiter", key_text::encode(delimiter)))).await?.json()
+    }
+
+    /// The id of the cluster, also without a quorum and through a load balancer that forwards only key requests.
+    /// None if the node has no ring yet, or is behind such a load balancer and older than release 0.4.0.
+    pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
+        // An empty range is within the prefix of every token, and reads no replica.
+        let response = self.send(&Call::read("/v1/kv?prefix=b&end=a")).await?;
+        if !response.status.is_success() {
+            return Err(response.into_error());
+        }
+        Ok(match response.header(&KV_CLUSTER) {
+            Some(id) => Some(id.to_owned()),
+            None => self.cluster().await.ok().and_then(|view| view.cluster),
+        })
     }
 
     /// Counts the keys that a query selects. Its `limit`, `values` and `form` are ignored.

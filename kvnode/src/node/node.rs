@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
-use protocol::id::{EpochNumber, NodeName};
+use protocol::id::{ClusterId, EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::lease::{Answer, Ask};
 
@@ -149,6 +149,10 @@ impl NodeService for Node {
 
     fn view(&self) -> ClusterView {
         view::cluster(&self.groups.status)
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.groups.replica.ring().map(|ring| ring.cluster())
     }
 
     async fn health(&self) -> HealthDocument {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
-use protocol::id::{EpochNumber, NodeName};
+use protocol::id::{ClusterId, EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::lease;
 
@@ -95,6 +95,10 @@ pub trait NodeService: Clone + Send + Sync + 'static {
     fn explain(&self, key: Key, options: Options) -> impl Future<Output = Result<Explained, Failed>> + Send;
     /// What this node believes of the cluster.
     fn view(&self) -> ClusterView;
+    /// The id of the cluster; none until this node has a ring.
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.view().cluster
+    }
     /// Asks every member for its report and assesses the cluster.
     fn health(&self) -> impl Future<Output = HealthDocument> + Send {
         std::future::ready(self.last_health())

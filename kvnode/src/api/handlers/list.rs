@@ -17,6 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
+use kvnode_api::headers::KV_CLUSTER;
 use protocol::key::Key;
 use protocol::record::{Content, Record};
 use serde::Serialize;
@@ -29,7 +30,7 @@ use super::{media, outcome};
 use crate::admission::{Ticket, Work};
 use crate::api::limits::{LARGEST_ANSWER_BYTES, MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS};
 use crate::api::problem::Refused;
-use crate::api::response::{Answer, json};
+use crate::api::response::{Answer, header_value, json};
 use crate::api::types::{CommonPrefix, CountDocument, DelimitedListDocument, ListDocument, ListItem, times};
 use crate::api::{KV_EPOCH, key_text};
 use crate::metrics::Operation;
@@ -47,7 +48,7 @@ const KEY_BYTES: usize = 16 * Key::MAX_BYTES;
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys), responses(
     (status = 200, description = "One page; follow `next` until it is absent. With `watch`, an event stream; `put` and `delete` events carry a page item",
      content((Listing = "application/json"), (String = "text/event-stream")),
-     headers(("kv-epoch" = u64, description = "Ring epoch"))),
+     headers(("kv-epoch" = u64, description = "Ring epoch"), ("kv-cluster" = String, description = "Cluster id; not with `watch`"))),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn list<S: NodeService>(
     api: &Api<S>,
@@ -67,7 +68,7 @@ pub(super) async fn list<S: NodeService>(
         deadline: started + desired.timeout,
     };
     if desired.is_empty() {
-        return Ok(json(StatusCode::OK, &document(&shape, Found::default(), reported, false)));
+        return Ok(respond(api, &document(&shape, Found::default(), reported, false)));
     }
     let item_bytes = KEY_BYTES + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
     let admitted_by = started + desired.timeout / 2;
@@ -81,9 +82,18 @@ pub(super) async fn list<S: NodeService>(
     };
     let found = found.map_err(|failed| outcome::failed_as(api, Operation::List, &failed))?;
     let epoch = HeaderValue::from(found.epoch);
-    let mut answer = json(StatusCode::OK, &document(&shape, found, reported, desired.plus));
+    let mut answer = respond(api, &document(&shape, found, reported, desired.plus));
     answer.headers_mut().insert(KV_EPOCH, epoch);
     Ok(answer)
+}
+
+/// A listing carries the cluster id, because backups need it and a load balancer may forward only key requests.
+fn respond<S: NodeService>(api: &Api<S>, listing: &Listing) -> Answer {
+    let mut response = json(StatusCode::OK, listing);
+    if let Some(id) = api.node.cluster_id() {
+        response.headers_mut().insert(KV_CLUSTER, header_value(id.to_string()));
+    }
+    response
 }
 
 /// The response: keys, keys and common prefixes if there is a `delimiter`, or a `count`.

@@ -38,3 +38,14 @@ async fn conflicting_parameters_and_foreign_keys_are_refused() {
         check(&format!("GET /v1/kv?{query}"), &[("authorization", &limited)], "", expected).await;
     }
 }
+
+#[tokio::test]
+async fn listings_carry_the_cluster_id_also_for_a_limited_token() {
+    let api = api(&FakeNode::default(), Limits::default());
+    let view: serde_json::Value = serde_json::from_str(&ask(&api, "GET /v1/cluster", &[], "").await.text()).unwrap();
+    let limited = format!("Bearer {}", limited_token().secret_text());
+    for query in ["prefix=shop/", "prefix=shop/&count", "prefix=b&end=a"] {
+        let response = ask(&api, &format!("GET /v1/kv?{query}"), &[("authorization", &limited)], "").await;
+        assert_eq!(response.headers["kv-cluster"], view["cluster"].as_str().unwrap(), "{query}");
+    }
+}
