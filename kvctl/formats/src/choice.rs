@@ -1,11 +1,16 @@
 //! Chooses the backup to restore from a directory that may hold several clusters and prefixes.
 //!
 //! The cluster is chosen first, then the prefix, then the newest backup. Where two answers are equally plausible,
-//! there is none: the user has to choose.
+//! there is none: the user has to choose. The same holds if the newest backup is empty or dated in the future, and
+//! another one is not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::drops::{self, SharpDrop};
 use crate::name::{Entry, Series, prefix_tag, safe_cluster};
+
+/// The difference between two clocks that is not reported, in microseconds: five minutes.
+const CLOCK_TOLERANCE: u64 = 5 * 60 * 1_000_000;
 
 /// What the user asked for.
 #[derive(Debug, Default)]
@@ -37,8 +42,7 @@ pub enum Refusal {
 /// None fits, or several do.
 pub fn choose<'a>(entries: &'a [Entry], wanted: &Wanted<'_>) -> Result<&'a Entry, Refusal> {
     let mut fitting = of_cluster(entries, wanted)?;
-    let prefix = wanted.prefix.unwrap_or_default();
-    let covering: BTreeSet<_> = (0..=prefix.len()).map(|length| prefix_tag(&prefix[..length])).collect();
+    let covering = covering_tags(wanted);
     if fitting.iter().any(|entry| covering.contains(&entry.series.prefix)) {
         fitting.retain(|entry| covering.contains(&entry.series.prefix));
     } else if wanted.prefix.is_some() {
@@ -47,6 +51,73 @@ pub fn choose<'a>(entries: &'a [Entry], wanted: &Wanted<'_>) -> Result<&'a Entry
         return Err(Refusal::SeveralPrefixes);
     }
     fitting.into_iter().max_by_key(|entry| (entry.micros, &entry.name)).ok_or(Refusal::NoSuchCluster)
+}
+
+/// The prefix tags of the backups that hold all wanted keys.
+fn covering_tags(wanted: &Wanted<'_>) -> BTreeSet<Option<String>> {
+    let prefix = wanted.prefix.unwrap_or_default();
+    (0..=prefix.len()).map(|length| prefix_tag(&prefix[..length])).collect()
+}
+
+/// A reason why the chosen backup may not be the one that the user wants. With an alternative, the user has to choose.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Concern<'a> {
+    Empty {
+        alternative: Option<&'a Entry>,
+    },
+    FutureDated {
+        alternative: Option<&'a Entry>,
+    },
+    /// It follows a sharp drop in keys, which may be the loss of the cluster's predecessor.
+    AfterDrop(SharpDrop<'a>),
+    /// This other backup has an earlier date but was written later.
+    Backdated(&'a Entry),
+}
+
+/// Whether a backup is dated after the present, or after its file was written.
+#[doc(hidden)]
+#[must_use]
+pub fn is_future_dated(entry: &Entry, now_micros: u64) -> bool {
+    is_later(entry.micros, now_micros.min(entry.modified_micros))
+}
+
+fn is_later(micros: u64, than: u64) -> bool {
+    micros.saturating_sub(than) > CLOCK_TOLERANCE
+}
+
+/// The concerns about the result of [`choose`].
+#[doc(hidden)]
+#[must_use]
+pub fn concerns<'a>(entries: &'a [Entry], chosen: &'a Entry, wanted: &Wanted<'_>, now_micros: u64) -> Vec<Concern<'a>> {
+    let mut covering = covering_tags(wanted);
+    covering.insert(chosen.series.prefix.clone());
+    let newest = |fits: &dyn Fn(&Entry) -> bool| {
+        let has_data = |entry: &&Entry| !entry.is_empty() && covering.contains(&entry.series.prefix);
+        let others = entries.iter().filter(has_data).filter(|entry| *entry != chosen && fits(entry));
+        others.max_by_key(|entry| (!is_future_dated(entry, now_micros), entry.micros))
+    };
+    let is_own = |entry: &Entry| entry.series.is_same_cluster(&chosen.series);
+    let is_predecessor = |entry: &Entry| {
+        wanted.cluster.is_none() && entry.series.cluster == chosen.series.cluster && entry.series.id != chosen.series.id
+    };
+    let mut concerns = Vec::new();
+    if chosen.is_empty() {
+        concerns.push(Concern::Empty { alternative: newest(&is_own).or_else(|| newest(&is_predecessor)) });
+    }
+    if is_future_dated(chosen, now_micros) {
+        // Once the date has passed, the store's own clock shows which file is really the newest.
+        let is_still_ahead = is_later(chosen.micros, now_micros);
+        let may_be_newer = |entry: &Entry| is_still_ahead || entry.modified_micros >= chosen.modified_micros;
+        let alternative = newest(&|entry| is_own(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry));
+        concerns.push(Concern::FutureDated { alternative });
+    }
+    let lost = newest(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix);
+    let lost = lost.filter(|before| drops::is_sharp(before, chosen)).map(|before| SharpDrop { before, after: chosen });
+    concerns.extend(drops::find(entries, &chosen.series).pop().into_iter().chain(lost).map(Concern::AfterDrop));
+    let backdated = newest(&|entry| is_own(entry) && is_later(entry.modified_micros, chosen.modified_micros));
+    concerns.extend(backdated.map(Concern::Backdated));
+    concerns
 }
 
 /// Whether `wanted` is the name or the id of the series' cluster.
@@ -94,7 +165,7 @@ pub fn newest_of_each(entries: &[Entry]) -> Vec<&Entry> {
 mod tests {
     use super::Refusal::{NoSuchCluster, NoSuchPrefix, SeveralClusters, SeveralPrefixes};
     use super::*;
-    use crate::name::tests::entry;
+    use crate::name::tests::{HOUR, entry};
 
     /// Restores into the cluster `prod` with the id `a`.
     #[track_caller]
@@ -111,6 +182,40 @@ mod tests {
         check(&["prod - - 1", "prod c - 2", "test b - 3"], None, None, Ok("prod c - 2"));
         check(&["prod a - 1", "prod - - 2"], None, None, Ok("prod - - 2"));
         check(&["test b - 1", "test b - 2"], None, None, Ok("test b - 2"));
+    }
+
+    /// Restores at hour 100.
+    fn concerns_of(entries: &[Entry]) -> Vec<Concern<'_>> {
+        let target = entry("prod a - 0");
+        let wanted = Wanted { target: Some(&target.series), ..Wanted::default() };
+        concerns(entries, choose(entries, &wanted).unwrap(), &wanted, 100 * HOUR)
+    }
+
+    #[test]
+    fn an_empty_or_much_smaller_backup_raises_a_concern() {
+        assert_eq!(concerns_of(&["prod b - 1", "prod a - 2 0keys", "prod a - 3"].map(entry)), []);
+        let unrelated = ["test b - 1", "prod a shop/ 2", "prod a - 3 0keys"].map(entry);
+        assert_eq!(concerns_of(&unrelated), [Concern::Empty { alternative: None }]);
+        for good in ["prod a - 1", "prod b - 1", "prod - - 1 500"] {
+            let all = [good, "prod a - 2 0keys", "prod a - 3 0keys"].map(entry);
+            assert_eq!(concerns_of(&all)[0], Concern::Empty { alternative: Some(&all[0]) });
+            let all = [good, "prod a - 2 1keys"].map(entry);
+            assert_eq!(concerns_of(&all), [Concern::AfterDrop(SharpDrop { before: &all[0], after: &all[1] })]);
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_raises_a_concern() {
+        let all = ["prod a - 1", "prod a - 2", "prod a - 101", "prod a - 102"].map(entry);
+        assert_eq!(concerns_of(&all), [Concern::FutureDated { alternative: Some(&all[1]) }]);
+        assert_eq!(concerns_of(&all[2..]), [Concern::FutureDated { alternative: None }]);
+        let written_at = |hour, name| Entry { modified_micros: hour * HOUR, ..entry(name) };
+        let all = [entry("prod a - 9"), written_at(5, "prod a - 50")];
+        assert_eq!(concerns_of(&all)[0], Concern::FutureDated { alternative: Some(&all[0]) });
+        let all = [entry("prod a - 9"), written_at(10, "prod a - 50")];
+        assert_eq!(concerns_of(&all), [Concern::FutureDated { alternative: None }]);
+        let all = [entry("prod a - 9"), written_at(10, "prod a - 1")];
+        assert_eq!(concerns_of(&all), [Concern::Backdated(&all[1])]);
     }
 
     #[test]

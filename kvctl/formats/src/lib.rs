@@ -1,13 +1,16 @@
 //! The file formats of kvctl's backups and imports, and the decisions about a directory of backups.
 //!
 //! `backup` is the format with its checksums, and `envelope` the compression and encryption around it. `name` names
-//! the files, `choice` picks one to restore, and `retention` the ones to delete. `import` reads other tools' formats.
+//! the files, `choice` picks one to restore, and `retention` the ones to delete; both use `drops`. `import` reads other
+//! tools' formats.
 //!
 //! The crate opens no file and reads no clock. It is separate from kvctl because release builds optimise it, together
 //! with the generic code of age and zstd that it instantiates.
 
 pub mod backup;
 pub mod choice;
+#[doc(hidden)]
+pub mod drops;
 pub mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;

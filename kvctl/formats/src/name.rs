@@ -1,8 +1,8 @@
-//! The names of backups in a directory or a bucket: `CLUSTER-TIME[_ID][_PREFIX].jsonl[.zst][.age]`.
+//! The names of backups in a directory or a bucket: `CLUSTER-TIME[_ID][_PREFIX][_Nkeys].jsonl[.zst][.age]`.
 //!
-//! A name says which cluster and prefix a backup is of, because the machine that applies retention cannot read an
-//! encrypted header. Names of one cluster sort by time. Release 0.2.0 wrote `CLUSTER-TIME.jsonl` in whole seconds for
-//! every prefix, so only the header shows what such a file holds.
+//! A name gives the cluster, the prefix and the number of keys, because the machine that applies retention cannot read
+//! an encrypted backup. Names of one cluster sort by time. Release 0.3.0 wrote no key count. Release 0.2.0 wrote
+//! `CLUSTER-TIME.jsonl` in whole seconds for every prefix, so only the header shows what such a file holds.
 
 use kvnode_api::types::times;
 use sha2::{Digest, Sha256};
@@ -15,6 +15,7 @@ const DIGITS: usize = 8;
 const MAX_CLUSTER: usize = 100;
 const MAX_PREFIX: usize = 32;
 const PLAIN: &str = ".jsonl";
+const NO_QUORUM: &str = "-noquorum";
 /// What may follow [`PLAIN`]: our own endings, and those that a later compression by hand adds.
 const ENDINGS: [&str; 6] = ["", ".zst", ".gz", ".age", ".zst.age", ".gz.age"];
 
@@ -57,6 +58,13 @@ impl Series {
     pub fn is_same(&self, other: &Self) -> bool {
         self.is_same_cluster(other) && self.prefix == other.prefix
     }
+
+    /// As [`Series::is_same`], but proven by the ids. A cluster that was created again has the name of its predecessor.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_certainly_same(&self, other: &Self) -> bool {
+        self.id.is_some() && self.id == other.id && self.prefix == other.prefix
+    }
 }
 
 pub(crate) fn safe_cluster(name: &str) -> String {
@@ -88,13 +96,35 @@ fn is_id(text: &str) -> bool {
     text.len() == DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The name of a new backup.
+/// The name of a new backup, before its keys are counted.
 #[must_use]
 pub fn of(head: &Head, compressed: bool, encrypted: bool) -> String {
     let Series { cluster, id, prefix } = Series::of(head);
     let tags: String = id.into_iter().chain(prefix).flat_map(|tag| ["_".to_owned(), tag]).collect();
     let (zst, age) = (if compressed { ".zst" } else { "" }, if encrypted { ".age" } else { "" });
     format!("{cluster}-{}{tags}{PLAIN}{zst}{age}", head.at.replace(['-', ':'], ""))
+}
+
+/// The key count and the consistency of a complete backup.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Contents {
+    pub keys: u64,
+    pub without_quorum: bool,
+}
+
+impl Contents {
+    /// Adds them to a name that [`of`] returned.
+    #[must_use]
+    pub fn add_to(self, name: &str) -> String {
+        let (stem, ending) = name.split_at(name.rfind(PLAIN).unwrap_or(name.len()));
+        format!("{stem}_{}keys{}{ending}", self.keys, if self.without_quorum { NO_QUORUM } else { "" })
+    }
+
+    fn parse(tag: &str) -> Option<Self> {
+        let keys = tag.strip_suffix(NO_QUORUM).unwrap_or(tag).strip_suffix("keys")?.parse().ok()?;
+        Some(Self { keys, without_quorum: tag.ends_with(NO_QUORUM) })
+    }
 }
 
 /// What a name says.
@@ -104,6 +134,8 @@ pub struct Label {
     pub micros: u64,
     /// None for a name of release 0.2.0.
     pub series: Option<Series>,
+    /// None if the name has no key count.
+    pub contents: Option<Contents>,
 }
 
 /// Whether a name ends like that of a backup.
@@ -123,8 +155,10 @@ pub fn parse(name: &str) -> Option<Label> {
     let (date, clock) = ([part(0, 4)?, part(4, 6)?, part(6, 11)?], [part(11, 13)?, time.get(13..)?]);
     let micros = times::parse_moment(&format!("{}:{}Z", date.join("-"), clock.join(":")))?;
     if !time.contains('.') {
-        return tags.is_empty().then_some(Label { micros, series: None });
+        return tags.is_empty().then_some(Label { micros, series: None, contents: None });
     }
+    let counted = tags.rsplit_once('_').and_then(|(others, last)| Some((others, Some(Contents::parse(last)?))));
+    let (tags, contents) = counted.unwrap_or((tags, None));
     let is_prefix = |tag: &str| tag.rsplit_once('-').is_some_and(|(_, hash)| is_id(hash));
     let (id, prefix) = match tags.split('_').collect::<Vec<_>>()[..] {
         [""] => (None, None),
@@ -134,7 +168,7 @@ pub fn parse(name: &str) -> Option<Label> {
         _ => return None,
     };
     let series = Series { cluster: cluster.to_owned(), id: id.map(str::to_owned), prefix: prefix.map(str::to_owned) };
-    Some(Label { micros, series: Some(series) })
+    Some(Label { micros, series: Some(series), contents })
 }
 
 /// A complete backup in a directory or a bucket.
@@ -146,18 +180,54 @@ pub struct Entry {
     pub micros: u64,
     /// From the name, or else from the header.
     pub series: Series,
+    /// None if its keys were not counted.
+    pub contents: Option<Contents>,
+    /// The size of the file.
+    pub bytes: u64,
+    /// When the file was last written, by the clock of the file system or of S3, in microseconds since 1970.
+    pub modified_micros: u64,
+}
+
+#[doc(hidden)]
+impl Entry {
+    #[must_use]
+    pub fn keys(&self) -> Option<u64> {
+        self.contents.map(|contents| contents.keys)
+    }
+
+    /// Whether it is known to have no keys.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.keys() == Some(0)
+    }
+
+    /// Whether it is known to have been read without a quorum.
+    #[must_use]
+    pub fn is_without_quorum(&self) -> bool {
+        self.contents.is_some_and(|contents| contents.without_quorum)
+    }
+
+    pub(crate) fn is_compressed(&self) -> bool {
+        [".zst", ".gz"].iter().any(|ending| self.name.trim_end_matches(".age").ends_with(ending))
+    }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
 
-    /// An entry named `CLUSTER ID PREFIX TIME`, with `-` for no id or no prefix.
+    pub(crate) const HOUR: u64 = 3_600_000_000;
+
+    /// An entry named `CLUSTER ID PREFIX HOUR [SIZE]`, with `-` for no id or no prefix. The size is a tag such as
+    /// `7keys`, or the KiB of a file whose keys are unknown.
     pub(crate) fn entry(name: &str) -> Entry {
         let words: Vec<&str> = name.split(' ').collect();
         let id = (words[1] != "-").then(|| words[1].repeat(DIGITS));
         let series = Series::new(words[0], id.as_deref(), words[2].trim_start_matches('-').as_bytes());
-        Entry { name: name.to_owned(), micros: words[3].parse().unwrap(), series }
+        let (micros, size) = (words[3].parse::<u64>().unwrap() * HOUR, words.get(4).unwrap_or(&"10keys"));
+        let contents = Contents::parse(size);
+        let bytes = 1024 * contents.map_or_else(|| size.parse().unwrap(), |contents| contents.keys);
+        Entry { name: name.to_owned(), micros, series, contents, bytes, modified_micros: micros }
     }
 
     #[test]
@@ -168,20 +238,28 @@ pub(crate) mod tests {
             of(&head, true, true),
             format!("prod-20231114T221320.000042Z_01234567_shop-eu-{}.jsonl.zst.age", short_hash(b"Shop/EU/"))
         );
+        let counted = Contents { keys: 7, without_quorum: true }.add_to("a.jsonl.age");
+        assert_eq!(counted, "a_7keys-noquorum.jsonl.age");
         for cluster in ["local", "10.0.0.1:8080", "../a_Z-b.jsonl", "-rf", &"x".repeat(300)] {
             for (id, prefix) in [(None, &b""[..]), (id.clone(), b""), (None, b"deadbeef"), (id.clone(), &[0xff; 1024])]
             {
                 let head = Head::new(cluster, id, prefix, micros);
                 let name = of(&head, false, true);
-                assert!(name.len() < 240 && !name.contains('/') && !name.starts_with(['.', '-']), "{name}");
-                assert_eq!(parse(&name), Some(Label { micros, series: Some(Series::of(&head)) }), "{name}");
+                let label = Label { micros, series: Some(Series::of(&head)), contents: None };
+                assert_eq!(parse(&name).as_ref(), Some(&label), "{name}");
+                for (keys, without_quorum) in [(0, false), (12_345_678, false), (u64::MAX, true)] {
+                    let contents = Contents { keys, without_quorum };
+                    let name = contents.add_to(&name);
+                    assert!(name.len() < 240 && !name.contains('/') && !name.starts_with(['.', '-']), "{name}");
+                    assert_eq!(parse(&name), Some(Label { contents: Some(contents), ..label.clone() }), "{name}");
+                }
             }
         }
     }
 
     #[test]
     fn old_names_give_only_a_time_and_others_nothing() {
-        let old = Label { micros: 1_700_000_000_000_000, series: None };
+        let old = Label { micros: 1_700_000_000_000_000, series: None, contents: None };
         assert_eq!(parse("a-b-20231114T221320Z.jsonl.gz"), Some(old));
         let ours = "a-20231114T221320.000042Z";
         for ending in [".jsonl.part", ".jsonl.sha256", "_keep.jsonl", " (copy).jsonl", ""] {

@@ -1,32 +1,101 @@
 //! Decides which backups `--keep N` deletes once a new one is complete and durable.
 //!
 //! Only older backups of the same cluster and prefix expire. So the new one stays whatever the clock does, and two
-//! backups that finish together cannot delete each other.
+//! backups that finish together cannot delete each other. The backups on both sides of a sharp drop in keys stay as
+//! well: the first has the data, and the last shows the drop to later runs.
 
+#[cfg(test)]
+mod properties;
+
+use std::cmp::Reverse;
+
+use crate::drops::{self, SharpDrop};
 use crate::name::{Entry, Series};
 
-/// The backups to delete, oldest first, so that `keep` remain with the new one.
+/// Most sharp drops whose backups stay, so that a cluster that is emptied regularly cannot fill the target.
+const MAX_DROPS: usize = 5;
+
+/// The result of applying `--keep`.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct RetentionPlan<'a, 'new> {
+    /// The backups to delete, oldest first.
+    pub expired: Vec<&'a Entry>,
+    /// The drops whose backups stay, whatever their age.
+    pub drops: Vec<SharpDrop<'new>>,
+    /// Old backups that stay because nothing shows how many keys they hold.
+    pub uncounted: Vec<&'a Entry>,
+}
+
+/// The backups to delete, oldest first, so that at least `keep` good ones remain with the new one.
 #[must_use]
 pub fn expired<'a>(entries: &'a [Entry], new: &Entry, keep: usize) -> Vec<&'a Entry> {
+    plan(entries, new, keep).expired
+}
+
+/// Why a backup neither expires others nor counts as one to keep, as the end of a sentence.
+#[doc(hidden)]
+#[must_use]
+pub fn defect(entry: &Entry) -> Option<&'static str> {
+    if entry.is_empty() {
+        Some("has no keys")
+    } else if entry.is_without_quorum() {
+        Some("was read without a quorum")
+    } else if entry.series.id.is_none() {
+        Some("has no cluster id; behind a load balancer, upgrade the nodes to get one")
+    } else {
+        None
+    }
+}
+
+/// As [`expired`], with the reasons why more than `keep` stay.
+#[doc(hidden)]
+#[must_use]
+pub fn plan<'a: 'new, 'new>(entries: &'a [Entry], new: &'new Entry, keep: usize) -> RetentionPlan<'a, 'new> {
+    let mut plan = RetentionPlan::default();
+    if defect(new).is_some() {
+        return plan;
+    }
     let is_older = |entry: &&Entry| entry.micros < new.micros && replaces(&new.series, &entry.series);
     let mut older: Vec<&Entry> = entries.iter().filter(is_older).collect();
-    older.sort_by_key(|entry| entry.micros);
-    older.truncate(older.len().saturating_sub(keep.saturating_sub(1)));
-    older
+    older.sort_by_key(|entry| Reverse(entry.micros));
+    let found = drops::find(older.iter().copied().chain([new]), &new.series);
+    plan.drops.extend(found.into_iter().rev().take(MAX_DROPS));
+    let (mut good, mut surplus) = (vec![new], Vec::new());
+    for entry in older {
+        if good.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry)) {
+            good.extend((defect(entry).is_none() && drops::is_comparable(entry)).then_some(entry));
+        } else {
+            surplus.push(entry);
+        }
+    }
+    for entry in surplus {
+        if !drops::is_comparable(entry) {
+            plan.uncounted.push(entry);
+        } else if good.iter().all(|kept| drops::is_sharp(entry, kept)) {
+            // This rule does not depend on the order, so it also holds with wrong clocks and after many drops.
+            plan.drops.push(SharpDrop { before: entry, after: new });
+            good.push(entry);
+        } else {
+            plan.expired.push(entry);
+        }
+    }
+    plan.expired.reverse();
+    plan
 }
 
 /// Whether a new backup makes an old one dispensable. In doubt it does not: a cluster that was lost and created again
-/// under its old name must not expire the backups that would bring its data back. A backup without an id, as release
-/// 0.2.0 wrote them, may be one of those.
+/// under its old name must not expire the backups that would bring its data back. A backup without an id may be one
+/// of those.
 #[must_use]
 pub fn replaces(new: &Series, old: &Series) -> bool {
-    new == old
+    new == old && new.is_certainly_same(old)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::tests::entry;
+    use crate::name::tests::{HOUR, entry};
 
     #[track_caller]
     fn check(names: &[&str], new: &str, keep: usize, expected: &[&str]) {
@@ -41,7 +110,6 @@ mod tests {
         check(&names, "prod a - 4", 2, &["prod a - 1", "prod a - 2"]);
         check(&names, "prod a - 4", 4, &[]);
         check(&names, "prod a - 4", 0, &["prod a - 1", "prod a - 2", "prod a - 3"]);
-        check(&["prod - - 1"], "prod - - 2", 1, &["prod - - 1"]);
     }
 
     #[test]
@@ -50,5 +118,49 @@ mod tests {
         check(&["prod a - 1"], "prod - - 5", 1, &[]);
         check(&["prod - - 1"], "prod a - 5", 1, &[]);
         check(&["prod a - 1"], "prod a shop/ 5", 1, &[]);
+        check(&["prod - - 1"], "prod - - 2", 1, &[]);
+    }
+
+    /// Takes one backup of each size, and checks the hours of those that remain. Uncounted ones apply no retention.
+    #[track_caller]
+    fn check_history(sizes: &str, keep: usize, expected: &[u64]) {
+        let mut stored = Vec::new();
+        for (hour, size) in sizes.split(", ").enumerate() {
+            let new = entry(&format!("prod a - {hour} {size}"));
+            let deleted: Vec<Entry> = expired(&stored, &new, keep).into_iter().cloned().collect();
+            stored.retain(|entry| new.contents.is_none() || !deleted.contains(entry));
+            stored.push(new);
+        }
+        assert_eq!(stored.iter().map(|entry| entry.micros / HOUR).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn empty_and_quorumless_backups_neither_count_nor_delete() {
+        check_history("9keys, 9keys, 0keys, 0keys, 9keys", 3, &[0, 1, 2, 3, 4]);
+        check_history("9keys, 9keys-noquorum", 1, &[0, 1]);
+        check_history("9keys, 9keys-noquorum, 9keys", 2, &[0, 1, 2]);
+        check_history("0keys, 9keys, 1keys-noquorum, 9keys, 9keys", 2, &[3, 4]);
+    }
+
+    #[test]
+    fn the_backup_before_a_sharp_drop_stays() {
+        check_history("1keys, 1keys, 0keys, 0keys, 1keys, 1keys, 5keys", 1, &[1, 2, 6]);
+        check_history("100keys, 49keys, 200keys, 200keys", 1, &[0, 1, 3]);
+        check_history("100keys, 50keys, 50keys", 1, &[2]);
+        check_history("100keys, 100keys, 60keys, 35keys, 90keys, 90keys, 90keys", 2, &[1, 2, 3, 5, 6]);
+    }
+
+    #[test]
+    fn repeated_drops_keep_the_latest_and_the_largest() {
+        let sizes = format!("100keys{}", ", 0keys, 3keys".repeat(10));
+        check_history(&sizes, 1, &[0, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20]);
+    }
+
+    #[test]
+    fn uncounted_backups_are_compared_by_size_or_kept() {
+        check_history("100, 100, 100keys", 1, &[2]);
+        check_history("100, 100, 20, 20, 20keys", 1, &[1, 2, 4]);
+        check_history("100, 1, 1, 1keys", 1, &[0, 1, 2, 3]);
+        check_history("100 .zst.age, 100keys", 1, &[0, 1]);
     }
 }

@@ -146,7 +146,7 @@ impl Bucket {
             .hint("build it with AWS: make aws; or use a pipe: kvctl backup - | aws s3 cp - s3://BUCKET/KEY"))
     }
 
-    pub(crate) async fn list(&self, _: &str) -> Result<Vec<(String, u64)>, CommandError> {
+    pub(crate) async fn list(&self, _: &str) -> Result<Vec<(String, u64, u64)>, CommandError> {
         match self.0 {}
     }
 
@@ -168,6 +168,10 @@ impl Bucket {
 }
 
 impl Upload {
+    pub(crate) fn rename(&mut self, _: &str) -> bool {
+        match self.0 {}
+    }
+
     pub(crate) async fn write(&mut self, _: &[u8]) -> Result<(), CommandError> {
         match self.0 {}
     }

@@ -47,6 +47,15 @@ impl Upload {
         Self { key, token, buffer: Vec::new(), id: None, parts: Vec::new() }
     }
 
+    /// Changes the key. Returns false if that is too late, because a part has been sent.
+    #[doc(hidden)]
+    pub fn rename(&mut self, key: &str) -> bool {
+        if self.id.is_none() {
+            key.clone_into(&mut self.key);
+        }
+        self.id.is_none()
+    }
+
     /// Appends bytes, and sends each part that becomes full.
     ///
     /// # Errors

@@ -40,10 +40,10 @@ impl Bucket {
         Ok(Self { name: name.to_owned(), objects: Rc::new(objects) })
     }
 
-    /// The keys directly under a prefix, each with the time of its last write in seconds since 1970.
-    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, CommandError> {
+    /// The keys directly under a prefix, each with the time of its last write in seconds since 1970 and its size.
+    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<(String, u64, u64)>, CommandError> {
         let all = self.objects.list(prefix).await.map_err(|failure| self.failed("list", prefix, &failure))?;
-        Ok(all.into_iter().map(|object| (object.key, object.modified)).collect())
+        Ok(all.into_iter().map(|object| (object.key, object.modified, object.size)).collect())
     }
 
     /// Copies up to `limit` bytes of an object; false if there is no such key.
@@ -106,6 +106,15 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
+    /// Changes the key. Returns false if that is too late, because a part has been sent.
+    pub(crate) fn rename(&mut self, key: &str) -> bool {
+        let renamed = self.inner.rename(key);
+        if renamed {
+            key.clone_into(&mut self.key);
+        }
+        renamed
+    }
+
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
         let written = self.inner.write(&self.bucket.objects, bytes).await;
         written.map_err(|failure| self.bucket.failed("write", &self.key, &failure))

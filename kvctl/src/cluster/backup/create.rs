@@ -8,17 +8,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use formats::backup::{self, Head, Sum, Writer};
-use formats::envelope::{Identities, Packer};
-use formats::name::{self, Entry, Series};
-use formats::retention;
+use formats::envelope::Packer;
+use formats::name::{self, Contents};
 use kvclient::{Client, Consistency, Form, ListQuery};
 use kvnode::api::types::BackupRequest;
 use kvnode::runtime::clock;
 use serde::Serialize;
 
-use super::keys;
-use super::store::Store;
 use super::target::{Request, Sink, Target};
+use super::{expire, keys};
 use crate::cluster::aws;
 use crate::cluster::bulk::{self, Pages};
 use crate::cluster::options::Access;
@@ -53,35 +51,37 @@ pub(crate) struct Written {
     deleted: Vec<String>,
 }
 
-/// The id of the cluster. A load balancer may not pass the request, so a backup works without it.
+/// The id of the cluster, if it responds and has one.
 pub(crate) async fn cluster_id(client: &Client) -> Option<String> {
-    client.cluster().await.ok()?.cluster
+    client.cluster_id().await.ok()?
 }
 
 /// Makes a backup. Returns its file, unless it went to a stream.
 pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<Option<Written>, CommandError> {
     let recipients = keys::recipients(&options.encrypt_to)?;
-    if recipients.is_empty() && options.to.to_string_lossy().ends_with(".age") {
-        return Err(CommandError::usage("the name ends in .age, but the backup would not be encrypted")
-            .hint("add --encrypt-to PUBLIC_KEY"));
-    }
     let packer = Packer::new(options.compress, &recipients).map_err(|error| unpackable(&error))?;
     let ((cluster, _), client) = (session.context()?, bulk::client(session)?);
-    let mut head = Head::new(&cluster, cluster_id(&client).await, &options.prefix, clock::wall_micros());
+    let mut head = Head::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
     let name = name::of(&head, options.compress, !recipients.is_empty());
     let request = Request { head: &head, name: &name, resume: options.resume, needs_store: options.keep.is_some() };
-    let Target { mut sink, place, store, resumed } = Target::open(session, &options.to, &request).await?;
-    if place.is_some() {
+    let mut target = Target::open(session, &options.to, &request).await?;
+    if target.place.is_some() {
         session.interruption.end_orderly();
     }
     let (task, begun) = (session.ui.progress().task(format!("backup of {cluster}")), clock::monotonic_now());
+    let resumed = target.resumed.take();
     let head = resumed.as_ref().and_then(|checker| checker.head.clone()).unwrap_or(head);
-    let copy = Transfer { session, options, task: &task, packer, sink: &mut sink };
+    let copy = Transfer { session, options, task: &task, packer, sink: &mut target.sink };
     let sum = match copy.run(client, &head, resumed).await {
         Ok(sum) => sum,
-        Err(error) => return Err(sink.abandon(error).await),
+        Err(error) => return Err(target.sink.abandon(error).await),
     };
+    let contents = Contents { keys: sum.keys, without_quorum: head.without_quorum };
+    if let Err(error) = target.finish(session, contents).await {
+        return Err(target.sink.abandon(error).await);
+    }
+    let Target { place, store, .. } = target;
     let took = clock::monotonic_now().duration_since(begun).as_secs_f64();
     let at = place.as_ref().map(|place| format!(": {place}")).unwrap_or_default();
     task.done(&format!("{} in {took:.1} s{at}", counted(sum.keys, "key")));
@@ -94,7 +94,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     }
     let Some(file) = place else { return Ok(None) };
     let deleted = match store.zip(options.keep) {
-        Some((store, keep)) => expire(session, &store, &head, &sum, keep.get())
+        Some(((store, name), keep)) => expire::run(session, &store, &name, contents, keep.get())
             .await
             .map_err(|error| error.hint(format!("the new backup is complete: {file}")))?,
         None => Vec::new(),
@@ -127,31 +127,6 @@ fn unpackable(error: &std::io::Error) -> CommandError {
     CommandError::failed("cannot compress or encrypt the backup").because(error)
 }
 
-/// Deletes the backups beyond the newest `keep`. Files that the user named or renamed are never deleted.
-async fn expire(
-    session: &Session,
-    store: &Store,
-    head: &Head,
-    sum: &Sum,
-    keep: usize,
-) -> Result<Vec<String>, CommandError> {
-    let catalog = store.catalog(&Identities::default(), |file| name::parse(file).is_some()).await?;
-    let new = Entry { name: String::new(), micros: head.micros(), series: Series::of(head) };
-    let expired = retention::expired(&catalog.entries, &new, keep);
-    if !expired.is_empty() && (sum.keys == 0 || head.without_quorum) {
-        let reason = if sum.keys == 0 { "has no keys" } else { "was read without a quorum" };
-        session.ui.warn(format!("warning: --keep deletes nothing, because the new backup {reason}"));
-        return Ok(Vec::new());
-    }
-    let mut deleted = Vec::new();
-    for entry in expired {
-        store.delete(&entry.name).await?;
-        session.ui.note(format!("deleted {}", store.locate(&entry.name)));
-        deleted.push(store.locate(&entry.name));
-    }
-    Ok(deleted)
-}
-
 /// Copies the cluster's keys into a sink.
 struct Transfer<'a> {
     session: &'a Session,
@@ -165,7 +140,7 @@ impl Transfer<'_> {
     async fn run(mut self, client: Client, head: &Head, resumed: Option<backup::Checker>) -> Result<Sum, CommandError> {
         let (mut writer, mut pending, last) = match resumed {
             // It was killed between its last line and its rename.
-            Some(backup::Checker { end: Some(sum), .. }) => return self.sink.finish().await.map(|()| sum),
+            Some(backup::Checker { end: Some(sum), .. }) => return Ok(sum),
             Some(checker) => (Writer::resume(checker.verified.clone()), Vec::new(), checker.verified.last),
             None => {
                 let (writer, first_line) = Writer::begin(head.clone());
@@ -202,7 +177,6 @@ impl Transfer<'_> {
         let (sum, last_line) = writer.end(clock::wall_micros());
         self.put([pending, last_line].concat()).await?;
         self.sink.write(self.session, &self.packer.finish().map_err(|error| unpackable(&error))?).await?;
-        self.sink.finish().await?;
         Ok(sum)
     }
 

@@ -3,19 +3,26 @@
 //! Each key appears once, with a value that it had during the backup. Every write that was acknowledged before the
 //! start is included, or a newer one. The backup is not a snapshot across keys.
 //!
-//! `create` writes a backup to a `target`, which for files is a `part` until it is complete. `store` is a directory or
-//! a bucket of backups, `select` picks one of them for `restore`, and `preview` is its dry run. `schedule` makes the
-//! systemd timer, and `keys` reads age keys. The formats and the decisions are in the crate `formats`.
+//! `create` writes a backup to a `target`, which for files is a `part` until it is complete. `typos` refuses mistyped
+//! targets, and `replace` protects an existing file. `store` is a directory or a bucket of backups, `counts` finds their
+//! key counts, `list` shows them, and `expire` applies retention. `select` picks one for `restore`, and `preview` is its
+//! dry run. `schedule` makes the systemd timer, and `keys` reads age keys. The formats and the decisions are in the
+//! crate `formats`.
 
+mod counts;
 mod create;
+mod expire;
 mod keys;
+pub(crate) mod list;
 mod part;
 mod preview;
+mod replace;
 pub(crate) mod restore;
 pub(crate) mod schedule;
 mod select;
 mod store;
 mod target;
+pub(crate) mod typos;
 
 pub(crate) use create::{BackupOptions, cluster_id, write};
 pub(crate) use part::Part;

@@ -22,7 +22,7 @@ pub(super) const STALE_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 pub(crate) struct Part {
     file: File,
     /// Its name once it is complete.
-    path: PathBuf,
+    pub(super) path: PathBuf,
     /// Whether it stays when this value is dropped.
     pub(super) stays: bool,
 }
@@ -33,7 +33,7 @@ fn part_of(path: &Path) -> PathBuf {
     part.into()
 }
 
-fn directory_of(path: &Path) -> &Path {
+pub(super) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -64,9 +64,12 @@ impl Part {
             return Err(nothing_to_resume(&part_of(path)));
         }
         let mut file = Self::lock(path, false)?;
-        let fits = |old: &Head| Series::of(old).is_same(&Series::of(head)) && old.without_quorum == head.without_quorum;
+        let fits = |old: &Head| {
+            Series::of(old).is_certainly_same(&Series::of(head)) && old.without_quorum == head.without_quorum
+        };
         let Some(mut reader) = Reader::plain(Box::new(&file)).ok().filter(|reader| fits(&reader.head)) else {
-            let reason = "it is of another cluster, prefix or consistency, or is no plain backup";
+            let reason =
+                "it is of another or an unknown cluster, has another prefix or consistency, or is no plain backup";
             return Err(CommandError::new(
                 Exit::Refused,
                 format!("cannot resume {}: {reason}", part_of(path).display()),
@@ -110,7 +113,12 @@ impl Part {
 
     /// Makes it durable and gives it its name.
     pub(crate) fn finish(&mut self) -> Result<(), CommandError> {
-        let renamed = self.file.sync_all().and_then(|()| fs::rename(part_of(&self.path), &self.path));
+        self.finish_as(&self.path.clone())
+    }
+
+    /// As [`Part::finish`], with another name in the same directory.
+    pub(super) fn finish_as(&mut self, path: &Path) -> Result<(), CommandError> {
+        let renamed = self.file.sync_all().and_then(|()| fs::rename(part_of(&self.path), path));
         renamed.map_err(|error| self.abandon(&error))?;
         self.stays = true;
         let synced = File::open(directory_of(&self.path)).and_then(|directory| directory.sync_all());

@@ -78,8 +78,7 @@ pub(crate) fn run(
     };
     let safe_cluster = Series::new(&cluster, None, b"").cluster;
     let job = Job {
-        // The same target and prefix give the same name, so that a second call updates the units.
-        name: format!("kvctl-backup-{safe_cluster}-{}", name::short_hash(&[to.as_bytes(), &options.prefix].join(&0))),
+        name: unit_name(&directory, &safe_cluster, &to, &options.prefix),
         cluster: safe_cluster,
         calendar: calendar.to_owned(),
         command: command(session, options, calendar, to)?,
@@ -87,6 +86,7 @@ pub(crate) fn run(
         user: (!is_user_unit).then(|| user.map_or_else(|| geteuid().to_string(), |user| user.name)),
     };
     let units = job.units(&directory);
+    confirm_replacement(session, &job, &units, delivery)?;
     if options.keep.is_none() {
         session.ui.note("note: without --keep N, old backups are never deleted");
     }
@@ -100,6 +100,41 @@ pub(crate) fn run(
         activate(session, &job.name, is_user_unit)?;
     }
     Ok(units)
+}
+
+/// A cluster, target and prefix have one timer, because the `--keep` of a second would delete the backups of the first.
+/// So the name of an existing timer is reused, even if that spells the target differently.
+fn unit_name(directory: &Path, cluster: &str, to: &OsStr, prefix: &[u8]) -> String {
+    let name = |to: &[u8]| format!("kvctl-backup-{cluster}-{}", name::short_hash(&[to, prefix].join(&0)));
+    let real = std::fs::canonicalize(to).map_or_else(|_| to.to_owned(), |path| path.join("").into_os_string());
+    let bare = to.as_bytes().strip_suffix(b"/").unwrap_or(to.as_bytes());
+    let mut spellings = [name(to.as_bytes()), name(bare), name(&[bare, b"/"].concat())].into_iter();
+    spellings.find(|name| directory.join(format!("{name}.timer")).exists()).unwrap_or_else(|| name(real.as_bytes()))
+}
+
+/// The value that a setting has in the existing file of a unit, if the new text changes it.
+fn replaced_value(unit: &Unit, setting: &str) -> Option<String> {
+    let value = |text: &str| text.lines().filter_map(|line| line.strip_prefix(setting)).collect::<Vec<_>>().join(", ");
+    Some(value(&std::fs::read_to_string(&unit.path).ok()?)).filter(|old| *old != value(&unit.text))
+}
+
+/// Asks before a timer gets another schedule, and reports a changed command.
+fn confirm_replacement(session: &Session, job: &Job, units: &Units, delivery: &Delivery) -> Result<(), CommandError> {
+    let is_written = !matches!(delivery, Delivery::Print);
+    let verb = if is_written { "replaces" } else { "would replace" };
+    if let Some(old) = replaced_value(&units.timer, "OnCalendar=") {
+        let what = format!("{verb} the schedule {old:?} of {}.timer with {:?}", job.name, job.calendar);
+        if is_written {
+            let question = format!("This {what}, and the new --keep applies to its backups");
+            let advice = "to run both schedules, give each its own directory or S3 prefix";
+            session.ui.confirm(&question, &job.cluster).map_err(|error| error.hint(advice))?;
+        }
+        session.ui.warn(format!("warning: this {what}"));
+    }
+    if let Some(old) = replaced_value(&units.service, "ExecStart=") {
+        session.ui.warn(format!("warning: this {verb} the scheduled command {old}"));
+    }
+    Ok(())
 }
 
 fn find_program(session: &Session, name: &str) -> Option<PathBuf> {

@@ -1,17 +1,21 @@
 //! Picks the backup to restore from a directory or a bucket, and explains a refusal.
 //!
 //! `formats::choice` decides. No newer backup is passed over in silence: one that cannot be read stops the restore,
-//! and those of other clusters or prefixes are mentioned.
+//! and those of other clusters or prefixes are mentioned. Nor is an empty or future-dated backup preferred to another.
 
 use formats::backup::{self, Head};
-use formats::choice::{self, Refusal, Wanted};
+use formats::choice::{self, Concern, Refusal, Wanted};
+use formats::drops::SharpDrop;
 use formats::envelope::{Identities, OpenError};
 use formats::name::Entry;
+use kvnode::runtime::clock;
 
+use super::counts;
 use super::store::Store;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::{counted, table};
 
 /// Most clusters and prefixes that are listed.
 const MAX_LISTED: usize = 20;
@@ -22,7 +26,8 @@ pub(super) async fn pick(
     wanted: &Wanted<'_>,
     identities: &Identities,
 ) -> Result<Entry, CommandError> {
-    let catalog = store.catalog(identities, |_| true).await?;
+    let mut catalog = store.catalog(identities, |_| true).await?;
+    counts::complete(store, &mut catalog.entries, identities).await;
     let chosen = choice::choose(&catalog.entries, wanted);
     let newest_unreadable = catalog.unreadable.iter().max_by_key(|file| file.micros);
     if let Some(file) = newest_unreadable
@@ -35,6 +40,7 @@ pub(super) async fn pick(
     let (place, newest) = (store.locate(""), choice::newest_of_each(&catalog.entries));
     let (what, advice) = match chosen {
         Ok(entry) => {
+            report(session, store, entry, &choice::concerns(&catalog.entries, entry, wanted, clock::wall_micros()))?;
             for other in newest.iter().filter(|other| !other.series.is_same(&entry.series)).take(MAX_LISTED) {
                 session.ui.note(format!("not chosen: {}", choice_line(store, other, identities).await));
             }
@@ -51,6 +57,52 @@ pub(super) async fn pick(
         error = error.hint(choice_line(store, entry, identities).await);
     }
     Err(error.hint(format!("nothing was changed; name one of these files, or choose with {advice}")))
+}
+
+/// Warns of each concern, or refuses if another backup may be better. Restoring that one unasked could bring back
+/// deleted keys, or stale values if it is this machine's clock that is wrong.
+fn report(session: &Session, store: &Store, chosen: &Entry, concerns: &[Concern<'_>]) -> Result<(), CommandError> {
+    let (mut texts, mut alternatives) = (Vec::new(), Vec::new());
+    let file = store.locate(&chosen.name);
+    for concern in concerns {
+        texts.push(match *concern {
+            Concern::Empty { alternative } => {
+                alternatives.extend(alternative);
+                format!("the newest backup, {file}, is empty")
+            }
+            Concern::FutureDated { alternative } => {
+                alternatives.extend(alternative);
+                format!("{file} is dated in the future: a clock was ahead then, or is behind now")
+            }
+            Concern::AfterDrop(drop) => {
+                format!("{} is the last backup before {}", store.locate(&drop.before.name), describe_drop(&drop))
+            }
+            Concern::Backdated(other) => format!(
+                "{} has an earlier date but was written later: it was copied, or a clock was wrong",
+                with_size(store, other)
+            ),
+        });
+    }
+    let Some(alternative) = alternatives.first() else {
+        texts.iter().for_each(|text| session.ui.warn(format!("warning: {text}")));
+        return Ok(());
+    };
+    let error = CommandError::new(Exit::Refused, texts.remove(0));
+    let error = texts.into_iter().fold(error, CommandError::hint);
+    Err(error.hint(format!("nothing was changed; name the file to restore, such as {}", with_size(store, alternative))))
+}
+
+/// The path or URL of a backup, with its key count or else its size.
+pub(super) fn with_size(store: &Store, entry: &Entry) -> String {
+    let size = entry.keys().map_or_else(|| table::bytes(entry.bytes), |keys| counted(keys, "key"));
+    format!("{} ({size})", store.locate(&entry.name))
+}
+
+pub(super) fn describe_drop(SharpDrop { before, after }: &SharpDrop<'_>) -> String {
+    match before.keys().zip(after.keys()) {
+        Some((before, after)) => format!("a drop from {before} to {}", counted(after, "key")),
+        None => format!("a possible drop in keys ({}, then {})", table::bytes(before.bytes), table::bytes(after.bytes)),
+    }
 }
 
 async fn choice_line(store: &Store, entry: &Entry, identities: &Identities) -> String {

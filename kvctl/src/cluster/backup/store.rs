@@ -19,7 +19,9 @@ use crate::error::CommandError;
 use crate::session::Session;
 
 /// Bytes of an object that hold its first line: an age header, an age chunk and a zstd block.
-const HEAD_BYTES: u64 = 512 * 1024;
+pub(super) const HEAD_BYTES: u64 = 512 * 1024;
+/// URL schemes that are recognised even without their two slashes.
+const SCHEMES: [&str; 7] = ["s3", "s3a", "gs", "file", "http", "https", "arn"];
 const MICROS: u64 = 1_000_000;
 
 /// A target or source as the user named it.
@@ -40,7 +42,7 @@ impl<'a> Location<'a> {
         let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match text.split_once("://").filter(is_scheme) {
             None if text == "-" => Ok(Self::Stream),
-            None => Ok(Self::Path(named)),
+            None => check_path(text).map(|()| Self::Path(named)),
             Some(("s3" | "S3", rest)) => match rest.split_once('/').unwrap_or((rest, "")) {
                 ("", _) => Err(CommandError::usage(format!("{text} names no bucket")).hint("write s3://BUCKET/PREFIX")),
                 (bucket, key) => Ok(Self::S3 { bucket, key }),
@@ -49,6 +51,22 @@ impl<'a> Location<'a> {
                 .hint("name a file, a directory or s3://BUCKET/PREFIX, or use - and a pipe")),
         }
     }
+}
+
+/// Refuses a relative path that looks like a URL, a remote path or an unexpanded home directory.
+fn check_path(text: &str) -> Result<(), CommandError> {
+    let first = text.split('/').next().unwrap_or_default().to_ascii_lowercase();
+    let host = first.split_once(':').map(|(host, _)| host);
+    let (problem, fix) = if text.starts_with("s3//") || host.is_some_and(|host| SCHEMES.contains(&host)) {
+        ("is not a valid S3 URL", "write s3://BUCKET/PREFIX")
+    } else if first.ends_with(':') || host.is_some_and(|host| host.contains('@')) {
+        ("looks like a path on another host", "use - and a pipe through ssh")
+    } else if first == "~" {
+        ("starts with a ~ that the shell did not expand", "write $HOME instead")
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::usage(format!("{text} {problem}")).hint(format!("{fix}; for a local path, write ./{text}")))
 }
 
 pub(super) enum Store {
@@ -91,15 +109,16 @@ impl Store {
         }
     }
 
-    /// The files, each with the time of its last write in seconds since 1970.
-    async fn files(&self) -> Result<Vec<(String, u64)>, CommandError> {
+    /// The files, each with the time of its last write in seconds since 1970 and its size.
+    async fn files(&self) -> Result<Vec<(String, u64, u64)>, CommandError> {
         match self {
             Self::Directory(path) => files_in(path).map_err(|error| self.unreadable("", &error)),
             Self::Bucket { bucket, prefix, .. } => {
                 let all = bucket.list(prefix).await?.into_iter();
-                let named = all.filter_map(|(key, at)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), at)));
+                let named =
+                    all.filter_map(|(key, at, bytes)| Some((key.strip_prefix(prefix.as_str())?.to_owned(), at, bytes)));
                 // Looking into an object takes requests, and a bucket may hold many others.
-                Ok(named.filter(|(name, _)| name.contains(".jsonl")).collect())
+                Ok(named.filter(|(name, ..)| name.contains(".jsonl")).collect())
             }
         }
     }
@@ -112,19 +131,21 @@ impl Store {
         include: impl Fn(&str) -> bool,
     ) -> Result<Catalog, CommandError> {
         let mut catalog = Catalog::default();
-        for (name, modified) in self.files().await? {
+        for (name, modified, bytes) in self.files().await? {
             if name.ends_with(part::ENDING) || !include(&name) {
                 continue;
             }
             let label = name::parse(&name);
-            if let Some(Label { micros, series: Some(series) }) = label {
-                catalog.entries.push(Entry { name, micros, series });
+            let modified_micros = modified.saturating_add(1).saturating_mul(MICROS);
+            if let Some(Label { micros, series: Some(series), contents }) = label {
+                catalog.entries.push(Entry { name, micros, series, contents, bytes, modified_micros });
                 continue;
             }
             let error = match self.head(&name, identities).await? {
                 Ok(head) if head.undo => continue,
                 Ok(head) => {
-                    catalog.entries.push(Entry { name, micros: head.micros(), series: Series::of(&head) });
+                    let (micros, series) = (head.micros(), Series::of(&head));
+                    catalog.entries.push(Entry { name, micros, series, contents: None, bytes, modified_micros });
                     continue;
                 }
                 Err(error) => error,
@@ -135,7 +156,7 @@ impl Store {
                 _ => name.contains(".jsonl"),
             };
             if seems_backup {
-                let micros = label.map_or(modified.saturating_add(1).saturating_mul(MICROS), |label| label.micros);
+                let micros = label.map_or(modified_micros, |label| label.micros);
                 catalog.unreadable.push(Unreadable { name, micros, error });
             }
         }
@@ -148,6 +169,15 @@ impl Store {
         file: &str,
         identities: &Identities,
     ) -> Result<Result<Head, backup::Error>, CommandError> {
+        Ok(self.peek(file, identities).await?.map(|reader| reader.head))
+    }
+
+    /// A reader for at least the first [`HEAD_BYTES`] of a file.
+    pub(super) async fn peek(
+        &self,
+        file: &str,
+        identities: &Identities,
+    ) -> Result<Result<Reader<'static>, backup::Error>, CommandError> {
         let source: io::Result<Box<dyn Read>> = match self {
             Self::Directory(path) => File::open(path.join(file)).map(|file| Box::new(file) as _),
             Self::Bucket { bucket, prefix, .. } => {
@@ -156,7 +186,7 @@ impl Store {
                 Ok(Box::new(io::Cursor::new(start)))
             }
         };
-        Ok(source.map_err(Into::into).and_then(|source| Reader::open(source, identities)).map(|reader| reader.head))
+        Ok(source.map_err(Into::into).and_then(|source| Reader::open(source, identities)))
     }
 
     /// Opens a file so that it can be read several times.
@@ -186,14 +216,15 @@ impl Store {
     }
 }
 
-/// The regular files of a directory, each with the time of its last write in seconds since 1970.
-fn files_in(directory: &Path) -> io::Result<Vec<(String, u64)>> {
+/// The regular files of a directory, each with the time of its last write in seconds since 1970 and its size.
+fn files_in(directory: &Path) -> io::Result<Vec<(String, u64, u64)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let metadata = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file);
-        let modified = metadata.map(|metadata| u64::try_from(metadata.mtime()).unwrap_or(0));
-        files.extend(entry.file_name().into_string().ok().zip(modified));
+        if let Some((name, metadata)) = entry.file_name().into_string().ok().zip(metadata) {
+            files.push((name, u64::try_from(metadata.mtime()).unwrap_or(0), metadata.len()));
+        }
     }
     Ok(files)
 }

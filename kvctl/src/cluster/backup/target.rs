@@ -8,12 +8,12 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use formats::backup::{self, Checker, Head, Reader};
-use formats::envelope::Identities;
-use formats::name::{self, Series};
+use formats::backup::{Checker, Head};
+use formats::name::{self, Contents};
 
 use super::part::{self, Part, unwritable};
 use super::store::{Location, Store};
+use super::{counts, replace};
 use crate::cluster::aws::{Bucket, Upload};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -33,8 +33,8 @@ pub(super) struct Target {
     pub(super) sink: Sink,
     /// The path or URL of the backup; none for a stream.
     pub(super) place: Option<String>,
-    /// The directory or bucket, if kvctl chose the name.
-    pub(super) store: Option<Store>,
+    /// The directory or bucket, if kvctl chose the name, and that name.
+    pub(super) store: Option<(Store, String)>,
     /// What an interrupted attempt has written.
     pub(super) resumed: Option<Checker>,
 }
@@ -73,7 +73,7 @@ impl Target {
             Location::Path(path) if path.is_file() || !path.exists() => {
                 // Behind a symbolic link it is the file that is replaced.
                 let real = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
-                refuse_to_replace(path, request.head)?;
+                replace::check(path, request.head)?;
                 Self::file(real.as_deref().unwrap_or(path), request)
             }
             _ if request.resume => Err(not_resumable()),
@@ -83,6 +83,48 @@ impl Target {
                 Ok(stream(Sink::Device(device, path.to_owned())))
             }
         }
+    }
+
+    /// Makes the backup durable and visible. A name that kvctl chose gets the key count.
+    pub(super) async fn finish(&mut self, session: &Session, contents: Contents) -> Result<(), CommandError> {
+        match (&mut self.sink, &mut self.store) {
+            (Sink::Stdout | Sink::Device(..), _) => {}
+            (Sink::File(part), None) => {
+                if let Some(kept) = replace::keep_if_larger(&part.path, contents.keys)? {
+                    let reason = "the new backup has fewer than half of its keys";
+                    session.ui.warn(format!("warning: the previous file is kept as {}: {reason}", kept.display()));
+                }
+                part.finish()?;
+            }
+            (Sink::File(part), Some((_, file))) => {
+                *file = contents.add_to(file);
+                let path = part.path.with_file_name(file);
+                // Only the holder of the part's lock can create this name, so no other backup can outdate the check.
+                if path.symlink_metadata().is_ok() {
+                    part.stays = false;
+                    let error =
+                        CommandError::new(Exit::Refused, format!("{} exists and is not replaced", path.display()));
+                    return Err(error.hint("check this machine's clock, and try again"));
+                }
+                part.finish_as(&path)?;
+            }
+            (Sink::Object(upload), None) => upload.finish().await?,
+            (Sink::Object(upload), Some((store, file))) => {
+                let counted = contents.add_to(file);
+                let is_renamed =
+                    matches!(store, Store::Bucket { prefix, .. } if upload.rename(&format!("{prefix}{counted}")));
+                upload.finish().await?;
+                if is_renamed {
+                    *file = counted;
+                } else if let Err(error) = counts::write_marker(store, file, contents).await {
+                    session.ui.warn(format!("warning: the key count was not recorded: {}", error.message()));
+                }
+            }
+        }
+        if let Some((store, file)) = &self.store {
+            self.place = Some(store.locate(file));
+        }
+        Ok(())
     }
 
     fn file(path: &Path, request: &Request<'_>) -> Result<Self, CommandError> {
@@ -104,12 +146,8 @@ fn in_directory(session: &Session, directory: &Path, request: &Request<'_>) -> R
         directory.join(request.name)
     };
     let target = Target::file(&path, request)?;
-    // Only the holder of the part's lock can create this name, so the check cannot be outdated by another backup.
-    if path.symlink_metadata().is_ok() {
-        let message = format!("{} exists and is not replaced", path.display());
-        return Err(CommandError::new(Exit::Refused, message).hint("check this machine's clock, and try again"));
-    }
-    Ok(Target { store: Some(Store::Directory(directory.to_owned())), ..target })
+    let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    Ok(Target { store: Some((Store::Directory(directory.to_owned()), file)), ..target })
 }
 
 async fn in_bucket(session: &Session, name: &str, key: &str, request: &Request<'_>) -> Result<Target, CommandError> {
@@ -128,24 +166,12 @@ async fn in_bucket(session: &Session, name: &str, key: &str, request: &Request<'
     }
     let sink = Sink::Object(Box::new(bucket.upload(format!("{prefix}{}", request.name))));
     let store = Store::Bucket { bucket, name: name.to_owned(), prefix };
-    Ok(Target { sink, place: Some(store.locate(request.name)), store: Some(store), resumed: None })
-}
-
-fn refuse_to_replace(path: &Path, head: &Head) -> Result<(), CommandError> {
-    if !fs::metadata(path).is_ok_and(|found| found.len() > 0) {
-        return Ok(());
-    }
-    let file = File::open(path).map_err(|error| unwritable(path, &error))?;
-    let what = match Reader::open(Box::new(file), &Identities::default()).map(|reader| reader.head) {
-        Ok(old) if old.undo => "an undo file",
-        Ok(old) if !Series::of(&old).is_same(&Series::of(head)) => "a backup of another cluster or prefix",
-        Ok(old) if head.without_quorum && !old.without_quorum => "a backup that was read with a quorum",
-        Ok(_) => return Ok(()),
-        Err(backup::Error::NotBackup) => "no backup",
-        Err(_) => "encrypted or unreadable",
-    };
-    Err(CommandError::new(Exit::Refused, format!("{} is {what} and is not replaced", path.display()))
-        .hint("nothing was changed; name another file, or a directory, which gets a new file each time"))
+    Ok(Target {
+        sink,
+        place: Some(store.locate(request.name)),
+        store: Some((store, request.name.to_owned())),
+        resumed: None,
+    })
 }
 
 impl Sink {
@@ -159,15 +185,6 @@ impl Sink {
             Self::Device(device, path) => device.write_all(bytes).map_err(|error| unwritable(path, &error)),
             Self::File(part) => part.write(bytes),
             Self::Object(upload) => upload.write(bytes).await,
-        }
-    }
-
-    /// Makes the backup durable and visible.
-    pub(super) async fn finish(&mut self) -> Result<(), CommandError> {
-        match self {
-            Self::Stdout | Self::Device(..) => Ok(()),
-            Self::File(part) => part.finish(),
-            Self::Object(upload) => upload.finish().await,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The flags of `kvctl backup`, which saves all keys while clients keep writing, or schedules that.
+//! The flags of `kvctl backup`, which saves all keys while clients keep writing, schedules that, or lists backups.
 //!
 //! The work is done by `cluster::backup`.
 
@@ -12,16 +12,21 @@ use std::time::Duration;
 
 use super::Level;
 use crate::cluster::backup::schedule::{self, Delivery};
-use crate::cluster::backup::{self, BackupOptions};
+use crate::cluster::backup::{self, BackupOptions, typos};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::ui::{Output, table};
 use crate::units;
 
 const EXAMPLES: &str = "Examples:
   kvctl backup /var/backups/kv/
   kvctl backup s3://my-bucket/kv --compress --encrypt-to backup.pub --keep 14
-  kvctl backup /var/backups/kv/ --schedule daily --keep 14 --install";
+  kvctl backup /var/backups/kv/ --schedule daily --keep 14 --install
+  kvctl backup --list /var/backups/kv/";
+
+const WRITING_FLAGS: [&str; 8] =
+    ["prefix", "resume", "consistency", "compress", "encrypt_to", "keep", "warn_after", "schedule"];
 
 /// Back up all keys to a file, a directory, S3 or a stream, while the cluster is in use.
 #[derive(Debug, clap::Args)]
@@ -30,6 +35,15 @@ pub struct Backup {
     /// Where to write: a file, `-` for standard output, or a directory or s3://BUCKET/PREFIX to create a new file in
     #[arg(value_name = "TARGET")]
     pub to: PathBuf,
+    /// Accepted only to explain that there are no subcommands
+    #[arg(hide = true)]
+    pub extra: Option<PathBuf>,
+    /// List the backups at the target instead of taking one
+    #[arg(long, conflicts_with_all = WRITING_FLAGS)]
+    pub list: bool,
+    /// With --list: file with an age private key, to describe encrypted backups that were renamed; may be repeated
+    #[arg(long, short, value_name = "FILE")]
+    pub identity: Vec<PathBuf>,
     /// Back up only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub prefix: OsString,
@@ -39,13 +53,14 @@ pub struct Backup {
     /// Replicas to read; `one` works without a quorum, but may save stale or deleted values and miss keys
     #[arg(long, value_enum, default_value_t)]
     pub consistency: Level,
-    /// Compress with zstd
+    /// Compress with zstd; implied by a file name that ends in .zst
     #[arg(long)]
     pub compress: bool,
     /// Encrypt to an age public key (age1...), or to those in a file; may be repeated
     #[arg(long, visible_alias = "recipient", value_name = "KEY")]
     pub encrypt_to: Vec<PathBuf>,
-    /// After a successful backup, delete all but the newest N of this cluster and prefix
+    /// After a successful backup, delete all but the newest N of this cluster and prefix, and those from before a
+    /// sharp drop in keys
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     pub keep: Option<NonZeroUsize>,
     /// Make doctor and the alert rule warn when the last backup is this old [default: the previous setting, initially
@@ -67,12 +82,19 @@ fn at_least_one(text: &str) -> Result<NonZeroUsize, String> {
     text.parse().map_err(|_| "expected a number of backups, at least 1".to_owned())
 }
 
-/// Makes a backup, or its timer.
+/// Makes a backup, or its timer, or lists backups.
 ///
 /// # Errors
 /// The cluster does not respond, or the target cannot be written.
 pub async fn run(session: &Session, backup: &Backup) -> Result<Exit, CommandError> {
-    let options = BackupOptions {
+    typos::check_arguments(&backup.to, backup.extra.as_deref())?;
+    if backup.list {
+        return list(session, backup).await.map(|()| Exit::Ok);
+    }
+    if !backup.identity.is_empty() {
+        return Err(CommandError::usage("--identity needs --list").hint("to encrypt, add --encrypt-to PUBLIC_KEY"));
+    }
+    let mut options = BackupOptions {
         to: backup.to.clone(),
         prefix: backup.prefix.as_bytes().to_vec(),
         consistency: backup.consistency.into(),
@@ -82,6 +104,10 @@ pub async fn run(session: &Session, backup: &Backup) -> Result<Exit, CommandErro
         keep: backup.keep,
         warn_after: backup.warn_after,
     };
+    if typos::check_extension(&options)? && !options.compress {
+        session.ui.note("note: compressing with zstd, as the file name implies");
+        options.compress = true;
+    }
     if let Some(calendar) = &backup.schedule {
         return schedule(session, backup, &options, calendar);
     }
@@ -89,6 +115,28 @@ pub async fn run(session: &Session, backup: &Backup) -> Result<Exit, CommandErro
         session.ui.json(&written)?;
     }
     Ok(Exit::Ok)
+}
+
+async fn list(session: &Session, backup: &Backup) -> Result<(), CommandError> {
+    let backups = backup::list::run(session, &backup.to, &backup.identity).await?;
+    let row = |listed: &backup::list::ListedBackup| {
+        [
+            listed.file.rsplit('/').next().unwrap_or_default().to_owned(),
+            format!("{}Z", listed.begun.split('.').next().unwrap_or_default()),
+            listed.keys.map_or_else(|| "?".to_owned(), |keys| keys.to_string()),
+            table::bytes(listed.bytes),
+            listed.notes.join(", "),
+        ]
+    };
+    match session.settings.output {
+        Output::Json => session.ui.json(&backups),
+        Output::Jsonl => backups.iter().try_for_each(|listed| session.ui.json_line(listed)),
+        Output::Table if backups.is_empty() => session.ui.outcome(format!("no backups at {}", backup.to.display())),
+        Output::Table => {
+            let rows: Vec<_> = backups.iter().map(row).collect();
+            session.ui.line(table::table_by(["FILE", "TAKEN", "KEYS", "SIZE", "NOTES"], [0, 2, 4, 1, 3], &rows))
+        }
+    }
 }
 
 fn schedule(session: &Session, backup: &Backup, options: &BackupOptions, calendar: &str) -> Result<Exit, CommandError> {

@@ -1,5 +1,9 @@
 //! Directories of backups: unique names, the choice among them, encryption, retention, timers and the runbook.
 
+mod balancer;
+mod survival;
+mod typos;
+
 use age::secrecy::ExposeSecret;
 
 use super::{Local, run_with_input};

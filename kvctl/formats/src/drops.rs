@@ -1,0 +1,53 @@
+//! Finds sharp drops in the number of keys between the backups of one cluster and prefix.
+//!
+//! A drop is sharp if fewer than half of the keys remain. It may span several backups, because one can run in the
+//! middle of a mass delete. Backups whose keys were not counted are compared by size.
+
+use crate::name::{Entry, Series};
+
+/// Below this size, the age header and the checksums can hide whether a file holds any keys.
+const MIN_COMPARABLE_BYTES: u64 = 16 * 1024;
+
+/// Consecutive backups, each more than a tenth smaller than the one before, that lose more than half in all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SharpDrop<'a> {
+    pub before: &'a Entry,
+    pub after: &'a Entry,
+}
+
+impl SharpDrop<'_> {
+    pub(crate) fn spans(&self, entry: &Entry) -> bool {
+        (self.before.micros..=self.after.micros).contains(&entry.micros)
+    }
+}
+
+/// Whether its key count or its size shows how much a backup holds.
+pub(crate) fn is_comparable(entry: &Entry) -> bool {
+    entry.contents.is_some() || entry.bytes >= MIN_COMPARABLE_BYTES
+}
+
+/// Whether `new` has less than `percent` of the keys of `old`. In doubt it has.
+fn is_below(percent: u128, old: &Entry, new: &Entry) -> bool {
+    let (old, new) = match (old.keys(), new.keys()) {
+        (Some(old), Some(new)) => (old, new),
+        (Some(0), _) => return false,
+        _ if new.is_empty() || (old.is_compressed() && !new.is_compressed()) => return true,
+        _ => (old.bytes, new.bytes),
+    };
+    u128::from(new) * 100 < u128::from(old) * percent
+}
+
+/// Whether `new` has fewer than half of the keys of `old`.
+pub(crate) fn is_sharp(old: &Entry, new: &Entry) -> bool {
+    is_below(50, old, new)
+}
+
+/// The sharp drops among the backups of a series, oldest first.
+pub fn find<'a>(entries: impl IntoIterator<Item = &'a Entry>, series: &Series) -> Vec<SharpDrop<'a>> {
+    let is_reliable = |entry: &&Entry| entry.series == *series && is_comparable(entry) && !entry.is_without_quorum();
+    let mut history: Vec<&Entry> = entries.into_iter().filter(is_reliable).collect();
+    history.sort_by_key(|entry| entry.micros);
+    let declines = history.chunk_by(|old, new| is_below(90, old, new));
+    let spans = declines.map(|decline| SharpDrop { before: decline[0], after: decline[decline.len() - 1] });
+    spans.filter(|span| is_sharp(span.before, span.after)).collect()
+}

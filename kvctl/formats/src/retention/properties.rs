@@ -1,0 +1,163 @@
+//! Runs random sequences of writes, backups, lost clusters and wrong clocks against retention and the choice to restore.
+//!
+//! The model knows the true order, cluster and keys of each backup. The code under test sees only names and sizes, as
+//! it does for encrypted backups.
+
+use proptest::prelude::*;
+
+use super::{MAX_DROPS, expired};
+use crate::backup::Head;
+use crate::choice::{self, Wanted};
+use crate::name::tests::HOUR;
+use crate::name::{self, Contents, Entry, Series};
+
+const START: u64 = 1_700_000_000_000_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BackupKind {
+    Normal,
+    WithoutQuorum,
+    /// Through a load balancer in front of old nodes.
+    WithoutId,
+    /// By release 0.3.0, without `--keep`.
+    Uncounted,
+}
+
+#[derive(Debug, Clone)]
+enum Event {
+    SetKeys(u64),
+    LoseCluster,
+    SkewClock { hours: i64 },
+    Backup { kind: BackupKind, keep: usize },
+}
+
+#[derive(Debug)]
+struct TakenBackup {
+    name: String,
+    cluster: u32,
+    keys: u64,
+    kind: BackupKind,
+}
+
+#[derive(Default)]
+struct World {
+    cluster: u32,
+    keys: u64,
+    skew_hours: i64,
+    /// In their true order, including the deleted ones.
+    taken: Vec<TakenBackup>,
+    stored: Vec<Entry>,
+}
+
+impl World {
+    fn apply(&mut self, event: &Event) {
+        match *event {
+            Event::SetKeys(keys) => self.keys = keys,
+            Event::LoseCluster => (self.cluster, self.keys) = (self.cluster + 1, 0),
+            Event::SkewClock { hours } => self.skew_hours = hours,
+            Event::Backup { kind, keep } => self.back_up(kind, keep),
+        }
+    }
+
+    /// The extra microsecond keeps names unique under any skew.
+    fn now(&self) -> u64 {
+        START + self.taken.len() as u64 * (HOUR + 1)
+    }
+
+    fn id(&self) -> String {
+        format!("{:08x}", self.cluster)
+    }
+
+    fn back_up(&mut self, kind: BackupKind, keep: usize) {
+        let clock = self.now().saturating_add_signed(self.skew_hours * i64::try_from(HOUR).unwrap());
+        let head = Head::new("prod", (kind != BackupKind::WithoutId).then(|| self.id()), b"", clock);
+        let mut name = name::of(&head, true, true);
+        if kind != BackupKind::Uncounted {
+            name = Contents { keys: self.keys, without_quorum: kind == BackupKind::WithoutQuorum }.add_to(&name);
+        }
+        self.taken.push(TakenBackup { name: name.clone(), cluster: self.cluster, keys: self.keys, kind });
+        let name::Label { micros, series, contents } = name::parse(&name).unwrap();
+        let bytes = 2000 + 100 * self.keys;
+        let new = Entry { name, micros, series: series.unwrap(), contents, bytes, modified_micros: clock };
+        self.stored.push(new.clone());
+        if kind != BackupKind::Uncounted {
+            let deleted: Vec<Entry> = expired(&self.stored, &new, keep).into_iter().cloned().collect();
+            self.stored.retain(|entry| !deleted.contains(entry));
+            deleted.iter().for_each(|entry| self.check_deletion(self.truth(entry), keep));
+        }
+    }
+
+    fn truth(&self, entry: &Entry) -> &TakenBackup {
+        self.taken.iter().find(|backup| backup.name == entry.name).unwrap()
+    }
+
+    fn survives(&self, backup: &TakenBackup) -> bool {
+        self.stored.iter().any(|entry| entry.name == backup.name)
+    }
+
+    fn check_deletion(&self, deleted: &TakenBackup, keep: usize) {
+        assert!(deleted.cluster == self.cluster && deleted.kind != BackupKind::WithoutId, "{deleted:?}");
+        let own = self.taken.iter().filter(|backup| backup.cluster == self.cluster && self.survives(backup));
+        // A comparison by size is less exact than one by keys, hence a third rather than half.
+        assert!(own.clone().any(|backup| backup.keys * 3 >= deleted.keys), "nothing replaces {deleted:?}");
+        assert!(own.filter(|backup| backup.keys > 0 && backup.kind != BackupKind::WithoutQuorum).count() >= keep);
+    }
+
+    fn check_restore(&self) {
+        let target = Series::new("prod", Some(&self.id()), b"");
+        let wanted = Wanted { target: Some(&target), ..Wanted::default() };
+        let Ok(chosen) = choice::choose(&self.stored, &wanted) else { return };
+        if chosen.micros > self.now() + HOUR / 2 || (self.truth(chosen).keys == 0 && chosen.contents.is_some()) {
+            assert!(!choice::concerns(&self.stored, chosen, &wanted, self.now()).is_empty(), "{chosen:?}");
+        }
+    }
+}
+
+fn key_counts() -> impl Strategy<Value = u64> {
+    prop_oneof![0..3_u64, 0..1000_u64, 900..1000_u64]
+}
+
+fn events() -> impl Strategy<Value = Event> {
+    use BackupKind::{Normal, Uncounted, WithoutId, WithoutQuorum};
+    let kinds = prop_oneof![5 => Just(Normal), 1 => Just(WithoutQuorum), 1 => Just(WithoutId), 1 => Just(Uncounted)];
+    prop_oneof![
+        6 => key_counts().prop_map(Event::SetKeys),
+        1 => Just(Event::LoseCluster),
+        2 => prop_oneof![Just(0), -9..9_i64, -9000..9000_i64].prop_map(|hours| Event::SkewClock { hours }),
+        14 => (kinds, 1..4_usize).prop_map(|(kind, keep)| Event::Backup { kind, keep }),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn the_newest_backup_with_data_always_survives(events in prop::collection::vec(events(), 0..80)) {
+        let mut world = World::default();
+        for event in &events {
+            world.apply(event);
+            for of_cluster in world.taken.chunk_by(|one, next| one.cluster == next.cluster) {
+                let mut with_data = of_cluster.iter().filter(|backup| backup.keys > 0);
+                let with_quorum = with_data.clone().rfind(|backup| backup.kind != BackupKind::WithoutQuorum);
+                for newest in with_data.next_back().into_iter().chain(with_quorum) {
+                    prop_assert!(world.survives(newest), "{newest:?}");
+                }
+            }
+            world.check_restore();
+        }
+    }
+
+    #[test]
+    fn the_backup_before_the_last_drop_survives_and_others_expire(
+        counts in prop::collection::vec(key_counts(), 1..120),
+        keep in 1..4_usize,
+    ) {
+        let mut world = World::default();
+        for keys in counts.into_iter().chain([1000; 3]) {
+            world.keys = keys;
+            world.back_up(BackupKind::Normal, keep);
+            let last_drop = world.taken.windows(2).rfind(|pair| pair[1].keys * 2 < pair[0].keys);
+            prop_assert!(last_drop.is_none_or(|pair| world.survives(&pair[0])), "{last_drop:?}");
+        }
+        let extra = &world.stored[..world.stored.len() - keep];
+        prop_assert!(extra.chunk_by(|old, new| new.keys() < old.keys()).count() <= MAX_DROPS);
+    }
+}

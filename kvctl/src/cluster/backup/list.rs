@@ -1,0 +1,91 @@
+//! Lists the backups in a directory or a bucket, or describes a single one, for `kvctl backup --list`.
+//!
+//! It needs no cluster and does not verify the backups.
+
+use std::path::{Path, PathBuf};
+
+use formats::name::{self, Entry};
+use formats::{choice, drops};
+use kvnode::api::types::times;
+use kvnode::runtime::clock;
+use serde::Serialize;
+
+use super::select::describe_drop;
+use super::store::{Location, Store};
+use super::{counts, keys, part};
+use crate::cluster::aws::Bucket;
+use crate::error::CommandError;
+use crate::session::Session;
+
+#[derive(Serialize)]
+pub(crate) struct ListedBackup {
+    /// The path or URL.
+    pub(crate) file: String,
+    cluster: String,
+    /// The first eight digits.
+    cluster_id: Option<String>,
+    /// The readable part of the prefix and its hash; none for all keys.
+    prefix_tag: Option<String>,
+    /// RFC 3339 in UTC.
+    pub(crate) begun: String,
+    pub(crate) keys: Option<u64>,
+    pub(crate) bytes: u64,
+    pub(crate) notes: Vec<String>,
+}
+
+/// The backups at a target, oldest first. Unreadable ones get a warning.
+pub(crate) async fn run(
+    session: &Session,
+    target: &Path,
+    identities: &[PathBuf],
+) -> Result<Vec<ListedBackup>, CommandError> {
+    let identities = keys::identities(identities)?;
+    let (store, only) = open(session, target).await?;
+    let mut catalog = store.catalog(&identities, |file| only.is_none_or(|only| only == file)).await?;
+    for file in &catalog.unreadable {
+        session.ui.warn(format!("warning: cannot read {}: {}", store.locate(&file.name), file.error));
+    }
+    counts::complete(&store, &mut catalog.entries, &identities).await;
+    let (entries, now) = (&catalog.entries, clock::wall_micros());
+    let newest = choice::newest_of_each(entries).into_iter();
+    let drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
+    let listed = |entry: &Entry| {
+        let flags = [
+            (entry.is_empty(), "empty"),
+            (entry.is_without_quorum(), "no quorum"),
+            (entry.series.id.is_none(), "no cluster id"),
+            (choice::is_future_dated(entry, now), "dated in the future"),
+        ];
+        let flags = flags.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
+        let drop = drops.iter().find(|drop| drop.before == entry).map(|drop| format!("before {}", describe_drop(drop)));
+        ListedBackup {
+            file: store.locate(&entry.name),
+            cluster: entry.series.cluster.clone(),
+            cluster_id: entry.series.id.clone(),
+            prefix_tag: entry.series.prefix.clone(),
+            begun: times::moment(entry.micros).unwrap_or_default(),
+            keys: entry.keys(),
+            bytes: entry.bytes,
+            notes: flags.chain(drop).collect(),
+        }
+    };
+    Ok(entries.iter().rev().map(listed).collect())
+}
+
+/// The store, and the file in it if the target names one.
+async fn open<'a>(session: &Session, target: &'a Path) -> Result<(Store, Option<&'a str>), CommandError> {
+    match Location::parse(target)? {
+        Location::Stream => Err(CommandError::usage("--list needs a directory, a file or s3://BUCKET/PREFIX")),
+        Location::Path(path) if path.is_file() => {
+            let file = path.file_name().map(|file| file.to_str().unwrap_or_default());
+            Ok((Store::Directory(part::directory_of(path).to_owned()), file))
+        }
+        Location::Path(path) => Ok((Store::Directory(path.to_owned()), None)),
+        Location::S3 { bucket: name, key } => {
+            let (parent, file) = key.rsplit_once('/').unwrap_or(("", key));
+            let (directory, file) = if name::has_ending(file) { (parent, Some(file)) } else { (key, None) };
+            let (bucket, prefix) = (Bucket::connect(session, name).await?, Store::prefix_of(directory));
+            Ok((Store::Bucket { bucket, name: name.to_owned(), prefix }, file))
+        }
+    }
+}

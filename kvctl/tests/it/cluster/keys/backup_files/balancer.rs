@@ -1,0 +1,67 @@
+//! A load balancer in front of one node that forwards only listings, as the one in AWS forwards only key requests.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+
+use super::Local;
+
+struct Balancer {
+    front: Arc<ServerConfig>,
+    back: Arc<ClientConfig>,
+    node: String,
+    hides_cluster_id: bool,
+}
+
+/// Starts one, and returns the flags that reach it. With `hides_cluster_id`, the node responds like release 0.3.0.
+pub(super) fn start(local: &Local, hides_cluster_id: bool) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("an address");
+    let directory = local.path(&format!("balancer-{}", address.port()));
+    let mut kvnode = Command::new(Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode"));
+    kvnode.args("make-credentials --authority balancer-ca --name lb --host 127.0.0.1 --out".split(' '));
+    assert!(kvnode.arg(&directory).current_dir(local.path("")).output().expect("kvnode runs").status.success());
+    let (endpoints, ca, token) = local.credentials();
+    std::fs::write(directory.join("backup-token"), token).expect("written");
+
+    let provider = || Arc::new(rustls::crypto::ring::default_provider());
+    let certificate = CertificateDer::from_pem_file(directory.join("node.pem")).expect("a certificate");
+    let key = PrivateKeyDer::from_pem_file(directory.join("node.key")).expect("a key");
+    let front = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().expect("TLS");
+    let front = front.with_no_client_auth().with_single_cert(vec![certificate], key).expect("a key pair").into();
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(&ca).expect("a certificate")).expect("a CA");
+    let back = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().expect("TLS");
+    let back = back.with_root_certificates(roots).with_no_client_auth().into();
+    let balancer = Balancer { front, back, node: endpoints[0].replace("https://", ""), hides_cluster_id };
+    std::thread::spawn(move || listener.incoming().flatten().for_each(|socket| drop(balancer.serve(socket))));
+    format!("--endpoint https://{address} --ca-file {0}/ca.pem --token-file {0}/backup-token", directory.display())
+}
+
+impl Balancer {
+    /// Serves one request.
+    fn serve(&self, socket: TcpStream) -> io::Result<()> {
+        let mut client = StreamOwned::new(ServerConnection::new(Arc::clone(&self.front)).expect("TLS"), socket);
+        let lines = BufReader::new(&mut client).lines().map_while(Result::ok);
+        let request = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
+        if !request.starts_with("GET /v1/kv") {
+            return client.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+        }
+        let socket = TcpStream::connect(&self.node)?;
+        let connection = ClientConnection::new(Arc::clone(&self.back), socket.peer_addr()?.ip().into()).expect("TLS");
+        let (mut node, mut response) = (StreamOwned::new(connection, socket), String::new());
+        write!(node, "{request}\r\nconnection: close\r\n\r\n")?;
+        // The node may close without a TLS alert. The client notices a response that is really incomplete.
+        drop(node.read_to_string(&mut response));
+        if self.hides_cluster_id {
+            response = response.replace("kv-cluster:", "hidden:");
+        }
+        client.write_all(response.as_bytes())
+    }
+}
