@@ -125,8 +125,8 @@ resource "aws_iam_instance_profile" "nodes" {
 
 resource "aws_s3_bucket" "artifacts" {
   bucket = local.bucket
-  # It holds nothing but binaries that can be built again.
-  force_destroy = true
+  # Operators may store backups here, so a destroy deletes only the binary below.
+  force_destroy = false
 
   tags = merge(var.tags, { Name = local.bucket, "kvstore:role" = "artifacts" })
 }

@@ -14,6 +14,7 @@ RELEASE = "f35c727e68562db4631f03895b938b2764de93ca"
 CHANGED_SINCE = {
     'module.alb["main"].aws_lb_listener_rule.main["8080"]': ["update"],
     'module.nodes.aws_iam_role_policy.nodes["format-volume"]': ["create"],
+    "module.nodes.aws_s3_bucket.artifacts": ["update"],
 }
 # Resources that became optional, so that their address has the index [0].
 MOVED = 12

@@ -16,7 +16,7 @@ mod services;
 mod tests;
 
 use crate::network::Network;
-use crate::resource::Resource;
+use crate::resource::{Object, Resource};
 use list::List;
 
 pub use instances::DATA_DEVICE;
@@ -36,7 +36,7 @@ pub struct Inputs {
 /// Path of the daemon's binary in the artifact bucket.
 #[must_use]
 pub fn artifact_path(sha256: &str) -> String {
-    format!("kvnode/{sha256}/kvnode")
+    Object::artifact_path(sha256)
 }
 
 /// All desired resources, in an order people read well; keys are unique.

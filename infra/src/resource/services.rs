@@ -138,6 +138,13 @@ pub struct Object {
     pub sha256: String,
 }
 
+impl Object {
+    /// The key of the kvnode binary with this digest.
+    pub(crate) fn artifact_path(sha256: &str) -> String {
+        format!("kvnode/{sha256}/kvnode")
+    }
+}
+
 impl Model for Object {
     fn fields(&self) -> Vec<Field> {
         let Self { bucket, path, sha256 } = self;

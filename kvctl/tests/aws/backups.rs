@@ -1,4 +1,5 @@
-//! Backups of a local cluster in S3: multipart uploads, lost responses, missing permissions and long listings.
+//! Backups of a local cluster in S3: multipart uploads, lost responses, missing permissions and long listings. Also
+//! backups in the bucket of a cluster that is deleted.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -6,8 +7,10 @@ use std::path::Path;
 use base64::Engine;
 use serde_json::{Value, json};
 
-use crate::harness::{Bed, OPERATOR};
+use crate::harness::{Bed, DOWN, OPERATOR, Run, UP};
 use crate::proxy::{Effect, Rule, When};
+
+const CLUSTER_BUCKET: &str = "kvstore-dev-artifacts-123456789012-us-east-1";
 
 /// Stops the cluster, however the test ends.
 struct Running<'a>(&'a Bed);
@@ -79,4 +82,76 @@ fn backups_go_to_s3_and_come_back() {
     allow(&bed, &["s3:ListBucket", "s3:GetObject"]);
     bed.kvctl_with("restore s3://vault/kv", vec![once("GET object", Effect::DropAfter)], 0).exits(0);
     assert!(bed.kvctl("kv export").stdout == lines, "what came back differs");
+    multipart_backups_are_counted(&bed);
+    bed.kvctl("backup s3://vault/kv.zst").exits(2);
+    bed.kvctl("backup s3://vault/kv --schedule monthly --unit-dir units").exits(0);
+    bed.kvctl("backup s3://vault/kv/ --schedule hourly --unit-dir units").exits(13);
+}
+
+/// Retention learns the key count of a multipart upload without the permission to read.
+fn multipart_backups_are_counted(bed: &Bed) {
+    allow(bed, &["s3:PutObject", "s3:ListBucket", "s3:DeleteObject"]);
+    assert!(bed.kvctl("backup s3://vault/kv --keep 1").exits(0).stderr.contains("deleted s3://"));
+    assert_eq!(count(bed, "list-type=2&prefix=kv/key-counts/"), 1);
+    bed.kvctl("kv delete --prefix z/ --yes").exits(0);
+    assert!(bed.kvctl("backup s3://vault/kv --keep 1").exits(0).stderr.contains("a drop from 8 to 1 key"));
+    let listed: Value =
+        serde_json::from_str(&bed.kvctl("backup --list s3://vault/kv -o json").exits(0).stdout).expect("JSON");
+    assert_eq!([0, 1, 2].map(|row| listed[row]["keys"].clone()), [1, 8, 1]);
+}
+
+/// With a running cluster of either engine: `down` keeps only the foreign objects, and `up` reuses their bucket.
+pub(crate) fn check_down_keeps_backups(bed: &Bed, kvctl: &dyn Fn(&str) -> Run, up: &str, down: &str) {
+    let foreign = ["kvnode/backup.jsonl", "nightly/backup.jsonl"];
+    for key in foreign.into_iter().chain([format!("kvnode/{}/kvnode", "0".repeat(64)).as_str()]) {
+        assert_eq!(bed.client().s3("PUT", &format!("/{CLUSTER_BUCKET}/{key}"), "precious").status, 200);
+    }
+    let check_kept = |run: &Run| {
+        assert!(run.exits(0).stdout.contains(&format!("kept      bucket {CLUSTER_BUCKET}")), "{run}");
+        assert!(run.stderr.contains("such as kvnode/backup.jsonl"), "{run}");
+        for key in foreign {
+            assert_eq!(bed.client().s3("GET", &format!("/{CLUSTER_BUCKET}/{key}"), "").body, "precious");
+        }
+        let versions = bed.client().s3("GET", &format!("/{CLUSTER_BUCKET}?versions"), "").body;
+        assert_eq!(versions.matches("<Key>").count(), foreign.len(), "{versions}");
+        let census = bed.census();
+        let is_protected = |line: &&str| line.ends_with("versioning=Enabled encryption=AES256 private=true");
+        assert!(census.of("bucket").iter().all(is_protected), "{}", census.text());
+    };
+    check_kept(&kvctl(&down.replace(" --delete-data", "")));
+    assert!(kvctl("cluster status").exits(10).stdout.starts_with("ABSENT"));
+    kvctl(up).exits(0);
+    check_kept(&kvctl(down));
+    bed.nothing_was_denied();
+}
+
+#[test]
+fn down_keeps_backups_in_the_bucket_and_up_reuses_it() {
+    let Some(bed) = Bed::make() else { return };
+    bed.enforce_printed_policy("");
+    bed.kvctl(UP).exits(0);
+    check_down_keeps_backups(&bed, &|line| bed.kvctl(line), UP, DOWN);
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn down_finds_an_old_version_on_a_later_page_and_deletes_an_emptied_bucket() {
+    let Some(bed) = Bed::make() else { return };
+    bed.kvctl(UP).exits(0);
+    for number in 0..1001 {
+        bed.client().s3("PUT", &format!("/{CLUSTER_BUCKET}/kvnode/{number:064}/kvnode"), "");
+    }
+    let backup = format!("/{CLUSTER_BUCKET}/nightly.jsonl");
+    bed.client().s3("PUT", &backup, "precious");
+    bed.client().s3("DELETE", &backup, "");
+    assert!(bed.kvctl(&format!("{DOWN} --dry-run")).exits(10).stdout.contains("such as nightly.jsonl"));
+    bed.kvctl(DOWN).exits(0);
+    let listing = bed.client().s3("GET", &format!("/{CLUSTER_BUCKET}?versions"), "").body;
+    let versions: Vec<&str> = listing.split("<VersionId>").skip(1).filter_map(|rest| rest.split('<').next()).collect();
+    assert_eq!(versions.len(), 2, "{listing}");
+    for version in versions {
+        bed.client().s3("DELETE", &format!("{backup}?versionId={version}"), "");
+    }
+    let run = bed.kvctl(DOWN);
+    bed.census().is(&[], run.exits(0));
 }

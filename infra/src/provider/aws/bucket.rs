@@ -10,7 +10,7 @@ use aws_sdk_s3::types::{
 };
 use aws_smithy_types::error::operation::BuildError;
 
-use super::bucket_content::{clear, is_empty};
+use super::bucket_content::{clear_artifacts, is_empty};
 use super::changes::{any_differs, tags_to_repair};
 use super::clients::Clients;
 use super::failure::Effect;
@@ -19,7 +19,7 @@ use super::verbs::{Context, is_it};
 use crate::observed::{Condition, Found};
 use crate::plan::Difference;
 use crate::provider::{Class, Failure};
-use crate::resource::{Bucket, CLUSTER_TAG, Kind, ROLE_TAG, Resource, Spec, Tags};
+use crate::resource::{Bucket, CLUSTER_TAG, Kind, MANAGED_BY, ROLE_TAG, Resource, Spec, Tags};
 
 /// The region whose name may not be given when a bucket is made there.
 const FIRST_REGION: &str = "us-east-1";
@@ -177,13 +177,17 @@ pub(super) async fn configure(
 
 /// Writes our tags and keeps all others: the service knows only the whole set.
 pub(super) async fn put_tags(clients: &Clients, id: &str, desired: &Tags) -> Result<(), Failure> {
-    let action = "s3:PutBucketTagging";
     let mut tags = match owner(clients, id).await? {
         Owner::Tagged(tags) => tags,
         Owner::Nobody | Owner::Other => Tags::new(),
     };
     tags.extend(desired.clone());
-    let tagging = Tagging::builder().set_tag_set(Some(s3_tags(action, &tags)?)).build();
+    replace_tags(clients, id, &tags).await
+}
+
+async fn replace_tags(clients: &Clients, id: &str, tags: &Tags) -> Result<(), Failure> {
+    let action = "s3:PutBucketTagging";
+    let tagging = Tagging::builder().set_tag_set(Some(s3_tags(action, tags)?)).build();
     let tagging = tagging.map_err(|error| request(action, &error))?;
     let call = clients.s3.put_bucket_tagging().bucket(id).tagging(tagging).send();
     clients.call(action, Effect::Idempotent, call).await.map(drop)
@@ -226,9 +230,16 @@ pub(super) async fn condition(clients: &Clients, id: &str) -> Result<Condition, 
     Ok(none_if_gone(head(clients, id).await)?.map_or(Condition::Gone, |()| Condition::Ready))
 }
 
-/// Deletes it with every object and every version of each.
+/// Deletes the kvnode binaries and the tag `ManagedBy`, so that either engine can reuse the bucket.
+pub(super) async fn release(clients: &Clients, id: &str) -> Result<(), Failure> {
+    clear_artifacts(clients, id).await?;
+    let Owner::Tagged(mut tags) = owner(clients, id).await? else { return Ok(()) };
+    if tags.remove(MANAGED_BY).is_some() { replace_tags(clients, id, &tags).await } else { Ok(()) }
+}
+
+/// Deletes the kvnode binaries, then the bucket. S3 refuses that if it holds anything else.
 pub(super) async fn delete(clients: &Clients, id: &str) -> Result<(), Failure> {
-    clear(clients, id).await?;
+    clear_artifacts(clients, id).await?;
     let call = clients.s3.delete_bucket().bucket(id).send();
     clients.call("s3:DeleteBucket", Effect::Idempotent, call).await.map(drop)
 }

@@ -1,6 +1,6 @@
-//! What lies in a bucket, for the one who deletes it: every version of every object, page by page.
+//! Lists and deletes the object versions in a bucket that is being removed.
 //!
-//! Objects that are desired are `object`'s matter.
+//! Only keys that kvctl or Terraform wrote are deleted. Any other object, such as a backup, is foreign and stays.
 
 use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use aws_sdk_s3::types::{Delete, ObjectIdentifier};
@@ -9,74 +9,86 @@ use super::bucket::request;
 use super::clients::Clients;
 use super::failure::Effect;
 use crate::provider::{Class, Failure};
+use crate::resource::Object;
 
 const LIST: &str = "s3:ListBucketVersions";
 const DELETE: &str = "s3:DeleteObjects";
-/// Most objects that one call lists or deletes: the service's limit.
-const PAGE: i32 = 1_000;
-/// Most pages of one attempt. An artifact bucket holds a few hundred versions; whoever put a million objects into it
-/// clears it in several attempts.
-const MAX_PAGES: usize = 1_000;
+/// Most objects that one call deletes: the service's limit.
+const MAX_DELETED: usize = 1_000;
+/// The common prefix of the kvnode binaries.
+const ARTIFACTS: &str = "kvnode/";
 
-async fn page(
-    clients: &Clients,
-    bucket: &str,
-    prefix: Option<&str>,
-    most: i32,
-) -> Result<ListObjectVersionsOutput, Failure> {
-    let prefix = prefix.map(str::to_owned);
-    let list = || clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.clone()).max_keys(most);
-    clients.read(LIST, || list().send()).await
+fn is_artifact_path(key: &str) -> bool {
+    let is_digest = |text: &str| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    key.split('/').nth(1).is_some_and(|digest| is_digest(digest) && key == Object::artifact_path(digest))
 }
 
-/// Whether there is no object, no old version and no mark of a deleted one.
+/// Whether there is no object, no old version and no delete marker.
 pub(super) async fn is_empty(clients: &Clients, bucket: &str) -> Result<bool, Failure> {
-    let page = page(clients, bucket, None, 1).await?;
+    let page = clients.read(LIST, || clients.s3.list_object_versions().bucket(bucket).max_keys(1).send()).await?;
     Ok(page.versions().is_empty() && page.delete_markers().is_empty())
 }
 
-/// Deletes everything in it.
-///
-/// # Errors
-/// What went wrong; some of it may be gone, and a second attempt goes on.
-pub(super) async fn clear(clients: &Clients, bucket: &str) -> Result<(), Failure> {
-    clear_below(clients, bucket, None).await
+/// The versions and delete markers under a prefix. The listing ends after the first page with a key that `is_enough`.
+async fn versions(
+    clients: &Clients,
+    bucket: &str,
+    prefix: Option<&str>,
+    is_enough: fn(&str) -> bool,
+) -> Result<Vec<ObjectIdentifier>, Failure> {
+    let list = clients.s3.list_object_versions().bucket(bucket).set_prefix(prefix.map(str::to_owned));
+    // The listing continues at two markers, which are joined into one token. A version id has no space.
+    let page = |token: Option<String>| {
+        let (version, key) = token.as_deref().and_then(|token| token.split_once(' ')).unzip();
+        let version = version.filter(|version| !version.is_empty());
+        list.clone().set_version_id_marker(version.map(str::to_owned)).set_key_marker(key.map(str::to_owned)).send()
+    };
+    let split = |page: ListObjectVersionsOutput| {
+        let found = identifiers(&page);
+        let continues = page.is_truncated == Some(true) && !found.iter().any(|one| is_enough(one.key()));
+        let version = page.next_version_id_marker.unwrap_or_default();
+        (Some(found), page.next_key_marker.filter(|_| continues).map(|key| format!("{version} {key}")))
+    };
+    clients.pages(LIST, page, split).await
 }
 
-/// Deletes everything in it whose key begins so.
-///
-/// # Errors
-/// As [`clear`].
-pub(super) async fn clear_below(clients: &Clients, bucket: &str, prefix: Option<&str>) -> Result<(), Failure> {
-    for _ in 0..MAX_PAGES {
-        // Always the first page: what was listed before is gone.
-        let objects = identifiers(&page(clients, bucket, prefix, PAGE).await?)?;
-        if objects.is_empty() {
-            return Ok(());
-        }
-        let delete = Delete::builder().set_objects(Some(objects)).quiet(true).build();
+/// The key of some foreign object. Old versions count, because a deleted backup can be recovered from them.
+pub(super) async fn foreign_key(clients: &Clients, bucket: &str) -> Result<Option<String>, Failure> {
+    let found = versions(clients, bucket, None, |key| !is_artifact_path(key)).await?;
+    Ok(found.into_iter().map(|version| version.key).find(|key| !is_artifact_path(key)))
+}
+
+/// Deletes every version of every kvnode binary. It can be repeated after a failure.
+pub(super) async fn clear_artifacts(clients: &Clients, bucket: &str) -> Result<(), Failure> {
+    let mut found = versions(clients, bucket, Some(ARTIFACTS), |_| false).await?;
+    found.retain(|version| is_artifact_path(version.key()));
+    delete(clients, bucket, &found).await
+}
+
+/// Deletes every version of every key with a prefix. It can be repeated after a failure.
+pub(super) async fn clear_below(clients: &Clients, bucket: &str, prefix: &str) -> Result<(), Failure> {
+    delete(clients, bucket, &versions(clients, bucket, Some(prefix), |_| false).await?).await
+}
+
+async fn delete(clients: &Clients, bucket: &str, versions: &[ObjectIdentifier]) -> Result<(), Failure> {
+    for batch in versions.chunks(MAX_DELETED) {
+        let delete = Delete::builder().set_objects(Some(batch.to_vec())).quiet(true).build();
         let delete = delete.map_err(|error| request(DELETE, &error))?;
         let call = clients.s3.delete_objects().bucket(bucket).delete(delete).send();
-        let answer = clients.call(DELETE, Effect::Idempotent, call).await?;
-        if let Some(error) = answer.errors().first() {
+        if let Some(error) = clients.call(DELETE, Effect::Idempotent, call).await?.errors().first() {
             return Err(refused(error));
         }
     }
-    Err(Failure {
-        action: DELETE.to_owned(),
-        code: "still not empty".to_owned(),
-        message: format!("{bucket} still holds objects after {MAX_PAGES} pages of {PAGE}"),
-        class: Class::InUse,
-    })
+    Ok(())
 }
 
-fn identifiers(page: &ListObjectVersionsOutput) -> Result<Vec<ObjectIdentifier>, Failure> {
+fn identifiers(page: &ListObjectVersionsOutput) -> Vec<ObjectIdentifier> {
     let versions = page.versions().iter().map(|one| (one.key(), one.version_id()));
     let marks = page.delete_markers().iter().map(|one| (one.key(), one.version_id()));
-    let all = versions.chain(marks).filter_map(|(key, version)| Some((key?, version)));
-    all.map(|(key, version)| ObjectIdentifier::builder().key(key).set_version_id(version.map(str::to_owned)).build())
-        .collect::<Result<_, _>>()
-        .map_err(|error| request(DELETE, &error))
+    let identifier = |(key, version): (Option<&str>, Option<&str>)| {
+        ObjectIdentifier::builder().key(key?).set_version_id(version.map(str::to_owned)).build().ok()
+    };
+    versions.chain(marks).filter_map(identifier).collect()
 }
 
 /// One object that could not be deleted, though the call was taken.
@@ -105,7 +117,7 @@ mod tests {
             .versions(ObjectVersion::builder().build())
             .delete_markers(DeleteMarkerEntry::builder().key("old").version_id("v2").build())
             .build();
-        let all = identifiers(&page).unwrap();
+        let all = identifiers(&page);
         let all: Vec<_> = all.iter().map(|one| (one.key(), one.version_id())).collect();
         assert_eq!(all, [("kvnode", Some("v1")), ("kvnode", Some("null")), ("old", Some("v2"))]);
     }

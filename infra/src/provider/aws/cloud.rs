@@ -15,7 +15,10 @@ use super::material::Material;
 use super::pace::pause;
 use super::scope::Scope;
 use super::verbs::Context;
-use super::{by_kind, consistency, holders, load_balancer, network_acl_association, parameter, target_registration};
+use super::{
+    bucket, bucket_content, by_kind, consistency, holders, load_balancer, network_acl_association, parameter,
+    target_registration,
+};
 use crate::observed::{Condition, Found, Observed, Unseen};
 use crate::plan::Difference;
 use crate::provider::{Class, Cloud, Failure, Holder, Ids};
@@ -99,6 +102,24 @@ impl Aws {
             Some(tokens) => parameter::continue_list(&self.clients, tokens, self.material.as_ref()).await,
             None => Ok(()),
         }
+    }
+
+    /// The key of some object in a cluster's bucket that neither engine put there.
+    ///
+    /// # Errors
+    /// The bucket cannot be listed; nothing was changed.
+    #[doc(hidden)]
+    pub async fn foreign_object(&self, name: &str) -> Result<Option<String>, Failure> {
+        Ok(bucket::none_if_gone(bucket_content::foreign_key(&self.clients, name).await)?.flatten())
+    }
+
+    /// Deletes the kvnode binaries from a bucket that outlives its cluster, and lets either engine reuse it.
+    ///
+    /// # Errors
+    /// S3 refuses or does not respond; the call can be repeated.
+    #[doc(hidden)]
+    pub async fn release_bucket(&self, name: &str) -> Result<(), Failure> {
+        bucket::release(&self.clients, name).await
     }
 
     async fn observe_once(

@@ -213,6 +213,6 @@ impl StateBucket {
     /// # Errors
     /// Some of it is still there; calling it again goes on.
     pub async fn clear(&self, clients: &Clients, prefix: &str) -> Result<(), Failure> {
-        clear_below(clients, &self.name, Some(prefix)).await
+        clear_below(clients, &self.name, prefix).await
     }
 }

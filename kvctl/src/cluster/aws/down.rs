@@ -1,7 +1,7 @@
 //! `cluster down` in AWS: lists the cluster's resources, asks, deletes them in order, and checks that none is left.
 //!
 //! Only resources with the cluster's tag, or inside such a resource, are deleted. Volumes and secrets are kept without
-//! `--delete-data`. A second call resumes.
+//! `--delete-data`, and a bucket with backups is always kept. A second call resumes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use serde::Serialize;
 use super::board::plural;
 use super::carry_out::carry_out;
 use super::failure::{self, Stage};
-use super::share;
 use super::target::{Connected, Target};
+use super::{kept_bucket, share};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -106,6 +106,10 @@ pub(super) async fn run(session: &Session, target: &Target, options: &Options) -
         }
         plan = nothing_left(target, &connected, options.delete_data, AFTER).await?;
     }
+    let kept = kept(&plan);
+    for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
+        kept_bucket::release(session, target, &connected, bucket, AFTER).await?;
+    }
     drop(lock);
     if options.delete_data {
         Box::pin(share::forget(session, target)).await?;
@@ -114,7 +118,7 @@ pub(super) async fn run(session: &Session, target: &Target, options: &Options) -
         cluster: target.name.as_str(),
         label: &target.home.label,
         deleted,
-        kept: kept(&plan),
+        kept,
         data_deleted: options.delete_data,
         calls: connected.cloud.clients().log().count(),
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
@@ -130,8 +134,10 @@ async fn observe(
     stage: Stage,
 ) -> Result<(Observed, Plan), CommandError> {
     let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
-    let observed = observed.map_err(|failure| failure::of_call(&failure, &target.network, stage))?;
-    let plan = Plan::removal(&observed, !delete_data);
+    let mut observed = observed.map_err(|failure| failure::of_call(&failure, &target.network, stage))?;
+    let bucket = kept_bucket::exclude(target, connected, &mut observed, stage).await?;
+    let mut plan = Plan::removal(&observed, !delete_data);
+    plan.notes.extend(bucket);
     Ok((observed, plan))
 }
 
@@ -156,7 +162,8 @@ async fn nothing_left(
 /// What stays because it holds data: names by kind, in order.
 fn kept(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
     let mut kinds: BTreeMap<Kind, Vec<String>> = BTreeMap::new();
-    for note in plan.notes.iter().filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter)) {
+    for note in plan.notes.iter().filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket))
+    {
         kinds.entry(note.key.kind).or_default().push(note.name.clone());
     }
     kinds.values_mut().for_each(|names| names.sort_unstable());
@@ -206,8 +213,9 @@ fn text(document: &Document<'_>) -> String {
         0 => format!("Cluster {cluster}: nothing to delete ({calls} calls)."),
         _ => format!("Cluster {cluster} is gone: {} deleted, {calls} calls, {seconds:.0} s.", count(*deleted)),
     };
-    if !kept.is_empty() {
-        for (kind, names) in kept {
+    let data: Vec<_> = kept.iter().filter(|(kind, _)| **kind != Kind::Bucket).collect();
+    if !data.is_empty() {
+        for (kind, names) in data {
             let (reported, more) = names.split_at(names.len().min(MOST_NAMES));
             let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
             let kind = plural(*kind, names.len());
@@ -215,6 +223,7 @@ fn text(document: &Document<'_>) -> String {
         }
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
     }
+    text.extend(kept.get(&Kind::Bucket).into_iter().flatten().map(|bucket| kept_bucket::report(bucket)));
     text
 }
 

@@ -19,6 +19,7 @@ mod failure;
 mod health;
 mod home;
 mod journals;
+mod kept_bucket;
 mod list;
 mod observation;
 mod placement;

@@ -157,7 +157,8 @@ fn reasons(rows: &[Row], observation: &Observation) -> Vec<String> {
         .collect();
     let kept = there(observation).filter(|kind| is_data(*kind)).count();
     if kept > 0 && kept == there(observation).count() {
-        reasons.push(format!("only its data remains ({kept} volumes and parameters); kvctl cluster up reuses it"));
+        let kept = crate::ui::counted(kept, "resource");
+        reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
     let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
     let changed: usize = rows.iter().map(|row| row.changed).sum();
@@ -176,9 +177,9 @@ fn there(observation: &Observation) -> impl Iterator<Item = Kind> + '_ {
     observation.observed.found.iter().filter(ours).map(Found::kind)
 }
 
-/// What a `down` without `--delete-data` keeps.
+/// The kinds that `down` may keep.
 const fn is_data(kind: Kind) -> bool {
-    matches!(kind, Kind::Volume | Kind::Parameter)
+    matches!(kind, Kind::Volume | Kind::Parameter | Kind::Bucket)
 }
 
 fn judge(rows: &[Row], observation: &Observation) -> (&'static str, Tone, Exit) {

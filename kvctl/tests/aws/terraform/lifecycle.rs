@@ -2,6 +2,7 @@
 
 use super::kit::{DOWN, Lab, STATES, UP};
 use crate::network::reference;
+use crate::{backups, harness};
 
 const PLAN: &str = "cluster plan --provider aws --engine terraform";
 
@@ -94,4 +95,26 @@ fn data_volumes_outlive_the_cluster_and_are_taken_up_again() {
     let run = lab.kvctl(DOWN);
     run.exits(0);
     lab.census().is(&[], &run);
+}
+
+#[test]
+#[ignore = "deep: terraform"]
+fn down_keeps_backups_also_with_force_destroy_in_the_state() {
+    let Some(lab) = Lab::make() else { return };
+    lab.bed.enforce_printed_policy("");
+    lab.kvctl(UP).exits(0);
+    // Release 0.3.0 wrote such a state.
+    let (client, path) = (lab.bed.client(), format!("/{STATES}/kvstore-dev/terraform.tfstate"));
+    let mut state = client.s3("GET", &path, "").json();
+    let bucket = state["resources"].as_array_mut().unwrap().iter_mut().find(|one| one["type"] == "aws_s3_bucket");
+    let force_destroy = &mut bucket.unwrap()["instances"][0]["attributes"]["force_destroy"];
+    assert_eq!(std::mem::replace(force_destroy, true.into()), false);
+    assert_eq!(client.s3("PUT", &path, &state.to_string()).status, 200);
+    let beside_state = format!("/{STATES}/kvstore-dev/backup.jsonl");
+    client.s3("PUT", &beside_state, "precious");
+
+    backups::check_down_keeps_backups(&lab.bed, &|line| lab.kvctl(line), UP, DOWN);
+    assert_eq!([&path, &beside_state].map(|key| client.s3("GET", key, "").status), [404, 200]);
+    // The other engine can reuse the bucket too.
+    lab.kvctl(harness::UP).exits(0);
 }

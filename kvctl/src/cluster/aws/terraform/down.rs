@@ -2,12 +2,13 @@
 //! deletes the cluster's remaining ones.
 //!
 //! Data volumes are first removed from the state, because Terraform would snapshot and delete them. Without
-//! `--delete-data` they are kept for the next `up`. A second call resumes.
+//! `--delete-data` they are kept for the next `up`. The bucket is removed from the state too and left to kvctl: an older
+//! state has `force_destroy`, with which Terraform would delete the backups in it. A second call resumes.
 
 use std::collections::BTreeSet;
 
 use infra::observed::Found;
-use infra::plan::{Action, Plan, Step};
+use infra::plan::{Action, Note, Plan, Step};
 use infra::provider::aws::StateBucketStanding;
 use infra::resource::Kind;
 use infra::terraform::{Changes, TERRAFORM};
@@ -20,16 +21,16 @@ use super::failure;
 use super::options::Options;
 use crate::cluster::aws::carry_out::carry_out;
 use crate::cluster::aws::failure::{self as aws_failure, Stage};
-use crate::cluster::aws::share;
 use crate::cluster::aws::target::Target;
+use crate::cluster::aws::{kept_bucket, share};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{Mode, Planned};
 use crate::session::Session;
 use crate::ui::Output;
 
-/// Where Terraform keeps data volumes.
-const VOLUMES: &str = "module.nodes.aws_ebs_volume.data[";
+/// Address prefixes that Terraform must not destroy: the data volumes, and the bucket with its settings and objects.
+const DETACHED: [&str; 2] = ["module.nodes.aws_ebs_volume.data[", "module.nodes.aws_s3_"];
 const COMMAND: &str = "kvctl cluster down --engine terraform";
 /// Where a command stands that has begun to change things.
 const AFTER: Stage = Stage::Changed(COMMAND);
@@ -42,20 +43,22 @@ struct Document<'a> {
     engine: &'static str,
     deleted: usize,
     kept: Vec<String>,
+    kept_bucket: Option<String>,
     data_deleted: bool,
     seconds: f64,
 }
 
 /// What would be done.
 struct Intent {
-    /// What Terraform destroys; volumes are not among it.
+    /// The resources that Terraform destroys, without the volumes and the bucket.
     changes: Changes,
-    /// Addresses of the volumes that its state knows.
-    volumes: Vec<String>,
+    /// Addresses of the resources to remove from its state first.
+    detached: Vec<String>,
     /// What kvctl deletes, and why.
     rest: Vec<(String, String)>,
     /// Names of the volumes that stay.
     kept: Vec<String>,
+    kept_bucket: Option<Note>,
 }
 
 impl Intent {
@@ -75,6 +78,9 @@ impl Intent {
         for name in &self.kept {
             text.push_str(&format!("  keep     {name}  (it holds data)\n"));
         }
+        if let Some(bucket) = &self.kept_bucket {
+            text.push_str(&format!("  keep     {}  ({})\n", bucket.name, bucket.text));
+        }
         text.trim_end().to_owned()
     }
 }
@@ -82,11 +88,12 @@ impl Intent {
 /// Takes the cluster down.
 pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_>) -> Result<Exit, CommandError> {
     let driver = Driver::begin(session, target, options, false).await?;
-    let seen = driver.observe(Stage::Untouched).await?;
+    let mut seen = driver.observe(Stage::Untouched).await?;
+    let bucket = kept_bucket::exclude(target, &driver.connected, &mut seen.observed, Stage::Untouched).await?;
     let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
     refuse_blocked(target.name.as_str(), &removal)?;
     let remote = driver.standing().await? != StateBucketStanding::Absent;
-    let intent = intend(&driver, &seen, &removal, options.delete_data, remote).await?;
+    let intent = intend(&driver, &seen, &removal, bucket, options.delete_data, remote).await?;
     if options.dry_run {
         return show(session, target, &intent);
     }
@@ -104,7 +111,10 @@ pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_
             destroy(&driver, &intent).await?;
         }
     }
-    sweep(&driver, options.delete_data, &intent).await?;
+    let kept_bucket = sweep(&driver, options.delete_data, &intent).await?;
+    if let Some(bucket) = &kept_bucket {
+        kept_bucket::release(session, target, &driver.connected, bucket, AFTER).await?;
+    }
     if options.delete_data {
         forget(&driver, remote).await?;
     }
@@ -113,6 +123,7 @@ pub(crate) async fn run(session: &Session, target: &Target, options: &Options<'_
         engine: "terraform",
         deleted: intent.count(),
         kept: intent.kept.clone(),
+        kept_bucket,
         data_deleted: options.delete_data,
         seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
     };
@@ -127,23 +138,25 @@ async fn intend(
     driver: &Driver<'_>,
     seen: &Seen,
     removal: &Plan,
+    kept_bucket: Option<Note>,
     delete_data: bool,
     remote: bool,
 ) -> Result<Intent, CommandError> {
-    let (mut changes, mut volumes, mut known) = (Changes::default(), Vec::new(), BTreeSet::new());
+    let (mut changes, mut detached, mut known) = (Changes::default(), Vec::new(), BTreeSet::new());
     if remote {
         driver.write_variables_to_destroy()?;
         driver.init(true).await?;
         let planned = driver.plan(Mode::Destroy).await?;
         known = ids(&planned);
         changes = planned.changes;
-        volumes =
-            changes.changes.iter().map(|one| one.address.clone()).filter(|one| one.starts_with(VOLUMES)).collect();
-        changes.changes.retain(|one| !one.address.starts_with(VOLUMES));
+        detached = changes.changes.iter().map(|one| one.address.clone()).collect();
+        detached.retain(|address: &String| DETACHED.iter().any(|prefix| address.starts_with(prefix)));
+        changes.changes.retain(|one| !detached.contains(&one.address));
     }
     let tagged = |found: &Found| found.cluster() == Some(seen.observed.cluster.as_str());
+    let is_left = |found: &Found| matches!(found.kind(), Kind::Volume | Kind::Bucket) || !known.contains(&found.id);
     let rest = removal.steps.iter().filter_map(|step| match &step.action {
-        Action::Delete { found } if tagged(found) && (found.kind() == Kind::Volume || !known.contains(&found.id)) => {
+        Action::Delete { found } if tagged(found) && is_left(found) => {
             Some((name(step), format!("{}, {}", found.id, step.because)))
         }
         _ => None,
@@ -151,7 +164,7 @@ async fn intend(
     let rest = rest.collect();
     let volume = |found: &&Found| !delete_data && found.cluster() == Some(seen.observed.cluster.as_str());
     let kept = seen.observed.of(Kind::Volume).filter(volume).map(|found| found.name.clone()).collect();
-    Ok(Intent { changes, volumes, rest, kept })
+    Ok(Intent { changes, detached, rest, kept, kept_bucket })
 }
 
 fn name(step: &Step) -> String {
@@ -171,8 +184,8 @@ fn ids(planned: &Planned) -> BTreeSet<String> {
 
 /// Has Terraform destroy what was shown, and nothing else.
 async fn destroy(driver: &Driver<'_>, intent: &Intent) -> Result<(), CommandError> {
-    if !intent.volumes.is_empty() {
-        driver.state_rm(&intent.volumes).await?;
+    if !intent.detached.is_empty() {
+        driver.state_rm(&intent.detached).await?;
     }
     let planned = driver.plan(Mode::Destroy).await?;
     let shown: BTreeSet<&str> = intent.changes.changes.iter().map(|one| one.address.as_str()).collect();
@@ -186,14 +199,16 @@ async fn destroy(driver: &Driver<'_>, intent: &Intent) -> Result<(), CommandErro
 }
 
 /// Deletes what is the cluster's and still there. What was not shown is nothing but parts of what was.
-async fn sweep(driver: &Driver<'_>, delete_data: bool, intent: &Intent) -> Result<(), CommandError> {
+/// Returns the name of the bucket if it stays.
+async fn sweep(driver: &Driver<'_>, delete_data: bool, intent: &Intent) -> Result<Option<String>, CommandError> {
     let target = driver.target;
     for _ in 0..MAX_ROUNDS {
-        let seen = driver.observe(AFTER).await?;
+        let mut seen = driver.observe(AFTER).await?;
+        let bucket = kept_bucket::exclude(target, &driver.connected, &mut seen.observed, AFTER).await?;
         let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
         refuse_blocked(target.name.as_str(), &plan)?;
         if plan.is_empty() {
-            return Ok(());
+            return Ok(bucket.map(|bucket| bucket.name));
         }
         let left = driver.left();
         let outcome = carry_out(driver.session, &driver.connected.cloud, &plan, left, String::new(), AFTER).await?;
@@ -214,8 +229,8 @@ async fn forget(driver: &Driver<'_>, remote: bool) -> Result<(), CommandError> {
     if let Some(lock) = driver.holder().await? {
         return Err(failure::locked(&lock));
     }
-    let prefix = format!("{}/", driver.target.name);
-    let cleared = driver.bucket.clear(driver.connected.cloud.clients(), &prefix).await;
+    // The key of the state is a prefix of that of its lock. Other objects beside them stay.
+    let cleared = driver.bucket.clear(driver.connected.cloud.clients(), &driver.backend.key).await;
     cleared.map_err(|failure| aws_failure::of_call(&failure, &driver.target.network, AFTER))
 }
 
@@ -226,6 +241,7 @@ fn show(session: &Session, target: &Target, intent: &Intent) -> Result<Exit, Com
         "changes": intent.changes.changes,
         "left_over": intent.rest.iter().map(|(name, _)| name).collect::<Vec<_>>(),
         "kept": intent.kept,
+        "kept_bucket": intent.kept_bucket.as_ref().map(|bucket| &bucket.name),
     });
     match session.settings.output {
         Output::Table => session.ui.line(intent.text(target.name.as_str()))?,
@@ -245,6 +261,7 @@ fn report(session: &Session, document: &Document<'_>) -> Result<Exit, CommandErr
         text.push_str(&format!("\n  kept      {} data volumes: {}", kept.len(), kept.join(", ")));
         text.push_str(&format!("\n  remove    kvctl cluster down {cluster} --engine terraform --delete-data"));
     }
+    text.extend(document.kept_bucket.as_deref().map(kept_bucket::report));
     match session.settings.output {
         Output::Json => session.ui.json(document)?,
         Output::Jsonl => session.ui.json_line(document)?,
