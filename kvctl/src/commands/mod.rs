@@ -107,7 +107,7 @@ fn access(command: &Command) -> Option<Access<'_>> {
         Command::Repair(_) | Command::Compact(_) => Some(Access::EachNode),
         Command::Node(node::Command::Shell(_)) => None,
         Command::Node(_) | Command::Ring(_) => Some(Access::AnyNode),
-        Command::Backup(backup) if backup.schedule.is_some() => None,
+        Command::Backup(backup) if backup.schedule.is_some() || backup.list => None,
         Command::Kv(_) | Command::Lock(_) | Command::Tfstate(_) | Command::Backup(_) | Command::Restore(_) => {
             Some(Access::Keys)
         }
@@ -128,6 +128,7 @@ pub fn only_reads(command: &Command) -> bool {
         ),
         Command::Token(command) => matches!(command, token::Command::List),
         Command::Certs(command) => matches!(command, certs::Command::Show),
+        Command::Backup(backup) => backup.list,
         Command::Verify(verify) => !verify.fix && verify.undo.is_none(),
         Command::Top(_)
         | Command::Dashboard(_)

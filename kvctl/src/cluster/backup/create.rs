@@ -51,11 +51,6 @@ pub(crate) struct Written {
     deleted: Vec<String>,
 }
 
-/// The id of the cluster, if it responds and has one.
-pub(crate) async fn cluster_id(client: &Client) -> Option<String> {
-    client.cluster_id().await.ok()?
-}
-
 /// Makes a backup. Returns its file, unless it went to a stream.
 pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<Option<Written>, CommandError> {
     let recipients = keys::recipients(&options.encrypt_to)?;

@@ -12,8 +12,9 @@ use serde::Serialize;
 
 use super::select::describe_drop;
 use super::store::{Location, Store};
-use super::{counts, keys, part};
+use super::{counts, keys};
 use crate::cluster::aws::Bucket;
+use crate::cluster::bulk::part;
 use crate::error::CommandError;
 use crate::session::Session;
 

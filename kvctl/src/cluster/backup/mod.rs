@@ -14,7 +14,6 @@ mod create;
 mod expire;
 mod keys;
 pub(crate) mod list;
-mod part;
 mod preview;
 mod replace;
 pub(crate) mod restore;
@@ -24,6 +23,5 @@ mod store;
 mod target;
 pub(crate) mod typos;
 
-pub(crate) use create::{BackupOptions, cluster_id, write};
-pub(crate) use part::Part;
+pub(crate) use create::{BackupOptions, write};
 pub(crate) use preview::Preview;

@@ -11,7 +11,7 @@ use formats::backup::{self, Head, Reader};
 use formats::envelope::Identities;
 use formats::name::Series;
 
-use super::part::{directory_of, unwritable};
+use crate::cluster::bulk::part::{directory_of, unwritable};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 

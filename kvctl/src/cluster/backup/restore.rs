@@ -14,7 +14,6 @@ use formats::envelope::Identities;
 use formats::name::Series;
 use kvclient::line::Line;
 
-use super::create::cluster_id;
 use super::keys;
 use super::preview::{self, Preview};
 use super::select::{self, describe, unusable};
@@ -173,7 +172,7 @@ fn suggest_prefix(error: CommandError) -> CommandError {
 /// The cluster that is restored into. A dry run needs none.
 async fn target(session: &Session) -> Option<Series> {
     let ((cluster, _), client) = (session.context().ok()?, bulk::client(session).ok()?);
-    Some(Series::new(&cluster, cluster_id(&client).await.as_deref(), b""))
+    Some(Series::new(&cluster, bulk::cluster_id(&client).await.as_deref(), b""))
 }
 
 async fn open(

@@ -12,9 +12,8 @@ use formats::backup::{self, Head, Reader};
 use formats::envelope::{Identities, OpenError};
 use formats::name::{self, Entry, Label, Series};
 
-use super::part;
 use crate::cluster::aws::Bucket;
-use crate::cluster::bulk;
+use crate::cluster::bulk::{self, part};
 use crate::error::CommandError;
 use crate::session::Session;
 

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use formats::backup::{Checker, Head};
 use formats::name::{self, Contents};
 
-use super::part::{self, Part, unwritable};
 use super::store::{Location, Store};
 use super::{counts, replace};
 use crate::cluster::aws::{Bucket, Upload};
+use crate::cluster::bulk::part::{self, Part, unwritable};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

@@ -1,6 +1,7 @@
 //! Operations on many keys: `pages` reads them, `sender` writes them in batches, `load` stores the keys of a restore
 //! or of an `import`, and `source` opens their input. `preflight` finds what a cluster would refuse, `lookup` reads
-//! the current values of given keys, and `undo` saves them before they are replaced.
+//! the current values of given keys, and `undo` saves them before they are replaced. `part` is a backup or undo file
+//! while it is written.
 //!
 //! Calls are retried while nodes restart or are overloaded, so a long command survives a rolling restart. The first
 //! call is not, so an unreachable cluster is reported at once.
@@ -9,6 +10,7 @@ pub(crate) mod import;
 mod load;
 mod lookup;
 mod pages;
+pub(crate) mod part;
 pub(crate) mod preflight;
 mod sender;
 mod source;
@@ -41,6 +43,11 @@ pub(crate) const CLIENT_MARGIN: Duration = Duration::from_secs(3);
 /// A client for many keys.
 pub(crate) fn client(session: &Session) -> Result<Client, CommandError> {
     session.client(TIMEOUT.saturating_add(CLIENT_MARGIN))
+}
+
+/// The id of the cluster, if it responds and has one.
+pub(crate) async fn cluster_id(client: &Client) -> Option<String> {
+    client.cluster_id().await.ok()?
 }
 
 /// Attempts at one call: when to try again, and through which node.

@@ -16,10 +16,10 @@ use kvnode::api::limits::{MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS};
 use kvnode::api::types::ListItem;
 use kvnode::runtime::clock;
 
-use super::Tally;
+use super::part::Part;
 use super::source::{temporary, temporary_failed, unnamed_file};
+use super::{Tally, cluster_id};
 use crate::advice::quoted;
-use crate::cluster::backup::{Part, cluster_id};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

@@ -15,16 +15,16 @@ use formats::retention;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 
-pub(super) const ENDING: &str = ".part";
+pub(crate) const ENDING: &str = ".part";
 /// The age after which the leftover of any cluster or prefix is removed, in microseconds: a day.
-pub(super) const STALE_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
+pub(crate) const STALE_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 
 pub(crate) struct Part {
     file: File,
     /// Its name once it is complete.
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
     /// Whether it stays when this value is dropped.
-    pub(super) stays: bool,
+    pub(crate) stays: bool,
 }
 
 fn part_of(path: &Path) -> PathBuf {
@@ -33,11 +33,11 @@ fn part_of(path: &Path) -> PathBuf {
     part.into()
 }
 
-pub(super) fn directory_of(path: &Path) -> &Path {
+pub(crate) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-pub(super) fn unwritable(path: &Path, error: &io::Error) -> CommandError {
+pub(crate) fn unwritable(path: &Path, error: &io::Error) -> CommandError {
     CommandError::failed(format!("cannot write {}", path.display())).because(error)
 }
 
@@ -59,7 +59,7 @@ impl Part {
     }
 
     /// Opens the part that an earlier attempt left, and cuts it off after its last valid checksum.
-    pub(super) fn resume(path: &Path, head: &Head) -> Result<(Self, Checker), CommandError> {
+    pub(crate) fn resume(path: &Path, head: &Head) -> Result<(Self, Checker), CommandError> {
         if !part_of(path).exists() {
             return Err(nothing_to_resume(&part_of(path)));
         }
@@ -117,7 +117,7 @@ impl Part {
     }
 
     /// As [`Part::finish`], with another name in the same directory.
-    pub(super) fn finish_as(&mut self, path: &Path) -> Result<(), CommandError> {
+    pub(crate) fn finish_as(&mut self, path: &Path) -> Result<(), CommandError> {
         let renamed = self.file.sync_all().and_then(|()| fs::rename(part_of(&self.path), path));
         renamed.map_err(|error| self.abandon(&error))?;
         self.stays = true;
@@ -141,7 +141,7 @@ impl Drop for Part {
     }
 }
 
-pub(super) fn nothing_to_resume(place: &Path) -> CommandError {
+pub(crate) fn nothing_to_resume(place: &Path) -> CommandError {
     CommandError::usage(format!("there is no interrupted backup at {}", place.display()))
         .hint("to start a new backup, omit --resume")
 }
@@ -160,7 +160,7 @@ fn parts_in(directory: &Path) -> Vec<(PathBuf, Label)> {
 }
 
 /// The name of the newest part in a directory that `head` could continue.
-pub(super) fn resumable(directory: &Path, head: &Head) -> Option<PathBuf> {
+pub(crate) fn resumable(directory: &Path, head: &Head) -> Option<PathBuf> {
     let fits = |path: &PathBuf| {
         let reader = File::open(part_of(path)).ok().and_then(|file| Reader::plain(Box::new(file)).ok());
         reader.is_some_and(|reader| Series::of(&reader.head).is_same(&Series::of(head)))
@@ -169,7 +169,7 @@ pub(super) fn resumable(directory: &Path, head: &Head) -> Option<PathBuf> {
 }
 
 /// Removes the parts that nobody writes, if they are of the new backup's series or stale. Returns their paths.
-pub(super) fn remove_leftovers(directory: &Path, head: &Head) -> Vec<PathBuf> {
+pub(crate) fn remove_leftovers(directory: &Path, head: &Head) -> Vec<PathBuf> {
     let is_obsolete = |label: &Label| {
         label.series.as_ref().is_some_and(|series| retention::replaces(&Series::of(head), series))
             || label.micros.saturating_add(STALE_MICROS) < head.micros()
