@@ -158,7 +158,7 @@ impl Committer {
             batch.join();
             match disk.wal.make_room(batch.bytes()) {
                 Ok(()) => {}
-                // Nothing was written, so clients may be told that it was not applied.
+                // Nothing was written, so it may be reported as not applied.
                 Err(engine::Error::Full) if shared.guard.is_full() => {
                     return self.reject(&WriteError::BelowFloor, answers);
                 }

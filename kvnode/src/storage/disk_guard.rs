@@ -1,7 +1,7 @@
 //! Watches free space, so that values are refused before the engine meets a full disk.
 //!
 //! Below the floor, clients' values and hints are refused. Below the hard floor, half of it, so is every other value.
-//! Space that the `reserve` lacks, or that the log's rows will take in the engine, does not count as free. The committer
+//! Space that the `reserve` lacks, or that the log's rows will take in the engine, is not free. The committer
 //! measures before each batch, and other callers use a measurement that is at most a second old.
 
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Returns disk space: empties the log and rewrites the engine, on a thread of its own, while the store is in use.
 //!
 //! The thread rests as long as it works, and gives up before the copy would make the node refuse writes. A node that
-//! is at its floor already uses the rest of the disk and the reserve. The rewrite itself is in `on_disk::copy`. Progress
+//! is at its floor already uses the rest of the disk and the reserve. The rewrite is in `on_disk::copy`. Progress
 //! is kept in memory only, so a restart forgets it.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A preallocated file that keeps disk space from other programs, so that a node still works on a disk that they filled.
+//! A preallocated file that keeps disk space from other programs, so that a node works on a disk that they filled.
 //!
 //! Work that must succeed takes a [`Loan`], which shrinks the file until enough is free. The file takes the unused part
 //! back when the last loan ends, because the other program may still be writing. Errors only leave the reserve smaller.
@@ -126,7 +126,7 @@ impl Reserve {
         Loan(Arc::clone(self))
     }
 
-    /// Makes room for one step of a flush, and keeps it in `loan`. False if the flush must wait: an engine that runs out
+    /// Makes room for one step of a flush and keeps it in `loan`. False if the flush must wait: an engine that runs out
     /// of space serves no reads until it has reopened. Rows that the engine has buffered always get their room.
     pub(super) fn lend_to_flush(self: &Arc<Self>, loan: &mut Option<Loan>, has_unsynced_rows: bool) -> bool {
         let wanted = MAX_FLUSH_LOAN_BYTES.min(self.target() / 8);
@@ -142,7 +142,7 @@ impl Reserve {
         self.free_bytes() >= wanted / 2
     }
 
-    /// Whether the log may still grow for deletes. It goes on after flushes have stopped.
+    /// Whether the log may still grow for deletes. It continues after flushes have stopped.
     pub(super) fn has_room_for_deletes(&self) -> bool {
         self.directory.is_some() && self.spendable_bytes() > self.withheld_bytes()
     }

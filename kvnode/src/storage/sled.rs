@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 
 use ::sled::{Db, IVec, Mode};
 use bytes::Bytes;
+use nix::fcntl::{FallocateFlags, fallocate};
 use parking_lot::Mutex;
 
 use super::engine::{Batch, Error, Rows};
@@ -24,6 +25,10 @@ use crate::runtime::clock;
 
 /// sled's largest: see above. Its pages are touched only as they are written, so an idle node does not pay for it.
 const SEGMENT_BYTES: usize = 16 << 20;
+
+/// Space kept allocated behind the end of the file. Reads write too, when they finish the split or merge of a page, and
+/// after one failed write sled reads nothing from the disk.
+const PREALLOCATED_BYTES: i64 = 4 << 20;
 
 /// How often, and for how long between, an open looks whether sled's own threads have let go of the files: a tenth of
 /// a second in all, for which reads wait while a store that ran full opens again.
@@ -68,6 +73,13 @@ impl Sled {
         Ok(())
     }
 
+    /// Does nothing without room for it.
+    fn preallocate(&self) {
+        if let Some(end) = self.file.metadata().ok().and_then(|file| file.len().try_into().ok()) {
+            let _allocated = fallocate(&self.file, FallocateFlags::FALLOC_FL_KEEP_SIZE, end, PREALLOCATED_BYTES);
+        }
+    }
+
     fn sync_folder(&self) -> io::Result<()> {
         let modified = self.folder.metadata()?.modified()?;
         let mut synced_at = self.folder_synced_at.lock();
@@ -110,12 +122,13 @@ impl Database for Sled {
         let db = config.open().map_err(|error| from_sled(&error))?;
         let opened = Self {
             db,
-            file: File::open(folder.join("db")).map_err(|error| from_io(&error))?,
+            file: File::options().write(true).open(folder.join("db")).map_err(|error| from_io(&error))?,
             folder: File::open(folder).map_err(|error| from_io(&error))?,
             folder_synced_at: Mutex::new(None),
         };
         // What a killed process left in the page cache is visible now, so it must be durable before it is served.
         opened.sync_everything(folder)?;
+        opened.preallocate();
         Ok(opened)
     }
 
@@ -132,6 +145,7 @@ impl Database for Sled {
     fn sync(&self) -> Result<(), Error> {
         // Refused for lack of space, this lost no page: it counts as a failed apply.
         self.db.flush().map_err(|error| from_sled(&error))?;
+        self.preallocate();
         self.file.sync_data().and_then(|()| self.sync_folder()).map_err(|error| failed_sync(&error))
     }
 
@@ -144,7 +158,8 @@ impl Database for Sled {
     }
 
     fn size_on_disk(&self) -> io::Result<u64> {
-        Ok(engine_folder::allocated(&self.file.metadata()?))
+        let file = self.file.metadata()?;
+        Ok(engine_folder::allocated(&file).min(file.len()))
     }
 
     fn close(self) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! The numbers of records and tombstones in a store.
 //!
-//! Every batch that changes them carries them, so they are exact after a crash. Earlier releases saved the same row only
+//! Every batch that changes them carries them, so they are exact after a crash. Earlier releases saved the row only
 //! once a second, and a node may return from such a release at any start. So each scrub counts again and corrects it.
 
 use protocol::record::Version;

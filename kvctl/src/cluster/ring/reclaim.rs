@@ -44,7 +44,7 @@ async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
     }
 }
 
-/// Waits for rewrites that are running, then rewrites the store of one node. The inner error is that node's own failure.
+/// Waits for running rewrites, then rewrites the store of one node. The inner error is that node's own failure.
 pub(super) async fn run(
     session: &Session,
     clients: &[(String, Client)],

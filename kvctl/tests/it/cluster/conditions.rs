@@ -113,6 +113,7 @@ fn up_moves_data_to_a_small_disk_only_if_the_risk_is_accepted() {
     bed.give_a1_a_small_disk();
     bed.start("a1", &[], &[]);
     bed.await_status("a1 runs", |status| status.to_string().contains("a1 runs but is not in the ring").then_some(()));
+    eventually("a1 has its reserve", || bed.data("a1").join("reserve").metadata().is_ok_and(|file| file.len() > 0));
     bed.leave_mebibytes(24);
     eventually("the plan names the disk", || bed.local.run("cluster plan").stdout.contains("a1 would receive about"));
     let ring_size = |bed: &Bed| bed.local.json(0, "ring show")["ring"]["nodes"].as_array().map(Vec::len);

@@ -1,6 +1,6 @@
 //! Fills all disks but one of a healthy cluster, which must still restart, read, delete and reclaim.
 //!
-//! Every request must succeed at its first attempt, and a refused put must be stored nowhere. `stores` checks throughout
+//! Every request must succeed without a retry, and a refused put must be stored nowhere. `stores` checks throughout
 //! a run that no value is stored below the hard floor.
 
 use std::rc::Rc;

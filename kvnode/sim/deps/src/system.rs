@@ -11,6 +11,11 @@ pub use nix::{errno, unistd};
 pub mod fcntl {
     pub use nix::fcntl::*;
 
+    /// Does nothing: the engine's rows are not in its file.
+    pub fn fallocate(_file: &std::fs::File, _mode: FallocateFlags, _offset: i64, _length: i64) -> nix::Result<()> {
+        Ok(())
+    }
+
     /// Only sets the length, which the simulated disk counts as used.
     pub fn posix_fallocate(file: &std::fs::File, offset: i64, length: i64) -> nix::Result<()> {
         nix::unistd::ftruncate(file, offset + length)

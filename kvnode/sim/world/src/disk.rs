@@ -39,9 +39,9 @@ pub enum Fault {
     None,
     /// An access takes up to 300 ms.
     Slow,
-    /// Its free space is between the floor and the hard floor.
+    /// The free space is between the floor and the hard floor.
     Low,
-    /// Its free space is below the hard floor, but it still accepts writes.
+    /// The free space is below the hard floor, but writes still succeed.
     NearlyFull,
     /// Another program has taken all free space. Writes use up what the node releases from its reserve.
     Filled,

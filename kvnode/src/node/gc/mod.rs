@@ -1,4 +1,5 @@
-//! Reclaims the space of deleted keys (`tombstones`) and of expired values (`expiry`), and keeps the disk reserve (`space`).
+//! Reclaims the space of deleted keys (`tombstones`) and of expired values (`expiry`), and keeps the disk
+//! reserve (`space`).
 //!
 //! Partitions that moved to another node are deleted by `ring::cleanup`.
 

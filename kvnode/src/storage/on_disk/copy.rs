@@ -139,7 +139,7 @@ impl<D: Database> OnDisk<D> {
         Ok(Copied::More(0))
     }
 
-    /// The tally and the last row stay as they are in the engine: one marks where a replay begins, and both are compared.
+    /// The tally and the last row are copied unchanged: one marks where a replay begins, and both are compared.
     fn rows_after(&self, last: &mut Bytes, latest: LatestChange<'_>) -> Result<Batch, Error> {
         let (mut batch, mut read_bytes) = (Batch::default(), 0);
         let mut rows = self.scan(&[&last[..], &[0]].concat(), &[u8::MAX]).peekable();

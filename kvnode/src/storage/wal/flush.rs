@@ -55,6 +55,8 @@ pub(super) struct Progress {
     loan: Option<Loan>,
     /// Whether this attempt has reopened the engine already.
     has_reopened: bool,
+    /// The engine's size after the last sync outside a flush.
+    idle_bytes: u64,
 }
 
 impl Progress {
@@ -129,11 +131,22 @@ impl Wal {
         self.unless_ended()?;
         let outcome = match progress.unsynced_bytes {
             _ if self.is_engine_down() => Err(Error::Full),
-            0 => self.engine.sync(),
+            0 => self.sync_idle_engine(&mut progress),
             // Syncing these needs space, which is left to the flush.
             _ => Ok(()),
         };
         self.noting(if outcome == Err(Error::Full) { self.reopen_engine(&mut progress) } else { outcome })
+    }
+
+    /// An engine that has grown gets a loan, with which it allocates space ahead again.
+    fn sync_idle_engine(&self, progress: &mut Progress) -> Result<(), Error> {
+        self.engine.sync()?;
+        let (bytes, reserve, mut loan) = (self.engine.size_on_disk(), &self.guard.reserve, None);
+        let has_grown = std::mem::replace(&mut progress.idle_bytes, bytes) < bytes;
+        if has_grown && reserve.has_room_for_deletes() && reserve.lend_to_flush(&mut loan, true) {
+            self.engine.sync()?;
+        }
+        Ok(())
     }
 
     /// Writes the next rows, syncs them, or writes the mark.
@@ -192,15 +205,14 @@ impl Wal {
         let (mark, _loan) = (progress.mark, self.guard.reserve.borrow(self.guard.reserve.target()));
         *progress = Progress { rests: progress.rests, has_reopened: true, ..Progress::new(mark) };
         self.guard.measure();
-        self.signal.lock().is_down = true;
-        match self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine)) {
+        // Requests wait for the engine meanwhile, and are refused only if it stays down.
+        let reopened = self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine));
+        self.signal.lock().is_down = !reopened.as_ref().is_ok_and(|found| *found >= mark);
+        match reopened {
             Ok(found) if found < mark => Err(Error::Damaged {
                 reason: format!("the engine had batch {mark} and ends with batch {found}").into(),
             }),
-            Ok(_) => {
-                self.signal.lock().is_down = false;
-                Ok(())
-            }
+            Ok(_) => Ok(()),
             Err(Error::Busy) => Err(Error::Full),
             // Engines report damage when they cannot write while they open.
             Err(Error::Damaged { .. }) if self.guard.is_full() => Err(Error::Full),
