@@ -45,6 +45,11 @@ impl Caller {
         *self.meant.lock() = Some(cluster.to_owned());
     }
 
+    /// Undoes [`Self::means`] for a cluster that was only a guess, and returns to the context that the user selected.
+    pub(crate) fn reset_cluster(&self, context: Option<String>) {
+        *self.meant.lock() = context;
+    }
+
     /// Says by which option this call was told what the cluster looks like, for example `file`.
     pub fn describes(&self, option: (&'static str, String)) {
         *self.described.lock() = Some(option);

@@ -81,7 +81,10 @@ pub(crate) async fn verify(
     let input = match input {
         Some(input) => input,
         None if options.all_groups => Input::Live,
-        None => default_input(session, options)?,
+        None => match default_input(session, options)? {
+            Some(input) => input,
+            None => return verify_default_aws_cluster(session, options).await,
+        },
     };
     if options.layout.provider.is_some_and(|said| (said == Provider::Local) != (input == Input::Local)) {
         return Err(CommandError::usage("--from and --provider conflict").hint("leave --provider out"));
@@ -89,13 +92,28 @@ pub(crate) async fn verify(
     verify::run(session, options, input).await
 }
 
-/// A topic that exists only in AWS selects a cluster there, unless the options name a cluster.
-fn default_input(session: &Session, options: &VerifyOptions) -> Result<Input, CommandError> {
+/// The user may have no cluster in AWS at all, so a failure names the forms that work without one.
+async fn verify_default_aws_cluster(session: &Session, options: &VerifyOptions) -> Result<Exit, CommandError> {
+    verify::run(session, options, Input::Live).await.map_err(|error| {
+        if cfg!(feature = "aws") && error.exit() == Exit::Usage {
+            return error;
+        }
+        let error = error.complete(&session.ui.caller);
+        session.ui.caller.reset_cluster(session.settings.context.clone());
+        error.hint("to check a local cluster, which has no AWS network: kvctl verify --probe").hint(
+            "to check any Terraform plan, without AWS: kvctl verify sg-rules --all-groups --from terraform-plan plan.json",
+        )
+    })
+}
+
+/// `None` if the topic exists only in AWS, while neither the options nor the context select a cluster there.
+fn default_input(session: &Session, options: &VerifyOptions) -> Result<Option<Input>, CommandError> {
     let named = options.layout.provider.is_some() || options.layout.file.is_some() || options.name.is_some();
     let only_in_aws = options.topic.is_some_and(|topic| !infra::verify::local::topics().contains(&topic));
     match provider(session, options.name.as_deref(), &options.layout)? {
-        Provider::Local if named || !only_in_aws => Ok(Input::Local),
-        Provider::Local | Provider::Aws => Ok(Input::Live),
+        Provider::Local if named || !only_in_aws => Ok(Some(Input::Local)),
+        Provider::Local => Ok(None),
+        Provider::Aws => Ok(Some(Input::Live)),
         Provider::Hosts => Err(CommandError::usage("verify supports only local and AWS clusters")
             .hint("for hosts: kvctl doctor, and kvctl cluster plan")),
     }

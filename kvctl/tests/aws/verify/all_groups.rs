@@ -61,7 +61,7 @@ fn an_account_without_a_cluster_is_checked() {
 #[test]
 fn a_plan_is_checked_with_waivers_baselines_and_sarif() {
     let Some(bed) = Bed::make() else { return };
-    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../infra/src/verify/exposure/fixtures/shop.json");
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/examples/plan.json");
     std::fs::copy(fixture, bed.file("plan.json")).expect("copied");
     let run = |more: &str| bed.kvctl(&format!("verify sg-rules --all-groups --from terraform-plan plan.json {more}"));
 

@@ -28,6 +28,19 @@ fn unmanaged() -> TcpListener {
 }
 
 #[test]
+fn bare_sg_rules_names_forms_that_work_without_aws() {
+    let local = Local::started();
+    std::fs::copy(crate::documents::root().join("docs/examples/plan.json"), local.path("plan.json")).expect("a copy");
+    let mut command = local.command("verify sg-rules");
+    command.env("HOME", local.path("")).env("AWS_EC2_METADATA_DISABLED", "true").env("KVCTL_AWS_LOOPBACK_ONLY", "1");
+    let error = String::from_utf8(command.output().expect("kvctl runs").stderr).expect("text");
+    let advised: Vec<_> = error.lines().filter_map(|line| line.split_once(": kvctl verify ")).collect();
+    assert_eq!(advised.len(), 2, "{error}");
+    local.exits(0, &format!("verify {} --fail-on high", advised[0].1));
+    assert!(local.exits(10, &format!("verify {}", advised[1].1)).contains("KV-OPEN-001"));
+}
+
+#[test]
 fn a_healthy_cluster_stands_every_check_and_every_dial() {
     let local = Local::started();
     let document = local.json(0, "verify --fail-on high");
