@@ -3,8 +3,10 @@ CARGO ?= cargo
 KVCTL := target/release/kvctl
 # Tells that kvctl has its AWS commands, so that a later `make up` does not take them away.
 WITH_AWS := target/release/with-aws
+# Leaves no process behind, and ends with a list of what was skipped.
+SUPERVISED := bash .ci/summary.sh python3 .ci/supervise.py
 
-.PHONY: up down status test test-deep test-real-aws verify fix bench bench-backup bench-limits bench-peers build aws dist
+.PHONY: up down status check test test-deep test-real-aws verify fix bench bench-backup bench-limits bench-peers build aws dist
 
 up: build ## build and start a three-zone cluster on this machine
 	$(KVCTL) cluster up
@@ -25,11 +27,14 @@ aws: ## the same with `kvctl --provider aws`; the SDK takes minutes and some GB 
 dist: ## programs for machines without a compiler, in target/dist: archives, Debian packages, image, Python wheel
 	sh .ci/dist.sh
 
+check: ## the fast loop: formatting, clippy, unit tests and a simulator sample, without the AWS SDK
+	bash .ci/summary.sh sh .ci/check.sh
+
 test: ## everything: formatting, lints, licences, unit, property and model tests, real clusters, AWS emulated, machines
-	sh .ci/test.sh
+	$(SUPERVISED) sh .ci/test.sh
 
 test-deep: ## what takes too long for that: about eight hours, or some parts of it (PARTS="machines upgrade")
-	sh .ci/deep.sh $(PARTS)
+	$(SUPERVISED) sh .ci/deep.sh $(PARTS)
 
 test-real-aws: ## a cluster's whole life in YOUR AWS account; shows the cost and asks first (docs/aws/testing.md)
 	sh .ci/real-aws.sh $(OPTIONS)
@@ -37,7 +42,7 @@ test-real-aws: ## a cluster's whole life in YOUR AWS account; shows the cost and
 verify: ## what needs no cluster and writes nothing
 	$(CARGO) fmt --all --check
 	$(CARGO) fmt --check --manifest-path kvnode/fuzz/Cargo.toml
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --locked -- $$(sh .ci/lint-level.sh)
 	sh .ci/deny.sh
 	sh .ci/lint.sh
 

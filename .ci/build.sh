@@ -1,14 +1,11 @@
-# Sourced by what builds tests. Clippy is the compiler of this workspace's own crates (a warning is an error), so that
+# Sourced by what builds tests. Clippy is the compiler of this workspace's own crates, so that
 # one build serves lints and tests: dependencies, the AWS SDK above all, are compiled once instead of also checked once.
 # This is what `cargo clippy` does itself, but for `check`.
-RUSTC_WORKSPACE_WRAPPER=$(rustup which clippy-driver 2>/dev/null || command -v clippy-driver) || {
+KVSTORE_CLIPPY=$(rustup which clippy-driver 2>/dev/null || command -v clippy-driver) || {
     echo "clippy is missing (get it: rustup component add clippy)" >&2
     exit 1
 }
-CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
-export RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
-# Cargo starts every test program through this runner.
-. .ci/bounded.sh
-export "CARGO_TARGET_$(rustc --print host-tuple | tr a-z- A-Z_)_RUNNER=$bounded"
+KVSTORE_LINT_LEVEL=$(sh .ci/lint-level.sh)
+export KVSTORE_CLIPPY KVSTORE_LINT_LEVEL RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/clippy.sh"
 # What is compiled once gains nothing from being ready for the next change. A panic still names its line.
 export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}" CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-false}"

@@ -11,7 +11,7 @@
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/cluster, kvctl/src/rolling
-#   upgrade     a roll from release 0.2.0 to this one and back             6  kvnode, wire and stored formats
+#   upgrade     from release 0.3.0 and back; its kvctl and Python client  12  kvnode, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
@@ -26,116 +26,100 @@
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        what `make dist` packs, on a machine without a compiler     3  .ci/dist
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
+#   readme      README's first screen with a real release build            7   README.md, Makefile
+#   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
 #
-# Tests that `make test` leaves out stand in `.ci/deep-tests`: part, program, name.
+# A part runs the tests that are marked `#[ignore = "deep: PART"]`, and larger samples of some others.
 set -eu
 cd "$(dirname "$0")/.."
-list=.ci/deep-tests
 . .ci/build.sh
+# The longest program outside nextest needs about an hour.
+export KVSTORE_TEST_SECONDS="${KVSTORE_TEST_SECONDS:-10800}"
+. .ci/bounded.sh
 
-# The tests of a program that belong to a part (all parts: any).
-names() { awk -v part="$1" -v program="$2" '!/^#/ && (part == "any" || $1 == part) && $2 == program { print $3 }' "$list"; }
-
-# `--without PROGRAM COMMAND`: a program without its deep tests, as `make test` runs it.
-if [ "${1:-}" = --without ]; then
-    program=$2
-    shift 2
-    set -- "$@" --exact
-    for name in $(names any "$program"); do set -- "$@" --skip "$name"; done
-    echo "$(names any "$program" | wc -l) tests of \`$program\` run in \`make test-deep\` only"
-    exec "$@"
-fi
-
-# The tests of a part, by name; a name that no test has any more is a failure.
-listed() {
-    part=$1 program=$2
-    shift 2
-    wanted=$(names "$part" "$program" | wc -l)
-    # shellcheck disable=SC2046
-    "$@" $(names "$part" "$program") --exact | tee "target/deep-$part.log"
-    # kvctl and kvnode each have a program called `it`.
-    passed=$(awk '/^test result: ok/ { sum += $4 } END { print sum + 0 }' "target/deep-$part.log")
-    [ "$passed" -eq "$wanted" ] ||
-        { echo "$list names $wanted tests of $program for $part, and $passed passed" >&2; exit 1; }
-}
-
+build=--workspace
 # kvnode's tests with real processes, as it is shipped: for many keys, and for figures.
-optimised() { KVSTORE_DEEP=1 cargo test --release --locked -p kvnode --test it -- --nocapture "$@"; }
+optimised="--release -p kvnode --test it"
+tests() { sh .ci/nextest.sh run --profile deep --locked $build "$@"; }
+
+# Runs the marked tests of a part. nextest cannot filter by the reason of `ignore`, so names come from the sources.
+marked() {
+    names=$(grep -r -A 1 --include='*.rs' --exclude-dir=target "^#\[ignore = \"deep: $1\"\]" kvnode kvctl infra |
+        sed -nE 's,^(.*/src|[a-z]+/tests/[a-z]+)/(.*)\.rs-(async )?fn ([a-z0-9_]+).*,\2/\4,p' |
+        sed -E 's,(^|/)(mod|main|lib)/,\1,; s,/,::,g')
+    [ -n "$names" ] || return 0
+    found=$(sh .ci/nextest.sh list --locked $build --run-ignored only -T oneline -- --exact $names)
+    for name in $names; do
+        echo "$found" | grep -q " $name\$" || { echo "the deep test $name was not found in this build" >&2; exit 1; }
+    done
+    tests --run-ignored only -- --exact $names
+}
 
 run() {
     case $1 in
+    aws | terraform | sweep | mixtures) sh .ci/emulator.sh ;;
+    machines | hosts | whole-aws | arm | dist) sh .ci/hosts.sh ;;
+    esac
+    case $1 in
     storage)
-        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 cargo test --workspace --lib --locked storage::
-        KVSTORE_DEEP=1 cargo test --workspace --locked --test it durability::
+        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 tests --lib storage::
+        KVSTORE_DEEP=1 tests --test it durability::
         ;;
-    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 cargo test --workspace --lib --locked apply::simulation ;;
-    repairs) KVSTORE_DEEP=1 cargo test --workspace --lib --locked verify::tests::heal ;;
-    histories) KVSTORE_DEEP=1 cargo test --workspace --locked --test it -- linearizability:: conditional:: updates:: ;;
-    soak) KVSTORE_SOAK_SECONDS=600 cargo test --workspace --locked --test it load_kills_nobody ;;
+    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 tests --lib apply::simulation ;;
+    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal ;;
+    histories) KVSTORE_DEEP=1 tests --test it linearizability:: conditional:: updates:: ;;
+    soak) KVSTORE_SOAK_SECONDS=600 tests --test it load_kills_nobody ;;
     kvsim)
-        cargo test --locked --profile simulation -p kvsim-cluster --lib -- --ignored
         cargo build --locked --profile simulation -p kvsim-cluster
         # A run uses one thread. xargs fails if any range does.
         seq 0 500 9500 | xargs -n 1 -P "$(nproc)" $bounded target/simulation/kvsim-cluster run --seeds 500 --from
+        build="--cargo-profile simulation -p kvsim-cluster --lib"
         ;;
-    ring) KVSTORE_RING_KEYS=${KVSTORE_RING_KEYS:-1000000} listed ring it optimised --test-threads=1 ;;
+    ring)
+        build=$optimised
+        export KVSTORE_DEEP=1 KVSTORE_RING_KEYS="${KVSTORE_RING_KEYS:-1000000}"
+        ;;
     faults)
-        for keys in 0 1000000; do KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 optimised faults::; done
+        build=$optimised
+        for keys in 0 1000000; do KVSTORE_DEEP=1 KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 tests faults::; done
         ;;
-    resume) listed resume it cargo test --workspace --locked --test it -- ;;
     upgrade)
+        # First, because the previous release reuses the dependencies.
+        cargo test --workspace --locked --test it --no-run
         previous=$(sh .ci/previous.sh)
-        listed upgrade it env KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous" cargo test --workspace --locked --test it --
+        [ -n "$previous" ] || return 0
+        KVSTORE_SOURCES=$previous/source KVCTL=$previous/kvctl KVNODE=$PWD/target/debug/kvnode sh .ci/python.sh
+        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" NEXTEST_TEST_THREADS=1
         ;;
     # All that no other part has, so that no test that tries a sample is forgotten here.
-    aws) KVSTORE_DEEP=1 sh .ci/aws.sh --skip terraform:: --skip sweep:: --skip mixtures_of_faults ;;
-    terraform)
-        sh .ci/terraform.sh modules real options upgrade
-        listed terraform aws sh .ci/aws.sh
+    aws)
+        export KVSTORE_DEEP=1
+        tests -E 'binary(aws) - test(terraform::) - test(sweep::)'
         ;;
-    sweep) KVSTORE_DEEP=1 sh .ci/aws.sh sweep:: ;;
-    mixtures) KVCTL_SEEDS=200 sh .ci/aws.sh mixtures ;;
+    terraform) sh .ci/terraform.sh modules real options upgrade ;;
+    sweep) KVSTORE_DEEP=1 tests -E 'binary(aws) & test(sweep::)' ;;
+    mixtures) export KVCTL_SEEDS=200 ;;
     machines)
-        sh .ci/hosts.sh
-        listed machines machine cargo test --workspace --locked --test machine --
-        # shellcheck disable=SC2046
-        KVSTORE_DEEP=1 cargo test --workspace --locked --test hosts -- --test-threads=1 $(names hosts hosts | sed 's/^/--skip /')
+        export KVSTORE_DEEP=1
+        tests -E 'binary(hosts)'
         ;;
-    hosts)
-        sh .ci/hosts.sh
-        sh .ci/hosts-deep.sh
-        listed hosts hosts cargo test --workspace --locked --test hosts -- --test-threads=1
-        ;;
-    whole-aws)
-        sh .ci/hosts.sh
-        # For kvnode, which the machines run.
-        cargo test --workspace --locked --test it --no-run
-        # The full scenarios run beside the others, which take turns.
-        listed whole-aws machine cargo test --workspace --locked --test machine -- --show-output --test-threads=6
-        ;;
-    clients) listed clients it cargo test --workspace --locked --test it -- --test-threads=1 ;;
+    hosts) sh .ci/hosts-deep.sh ;;
+    clients) export NEXTEST_TEST_THREADS=1 ;;
     locks)
         cargo test --workspace --locked --test it --no-run
         KVSTORE_DEEP=1 sh .ci/python.sh -s -k contention
         ;;
-    health) listed health it cargo test --workspace --locked --test it -- ;;
-    page) listed page it cargo test --workspace --locked --test it -- ;;
     fuzz) sh .ci/fuzz.sh ;;
-    arm)
-        $bounded sh .ci/dist/arm.sh
-        sh .ci/hosts.sh
-        cargo test --workspace --locked --test it --no-run
-        listed arm machine cargo test --workspace --locked --test machine -- --show-output
-        ;;
+    arm) $bounded sh .ci/dist/arm.sh ;;
     dist)
-        sh .ci/hosts.sh
         # The programs of the tests: those that are shipped take much longer to compile, and are packed the same way.
         cargo test --workspace --locked --test it --no-run
         sh .ci/dist.sh target/debug target/dist-tried
         $bounded sh .ci/dist/try.sh target/dist-tried
         ;;
-    *) exit 2 ;;
+    advisories) sh .ci/deny.sh advisories ;;
     esac
+    marked "$1"
 }
 
 if [ "${1:-}" = --part ]; then
@@ -143,7 +127,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm"
+parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -168,8 +152,6 @@ for part; do
     for program in $needed; do command -v "$program" >/dev/null || missing="$missing $program"; done
 done
 [ -z "$missing" ] || { echo "nothing was run; install these, or name other parts:$missing" >&2; exit 1; }
-# The longest test program of a part needs about an hour.
-export KVSTORE_TEST_SECONDS="${KVSTORE_TEST_SECONDS:-10800}"
 # A failed part does not stop the run, because the other parts would then need hours again.
 results= status=0
 for part; do

@@ -18,5 +18,6 @@ if ! cargo deny --version >/dev/null 2>&1; then
     fi
     PATH=$folder/bin:$PATH
 fi
-# The advisory database is not fetched here: builds must not depend on a download that changes from day to day.
-cargo deny --all-features check bans licenses sources
+# Advisories are checked only when named: builds must not depend on a download that changes from day to day.
+[ "$#" -gt 0 ] || set -- bans licenses sources
+cargo deny --all-features check "$@"

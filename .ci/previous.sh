@@ -1,13 +1,13 @@
 #!/bin/sh
-# The daemon of release 0.2.0, for the test that rolls a cluster from it to this one and back. Prints its path. It is
-# built with today's profiles, so that the dependencies of the tests serve it too. Without that commit (a clone that is
-# not whole) it is left out, and said so; with CI=true that is a failure.
+# Builds kvnode and kvctl of release 0.3.0 for the upgrade tests, and prints the directory that holds them and their
+# `source`. Today's profiles let the build reuse the dependencies of the tests. A shallow clone lacks that commit: the
+# tests are then LEFT OUT, which is a failure with CI=true.
 set -eu
 cd "$(dirname "$0")/.."
-released=f35c727e68562db4631f03895b938b2764de93ca
+released=07751d347824caf9a78a330d7933a1c42202feca
 folder=$PWD/target/previous
 leave_out() {
-    echo "LEFT OUT: the upgrade from release 0.2.0, $1" >&2
+    echo "LEFT OUT: the upgrade from release 0.3.0, $1" >&2
     [ "${CI:-}" != true ]
     exit
 }
@@ -19,19 +19,19 @@ if [ "$(cat "$folder/made" 2>/dev/null || true)" != "$released" ]; then
     mkdir -p "$folder/source" "$folder/target/debug"
     git archive "$released" | tar -x -C "$folder/source"
     sed -i '/^\[profile\./,$d' "$folder/source/Cargo.toml"
-    # The packages of that release have no prefix.
-    sed -n '/^\[profile\./,$p' Cargo.toml | sed -E 's/^kv(node|ctl)-//' >>"$folder/source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' Cargo.toml >>"$folder/source/Cargo.toml"
     for part in .fingerprint build deps; do
         [ ! -d "target/debug/$part" ] || cp -al "target/debug/$part" "$folder/target/debug/"
     done
     # Its lints were its own time's business.
-    unset RUSTC_WORKSPACE_WRAPPER CLIPPY_ARGS
+    unset RUSTC_WORKSPACE_WRAPPER
+    # `--examples` selects no target, but gives the dependencies the features that they have in a test build.
     if ! cargo build --manifest-path "$folder/source/Cargo.toml" --target-dir "$folder/target" --locked \
-        --bin kvnode >&2; then
-        leave_out "whose daemon does not build"
+        --workspace --examples --bin kvnode --bin kvctl >&2; then
+        leave_out "which does not build"
     fi
-    cp "$folder/target/debug/kvnode" "$folder/kvnode"
-    rm -rf "$folder/target" "$folder/source"
+    cp "$folder/target/debug/kvnode" "$folder/target/debug/kvctl" "$folder/"
+    rm -rf "$folder/target"
     echo "$released" >"$folder/made"
 fi
-echo "$folder/kvnode"
+echo "$folder"

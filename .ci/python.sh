@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs the tests of the Python client against the binaries in target/debug, or those that KVNODE and KVCTL name.
 # Arguments go to pytest. `--interpreter` only prepares the virtual environment and prints its interpreter. Without
-# Python or a package index the tests are LEFT OUT, which is a failure with CI=true.
+# Python or a package index the tests are LEFT OUT, which is a failure with CI=true. KVSTORE_SOURCES names the
+# source tree of another release, whose client and tests then run instead.
 set -eu
 cd "$(dirname "$0")/.."
 client=kvnode/client/python
@@ -27,6 +28,7 @@ if [ "${1:-}" = --interpreter ]; then
     exit 0
 fi
 . .ci/bounded.sh
-cd "$client"
+supervise=$PWD/.ci/supervise.py
+cd "${KVSTORE_SOURCES:-.}/$client"
 # shellcheck disable=SC2086  # A command with its options.
-exec $bounded "$tools/bin/python" -B -m pytest --quiet -ra "$@"
+exec "$tools/bin/python" "$supervise" $bounded "$tools/bin/python" -B -m pytest --quiet -ra "$@"

@@ -1,24 +1,31 @@
 //! Starts strict moto and lends it to one test at a time.
 //!
 //! As many emulators as tests run at once, at most [`MOST`], are started when they are first needed and kept; each
-//! lease begins empty. They end by themselves when this process is gone, however it went.
+//! lease begins empty. They end by themselves when this process is gone, however it went. Under nextest, the first one
+//! comes from `.ci/runner.sh`, which keeps it for the next test.
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 
 use crate::client::Client;
 
-/// Most emulators: each is a Python process of 200 MB that keeps one processor busy. `.ci/aws.sh` runs as many tests at
-/// once.
+/// Most emulators: each is a Python process of 200 MB that keeps one processor busy.
 const MOST: usize = 3;
 
 /// A running emulator.
 struct Emulator {
-    process: Child,
+    /// `None` if the test runner owns the process.
+    process: Option<Child>,
     client: Client,
+}
+
+impl Emulator {
+    fn new(process: Option<Child>, port: u16) -> Self {
+        Self { process, client: Client::at(SocketAddr::from((Ipv4Addr::LOCALHOST, port))) }
+    }
 }
 
 struct Pool {
@@ -26,7 +33,11 @@ struct Pool {
     started: usize,
 }
 
-static POOL: Mutex<Pool> = Mutex::new(Pool { idle: Vec::new(), started: 0 });
+static POOL: LazyLock<Mutex<Pool>> = LazyLock::new(|| {
+    let port = std::env::var("KVCTL_TEST_EMULATOR_PORT").ok().map(|port| port.parse().expect("a port"));
+    let idle = Vec::from_iter(port.map(|port| Emulator::new(None, port)));
+    Mutex::new(Pool { started: idle.len(), idle })
+});
 static RETURNED: Condvar = Condvar::new();
 
 /// An emulator for one test, empty at the beginning.
@@ -52,12 +63,11 @@ impl Drop for Lease {
 
 /// Waits for an emulator; none where it is not installed, which is an error in CI.
 pub(crate) fn lease() -> Option<Lease> {
-    refuse_routes();
-    let python = python()?;
+    let python = python().filter(|_| is_isolated())?;
     let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
     let emulator = loop {
         if let Some(mut emulator) = pool.idle.pop() {
-            if matches!(emulator.process.try_wait(), Ok(None)) {
+            if emulator.process.as_mut().is_none_or(|process| matches!(process.try_wait(), Ok(None))) {
                 break emulator;
             }
             pool.started -= 1;
@@ -89,7 +99,7 @@ fn start(python: &Path) -> Emulator {
     let Ok(port) = port else {
         panic!("the emulator told {line:?} ({reported:?}) and not its port; try: {} {launcher} 5000", python.display());
     };
-    Emulator { process, client: Client::at(SocketAddr::from((Ipv4Addr::LOCALHOST, port))) }
+    Emulator::new(Some(process), port)
 }
 
 /// The interpreter of the virtual environment that `.ci/emulator.sh` makes.
@@ -105,18 +115,20 @@ pub(crate) fn python() -> Option<PathBuf> {
 }
 
 /// No test may be able to reach the real AWS, however wrong it is.
-fn refuse_routes() {
+pub(crate) fn is_isolated() -> bool {
     if std::env::var_os("KVCTL_TEST_ALLOW_ROUTES").is_some_and(|value| value == "1") {
-        return;
+        return true;
     }
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let leaving = leaving_interfaces(&read("/proc/net/route"), &read("/proc/net/ipv6_route"));
-    assert!(
-        leaving.is_empty(),
-        "routes leave this machine through {}: run these tests with `sh .ci/aws.sh`, which takes the network away, \
-         or set KVCTL_TEST_ALLOW_ROUTES=1",
-        leaving.join(", ")
-    );
+    if !leaving.is_empty() {
+        testkit::skip(&format!(
+            "tests against the AWS emulator: routes leave this machine through {}; run `sh .ci/emulator.sh` and allow \
+             `unshare --net`, or set KVCTL_TEST_ALLOW_ROUTES=1",
+            leaving.join(", ")
+        ));
+    }
+    leaving.is_empty()
 }
 
 /// The interfaces other than loopback that have routes, from the kernel's two tables.

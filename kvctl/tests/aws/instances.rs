@@ -35,8 +35,8 @@ pub(crate) fn install_plugin(bed: &Bed) {
 /// have alone.
 pub(crate) fn with_addresses() -> Option<(MutexGuard<'static, ()>, Bed)> {
     static TURN: Mutex<()> = Mutex::new(());
-    if std::env::var_os("KVCTL_TEST_ALLOW_ROUTES").is_some() {
-        testkit::skip("machines in AWS need a network of their own: sh .ci/aws.sh rolling");
+    if std::env::var_os("KVCTL_TEST_ALLOW_ROUTES").is_some() || !emulator::is_isolated() {
+        testkit::skip("emulated instances need a network namespace, and KVCTL_TEST_ALLOW_ROUTES unset");
         return None;
     }
     // Their addresses are the same in each test. A test that failed has left them all the same.

@@ -3,7 +3,7 @@
 //! `emulator` is moto with guards (`emulator/strict`), `conformance` proves each guard, `proxy` stands between kvctl
 //! and the emulator and makes the faults of `faults`, `harness` runs the kvctl program, `census` looks at what there
 //! is by Describes of its own. Nothing here can reach the real AWS: without KVCTL_TEST_ALLOW_ROUTES=1 the tests
-//! refuse to run where a route leaves the instance. Run them with `sh .ci/aws.sh`.
+//! refuse to run where a route leaves the instance. `.ci/runner.sh` gives them a network without such routes.
 
 mod backups;
 mod calls;

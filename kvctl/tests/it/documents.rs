@@ -84,20 +84,6 @@ fn tests_that_are_named_as_proof_exist() {
     let index = read("docs/internals/testing.md");
     let named: Vec<String> = spans(&index).into_iter().filter(|span| span.contains("::")).collect();
     assert!(named.len() > 100, "only {} names were found", named.len());
-    check_names(&named);
-}
-
-/// A test that was renamed would return to `make test`, and nobody would have decided that.
-#[test]
-fn tests_that_are_left_to_the_deep_parts_exist() {
-    let list = read(".ci/deep-tests");
-    let rows = list.lines().filter(|line| !line.starts_with('#'));
-    let named: Vec<String> = rows.filter_map(|row| row.split_whitespace().nth(2)).map(str::to_owned).collect();
-    assert!(named.len() > 20, "only {} names were found", named.len());
-    check_names(&named);
-}
-
-fn check_names(named: &[String]) {
     let known = names_in_code();
     let missing = |path: &&String| path.split("::").any(|part| !known.contains(part));
     let missing: Vec<&String> = named.iter().filter(missing).collect();

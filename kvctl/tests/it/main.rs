@@ -11,4 +11,6 @@ mod examples;
 mod executable;
 mod failures;
 mod hosts;
+mod readme;
 mod streams;
+mod test_runner;

@@ -36,13 +36,17 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients")
 }
 
-/// What `.ci/clients.sh` made: nothing on a machine that lacks the tools, which it says itself.
+/// What `.ci/clients.sh` made: nothing on a machine that lacks the tools.
 fn prepared(part: &str) -> Option<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/clients.sh");
     let made = Command::new("sh").arg(script).arg(part).stderr(Stdio::inherit()).output().expect("a shell");
     assert!(made.status.success(), "{} {part}", String::from_utf8_lossy(&made.stdout));
     let folder = String::from_utf8(made.stdout).expect("a path");
-    (!folder.trim().is_empty()).then(|| PathBuf::from(folder.trim()))
+    if folder.trim().is_empty() {
+        testkit::skip(&format!("HTTP clients are missing; `sh .ci/clients.sh {part}` prints why"));
+        return None;
+    }
+    Some(PathBuf::from(folder.trim()))
 }
 
 fn source(name: &str) -> String {

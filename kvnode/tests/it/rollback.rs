@@ -1,4 +1,4 @@
-//! Release 0.2.0 opens a store after a clean stop, and refuses one with an unapplied log without harming it.
+//! The previous release and this one open each other's stores, after a clean stop and after a crash.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -7,13 +7,22 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::cluster::{Cluster, PATIENCE, eventually};
+use super::failover::one;
 use super::workload::{put_options, verify};
+
+/// Waits until the node serves, checks the value that the last process wrote, and replaces it.
+async fn check_and_replace(cluster: &Cluster, expected: &str, next: &'static str) {
+    let client = cluster.client(0);
+    eventually("the value", PATIENCE, async || client.get(b"k", one()).await.map_err(|error| error.to_string())).await;
+    assert!(verify(&client, &[("k".to_owned(), Some(expected.to_owned()))], one()).await.is_empty());
+    client.put(b"k", next.into(), &put_options()).await.expect("a write");
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "deep: upgrade"]
-async fn the_previous_release_opens_only_a_store_whose_log_is_applied() {
-    let Some(previous) = std::env::var_os("KVSTORE_PREVIOUS_KVNODE").filter(|path| !path.is_empty()) else {
-        return testkit::skip("KVSTORE_PREVIOUS_KVNODE names no daemon of release 0.2.0");
+async fn store_survives_a_rollback_after_a_stop_or_a_crash() {
+    let Some(previous) = std::env::var_os("KVSTORE_PREVIOUS_KVNODE") else {
+        return testkit::skip("the rollback test needs KVSTORE_PREVIOUS_KVNODE");
     };
     for engine in ["sled", "fjall"] {
         let mut cluster = Cluster::prepare(1).await;
@@ -22,34 +31,20 @@ async fn the_previous_release_opens_only_a_store_whose_log_is_applied() {
         cluster.bootstrap().await;
         cluster.settled().await;
         cluster.client(0).put(b"k", "new".into(), &put_options()).await.expect("a write");
-        cluster.kill(0);
-        let mut old = Command::new("timeout");
-        old.arg("60").arg(&previous).args(cluster.flags(0));
-        let refused = old.output().expect("it runs");
-        let said = String::from_utf8_lossy(&refused.stderr);
-        assert!(!refused.status.success() && said.contains("Is a directory"), "{said}");
+        for signal in [Signal::SIGKILL, Signal::SIGTERM] {
+            let mut process = cluster.nodes[0].process.take().expect("it runs");
+            process.signal(signal);
+            assert!(process.ended_within(Duration::from_secs(30)).await.is_some());
 
-        let holds = async |cluster: &Cluster, value: &str| {
-            let expected = [("k".to_owned(), Some(value.to_owned()))];
-            eventually("the value", PATIENCE, async || {
-                cluster.client(0).get(b"k", super::failover::one()).await.map(drop).map_err(|error| error.to_string())
-            })
-            .await;
-            assert!(verify(&cluster.client(0), &expected, super::failover::one()).await.is_empty());
-        };
-        cluster.start_node(0);
-        holds(&cluster, "new").await;
-        let mut process = cluster.nodes[0].process.take().expect("it runs");
-        process.signal(Signal::SIGTERM);
-        assert!(process.ended_within(Duration::from_secs(30)).await.is_some_and(|status| status.success()));
+            let mut old =
+                Command::new(&previous).args(cluster.flags(0)).stdout(Stdio::null()).spawn().expect("it runs");
+            check_and_replace(&cluster, "new", "old").await;
+            kill(Pid::from_raw(old.id().cast_signed()), signal).expect("it runs");
+            old.wait().expect("it exits");
 
-        let mut child = old.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");
-        holds(&cluster, "new").await;
-        cluster.client(0).put(b"k", "old".into(), &put_options()).await.expect("a write");
-        kill(Pid::from_raw(child.id().try_into().expect("a pid")), Signal::SIGTERM).expect("it runs");
-        child.wait().expect("it ends");
-        cluster.start_node(0);
-        holds(&cluster, "old").await;
+            cluster.start_node(0);
+            check_and_replace(&cluster, "old", "new").await;
+        }
         assert!(!cluster.nodes[0].directory.join("data/put-aside").exists());
     }
 }

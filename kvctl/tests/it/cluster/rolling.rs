@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use kvctl::bench::connection::Target;
@@ -15,7 +16,7 @@ use super::local::Local;
 
 /// As many as the promise names.
 const CLIENTS: usize = 64;
-/// The daemon of release 0.2.0, for the upgrade; `make test-deep` brings it (`.ci/previous.sh`).
+/// Names kvnode of the previous release, with its kvctl beside it. `.ci/previous.sh` builds both.
 const PREVIOUS: &str = "KVSTORE_PREVIOUS_KVNODE";
 
 /// Runs a roll under load, which must end well and restart every node; tells when it began and ended.
@@ -71,9 +72,14 @@ fn run_copies_of(local: &Local, program: &Path) {
 /// Six nodes, and clients that use them.
 fn under_load() -> (Local, Load) {
     let local = Local::of_six();
+    let load = start_load(&local);
+    (local, load)
+}
+
+fn start_load(local: &Local) -> Load {
     let (endpoints, ca_pem, token) = local.credentials();
     let targets = Target::all(&endpoints, &ca_pem, &token).expect("a context that works");
-    (local, Load::start(targets, CLIENTS, || ()))
+    Load::start(targets, CLIENTS, || ())
 }
 
 fn upgrade(program: &Path) -> String {
@@ -107,19 +113,59 @@ fn nobody_notices_a_roll() {
     let first = rolls_unnoticed(&local, &load, "rolling-restart");
     rolls_unnoticed(&local, &load, "rolling-restart --max-unavailable zone --dwell 1s");
 
-    // Another program and back.
-    let other = std::env::var_os(PREVIOUS).filter(|path| !path.is_empty()).map_or_else(
-        || {
-            testkit::skip(&format!("{PREVIOUS} names no daemon of release 0.2.0; the upgrade is to a copy"));
-            current()
-        },
-        PathBuf::from,
-    );
-    upgrades_unnoticed(&local, &load, &other);
-    rolls_unnoticed(&local, &load, &upgrade(&current()));
-    run_copies_of(&local, &current());
-
     let seen = load.finish();
     seen.assert_linearizable();
     seen.assert_no_slower(first);
+}
+
+/// Commands that the previous kvctl runs against today's nodes, each with a part of its output.
+const RELEASED_COMMANDS: [(&str, &str); 17] = [
+    ("cluster status", "HEALTHY"),
+    ("node list", "c2"),
+    ("ring history", ""),
+    ("kv get app/old", "stored-before"),
+    ("kv put --create --ttl 1h app/new value", ""),
+    ("kv increment app/counter", "1"),
+    ("kv list app/", "app/new"),
+    ("lock job -- /bin/echo locked", "locked"),
+    ("backup saved.jsonl", ""),
+    ("kv delete --prefix app/ --yes", ""),
+    ("restore saved.jsonl --yes", ""),
+    ("kv get app/new", "value"),
+    ("token create shop --role read", ""),
+    ("repair", ""),
+    ("compact", ""),
+    ("rolling-restart --max-unavailable zone --dwell 1s", ""),
+    ("cluster status", "HEALTHY"),
+];
+
+#[test]
+#[ignore = "deep: upgrade"]
+fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
+    let Some(previous) = std::env::var_os(PREVIOUS).map(PathBuf::from) else {
+        return testkit::skip(&format!("the upgrade test needs {PREVIOUS}"));
+    };
+    let local = Local::new();
+    let previous_kvctl = |line: &str| {
+        let mut command = Command::new(previous.with_file_name("kvctl"));
+        command.env_clear().env("KVCTL_STATE_DIR", local.path("state")).current_dir(local.path(""));
+        let output = command.args(line.split(' ')).output().expect("kvctl runs");
+        assert!(output.status.success(), "kvctl {line}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    previous_kvctl(&format!("{} --nodes-per-zone 2", local.first_up()));
+    assert!(programs(&local).values().all(|program| digest(program) == digest(&previous)));
+    previous_kvctl("kv put app/old stored-before");
+
+    let load = start_load(&local);
+    for program in [&current(), &previous, &current()] {
+        upgrades_unnoticed(&local, &load, program);
+    }
+    load.finish().assert_linearizable();
+
+    for (line, expected) in RELEASED_COMMANDS {
+        let output = previous_kvctl(line);
+        assert!(output.contains(expected), "kvctl {line}: {output}");
+    }
+    run_copies_of(&local, &current());
 }
