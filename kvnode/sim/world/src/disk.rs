@@ -56,12 +56,14 @@ pub enum Fault {
 impl Fault {
     /// Whether the disk is below the default floor.
     #[must_use]
+    #[doc(hidden)]
     pub fn is_below_floor(self) -> bool {
         matches!(self, Self::Low | Self::NearlyFull | Self::Filled | Self::Full)
     }
 }
 
 /// The size of every disk.
+#[doc(hidden)]
 pub const DISK_BYTES: u64 = 64 << 30;
 
 #[derive(Default)]
@@ -202,6 +204,7 @@ pub fn set_fault(host: Host, fault: Fault) {
 }
 
 /// Names the file with which a host's node reserves space.
+#[doc(hidden)]
 pub fn set_reserve_file(host: Host, path: PathBuf) {
     with(host, |disk| disk.reserve = path);
 }
@@ -212,6 +215,7 @@ fn reserve_bytes(host: Host) -> u64 {
 
 /// The free space of a host's disk.
 #[must_use]
+#[doc(hidden)]
 pub fn free_bytes(host: Host) -> u64 {
     match fault(host) {
         Fault::Full => 0,
@@ -224,12 +228,14 @@ pub fn free_bytes(host: Host) -> u64 {
 }
 
 /// Like [`allocate`], for a write to the log.
+#[doc(hidden)]
 pub fn append(host: Host, new_bytes: u64) -> io::Result<()> {
     allocate(host, new_bytes).inspect(|()| with(host, |disk| disk.fault_at_append = disk.fault))
 }
 
 /// The fault under which the last entry of the log was written.
 #[must_use]
+#[doc(hidden)]
 pub fn fault_at_append(host: Host) -> Fault {
     with(host, |disk| disk.fault_at_append)
 }
@@ -250,7 +256,13 @@ pub fn rows<T>(host: Host, access: impl FnOnce(&mut Rows) -> T) -> Option<T> {
     with(host, |disk| disk.engines.get_mut(disk.open).map(|files| access(&mut files.rows)))
 }
 
+/// Fails if the host cannot write now.
+pub fn check_write(host: Host) -> io::Result<()> {
+    allocate(host, 0)
+}
+
 /// Takes the space for a write. Fails if the host cannot write now.
+#[doc(hidden)]
 pub fn allocate(host: Host, bytes: u64) -> io::Result<()> {
     match fault(host) {
         _ if host.is_dying() => Err(io::Error::other("the process was killed")),
