@@ -36,7 +36,7 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients")
 }
 
-/// What `.ci/clients.sh` made: nothing on a machine that lacks the tools.
+/// The directory that `.ci/clients.sh` prepares, or `None` on a machine that lacks the tools.
 fn prepared(part: &str) -> Option<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/clients.sh");
     let made = Command::new("sh").arg(script).arg(part).stderr(Stdio::inherit()).output().expect("a shell");

@@ -81,6 +81,7 @@ impl Drop for Disk {
 }
 
 /// Each engine on each kind of file system.
+#[expect(clippy::print_stdout, reason = "the output of a failed test names its case")]
 fn disks(mib: u64) -> impl Iterator<Item = (Disk, Config)> {
     let cases = ["tmpfs", "ext4"].into_iter().flat_map(|kind| Engine::ON_DISK.map(|engine| (kind, engine)));
     cases.filter_map(move |(kind, engine)| {
