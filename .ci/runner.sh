@@ -21,9 +21,10 @@ case $1 in
 *) false ;;
 esac || exec "$python" "$ci/supervise.py" "$@"
 
+detach=
 isolate() {
     cd "$ci/.."
-    exec unshare --net ${user:+--map-root-user} "$python" "$ci/loopback.py" "$python" "$ci/supervise.py" "$@"
+    exec ${detach:+setsid} unshare --net ${user:+--map-root-user} "$python" "$ci/loopback.py" "$python" "$ci/supervise.py" "$@"
 }
 [ "${NEXTEST_TEST_GROUP:-}" = emulator ] || isolate "$@"
 
@@ -33,6 +34,8 @@ slot=$target/nextest/emulator-$NEXTEST_RUN_ID-$NEXTEST_TEST_GROUP_SLOT
 if ! [ -s "$slot.port" ] || ! nsenter --target "$(cat "$slot.pid")" --net ${user:+--user --preserve-credentials} true; then
     mkdir -p "$target/nextest"
     : >"$slot.port"
+    # nextest kills the process group of a test that has ended.
+    detach=yes
     isolate "$python" -B tests/aws/emulator/launcher.py 0 "$PPID" >"$slot.port" 2>"$slot.log" &
     echo $! >"$slot.pid"
     until [ -s "$slot.port" ]; do
