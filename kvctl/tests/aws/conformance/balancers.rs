@@ -54,7 +54,7 @@ fn state(client: Client) -> String {
 fn a_load_balancer_takes_time_and_its_interfaces_linger() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "balancer_provisioning": 0.4, "balancer_interfaces": 0.4 }));
+    client.set(&json!({ "clock_step": 0.02, "balancer_provisioning": 0.4, "balancer_interfaces": 0.4 }));
     let place = place(client);
     let arn = place.balancer(client, &[]).value("LoadBalancerArn");
     assert_eq!(state(client), "provisioning");
@@ -148,7 +148,7 @@ fn a_target_group_is_made_once() {
 fn targets_run_and_become_healthy_and_drain() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "target_initial": 0.4, "target_draining": 0.4 }));
+    client.set(&json!({ "clock_step": 0.02, "target_initial": 0.4, "target_draining": 0.4 }));
     let place = place(client);
     let group = target_group(client, &place.vpc, &[]).value("TargetGroupArn");
     let of_target = |action: &str, instance: &str| {

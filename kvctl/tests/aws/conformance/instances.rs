@@ -20,7 +20,7 @@ fn launch(client: Client, subnet: &str, image: &str, more: &[(&str, &str)]) -> c
 fn an_instance_takes_time_to_come_and_to_go_and_holds_its_subnet() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "instance_pending": 0.5, "instance_shutting_down": 0.5 }));
+    client.set(&json!({ "clock_step": 0.02, "instance_pending": 0.5, "instance_shutting_down": 0.5 }));
     let subnet = one_subnet(client);
     let instance = launch(client, &subnet, &image(client), &[]).value("instanceId");
     assert_eq!(instance_state(client, &instance), "pending");
@@ -48,7 +48,7 @@ fn an_instances_client_token_is_remembered() {
 fn a_new_profile_is_not_known_for_a_while_and_an_unknown_one_never() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "profile_propagation": 0.5 }));
+    client.set(&json!({ "clock_step": 0.02, "profile_propagation": 0.5 }));
     let (subnet, image) = (one_subnet(client), image(client));
     let run = |profile: &str| launch(client, &subnet, &image, &[("IamInstanceProfile.Name", profile)]);
     client.iam("CreateInstanceProfile", &[("InstanceProfileName", "p")]).xml();
@@ -96,7 +96,7 @@ fn volumes_attach_in_their_zone_to_running_instances_and_stay_while_attached() {
         client.ec2("AttachVolume", &parameters)
     };
     let (subnet, image) = (one_subnet(client), image(client));
-    client.set(&json!({ "instance_pending": 0.3 }));
+    client.set(&json!({ "clock_step": 0.02, "instance_pending": 0.3 }));
     let pending = launch(client, &subnet, &image, &[]).value("instanceId");
     let mine = volume("us-east-1a");
     refused(&attach(&mine, &pending), "IncorrectState");
@@ -137,7 +137,7 @@ fn a_terminated_instance_is_not_a_target() {
 fn a_flow_log_whose_role_is_new_fails() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "role_propagation": 0.5 }));
+    client.set(&json!({ "clock_step": 0.02, "role_propagation": 0.5 }));
     let vpc = vpc(client);
     let made = client.json("logs", "Logs_20140328.CreateLogGroup", &json!({ "logGroupName": "flow" }));
     assert_eq!(made.status, 200, "{}", made.body);

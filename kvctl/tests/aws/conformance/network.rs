@@ -29,7 +29,7 @@ fn zone(client: Client) -> Zone {
 fn a_nat_gateway_takes_time_to_come_and_to_go() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "nat_pending": 0.5, "nat_deleting": 0.5 }));
+    client.set(&json!({ "clock_step": 0.02, "nat_pending": 0.5, "nat_deleting": 0.5 }));
     let vpc = vpc(client);
     let subnet = subnet(client, &vpc, "us-east-1a", "10.0.0.0/24");
     attached_gateway(client, &vpc);
@@ -89,7 +89,7 @@ fn nat_gateways_are_filtered_by_tag_and_unknown_filters_are_refused() {
 fn an_address_is_held_until_some_time_after_its_nat_gateway() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "nat_deleting": 0.2, "address_held": 0.3 }));
+    client.set(&json!({ "clock_step": 0.02, "nat_deleting": 0.2, "address_held": 0.3 }));
     let zone = zone(client);
     let release = || client.ec2("ReleaseAddress", &[("AllocationId", &zone.address)]);
     refused(&release(), "AuthFailure");

@@ -70,7 +70,7 @@ fn client_tokens_are_remembered() {
 fn new_things_are_not_seen_for_a_while() {
     let Some(lease) = emulator::lease() else { return };
     let client = lease.client();
-    client.set(&json!({ "lag": 0.5 }));
+    client.set(&json!({ "clock_step": 0.02, "lag": 0.5 }));
     let before = vpcs(client);
     let vpc = vpc(client);
     assert_eq!(vpcs(client), before);

@@ -23,6 +23,8 @@ from . import models
 JSON_SERVICES = ("acm", "ssm", "logs", "servicequotas")
 # Seconds, counts and names; each can be set by an environment variable STRICT_<NAME> and at /strict/settings.
 DEFAULTS = {
+    # If set, the clock advances by this much with each request and not otherwise, so a slow test misses no state.
+    "clock_step": 0.0,
     # Times that states last.
     "nat_pending": 0.3,
     "nat_deleting": 0.3,
@@ -106,6 +108,7 @@ class State:
 
     def _forget(self):
         self.settings = Settings()
+        self._stepped_time = time.monotonic()
         self.born = {}
         self.tokens = {}
         self.machines = {}
@@ -126,15 +129,19 @@ class State:
 
     def later(self, seconds, change):
         """Makes a change when some time has passed."""
-        heapq.heappush(self._queue, (time.monotonic() + seconds, next(self._order), change))
+        heapq.heappush(self._queue, (self.now() + seconds, next(self._order), change))
 
     def run_due(self):
-        while self._queue and self._queue[0][0] <= time.monotonic():
+        self._stepped_time += self.settings.clock_step
+        while self._queue and self._queue[0][0] <= self.now():
             heapq.heappop(self._queue)[2]()
+
+    def now(self) -> float:
+        return self._stepped_time if self.settings.clock_step else time.monotonic()
 
     def age(self, identifier):
         """Seconds since it was made; a long time for what was there before."""
-        return time.monotonic() - self.born.get(identifier, float("-inf"))
+        return self.now() - self.born.get(identifier, float("-inf"))
 
 
 STATE = State()

@@ -1,7 +1,6 @@
 """Roles, profiles, certificates and quotas: documents that AWS refuses, and how long it takes to know new ones."""
 
 import json
-import time
 
 from .core import STATE, after, guard
 
@@ -52,12 +51,12 @@ def _check_document(call, text):
 
 @after("iam", "CreateRole")
 def role_born(call, _result):
-    STATE.born[f"role/{call.get('RoleName')}"] = time.monotonic()
+    STATE.born[f"role/{call.get('RoleName')}"] = STATE.now()
 
 
 @after("iam", "CreateInstanceProfile", "AddRoleToInstanceProfile")
 def profile_born(call, _result):
-    STATE.born[f"profile/{call.get('InstanceProfileName')}"] = time.monotonic()
+    STATE.born[f"profile/{call.get('InstanceProfileName')}"] = STATE.now()
 
 
 @guard("acm", "DeleteCertificate")

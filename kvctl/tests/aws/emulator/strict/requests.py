@@ -146,10 +146,8 @@ def _check_visible(call):
 
 def remember(call, result):
     """Notes when what was just made was made, and the answer to its client token."""
-    import time
-
     for identifier in _made(call, result):
-        STATE.born.setdefault(identifier, time.monotonic())
+        STATE.born.setdefault(identifier, STATE.now())
     key, asked = _token_of(call) if call.service == "ec2" else (None, None)
     if key is not None:
         STATE.tokens[key] = (asked, result)
