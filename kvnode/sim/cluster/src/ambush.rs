@@ -32,7 +32,8 @@ pub(crate) enum AmbushFault {
     KillAll,
     Pause,
     Isolate,
-    HangDisk,
+    /// Gives the disk this fault.
+    Disk(Fault),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +65,7 @@ async fn inject_fault(sim: Rc<Sim>, index: usize, ambush: Ambush) {
     match ambush.strike {
         AmbushFault::Kill | AmbushFault::KillAll => victims.clone().for_each(|victim| sim.nodes.get(victim).kill()),
         AmbushFault::Pause => host.set_paused(true),
-        AmbushFault::HangDisk => sim.nodes.get(index).set_disk_fault(Fault::Hung),
+        AmbushFault::Disk(fault) => sim.nodes.get(index).set_disk_fault(fault),
         AmbushFault::Isolate => faults::isolate(&sim, index),
     }
     sleep_millis(ambush.millis).await;
@@ -72,7 +73,7 @@ async fn inject_fault(sim: Rc<Sim>, index: usize, ambush: Ambush) {
         _ if sim.is_ending.get() => {}
         AmbushFault::Kill | AmbushFault::KillAll => victims.for_each(|victim| nodes::start(&sim, victim)),
         AmbushFault::Pause => host.set_paused(false),
-        AmbushFault::HangDisk => sim.nodes.get(index).set_disk_fault(Fault::None),
+        AmbushFault::Disk(_) => sim.nodes.get(index).set_disk_fault(Fault::None),
         AmbushFault::Isolate => net::reconnect(host),
     }
 }

@@ -12,6 +12,7 @@ use kvsim_daemon::Safeguard;
 
 use crate::plan::Plan;
 use crate::run::{self, RunOutcome, TraceDetail};
+use crate::scale::cluster::ClusterSize;
 use crate::{safeguards, scale};
 
 /// Runs clusters of the real kvnode under simulated faults; a seed always gives the same run
@@ -51,15 +52,18 @@ enum Command {
         #[command(flatten)]
         seeds: Seeds,
     },
-    /// Measure planning and gossip in a large cluster
-    #[command(after_help = "Example:\n  kvsim-cluster scale --nodes 300")]
+    /// Measure idle traffic, failure detection, tombstone GC and a ring change in clusters of several sizes
+    #[command(after_help = "Example:\n  kvsim-cluster scale --nodes 30,150 --partitions 1024")]
     Scale {
-        /// The number of nodes, in three zones
-        #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(4..=1000))]
-        nodes: u32,
+        /// The numbers of nodes, in three zones; memory use grows with their square
+        #[arg(long, default_value = "3,30,99", value_delimiter = ',', value_parser = value_parser!(u16).range(3..=1000))]
+        nodes: Vec<u16>,
         /// The number of partitions, a power of two
-        #[arg(long, default_value_t = 1024)]
+        #[arg(long, default_value_t = 256)]
         partitions: u32,
+        /// The seed
+        #[arg(long, default_value_t = 0)]
+        seed: u64,
     },
 }
 
@@ -93,9 +97,11 @@ impl Cli {
             Command::Refute { safeguards, seeds } => safeguards
                 .into_iter()
                 .try_fold(true, |all, safeguard| Ok(refute(safeguard, seeds.range(), out)? && all)),
-            Command::Scale { nodes, partitions } => {
-                let results = scale::measure(nodes, partitions, stopwatch).map_err(io::Error::other)?;
-                write!(out, "{results}").map(|()| true)
+            Command::Scale { nodes, partitions, seed } => {
+                let sizes: Vec<_> =
+                    nodes.into_iter().map(|nodes| ClusterSize { nodes: nodes.into(), partitions }).collect();
+                let table = scale::table::measure(&sizes, seed, stopwatch).map_err(io::Error::other)?;
+                writeln!(out, "{table}").map(|()| true)
             }
         }
     }

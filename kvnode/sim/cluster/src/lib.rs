@@ -4,7 +4,7 @@
 //! `clients` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
 //! `stores` what the disks hold, and `recovery` and `full_disks` that the cluster works after the faults.
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
-//! `scale` stands alone. `docs/internals/simulator.md` says how to use it.
+//! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
 mod ambush;
 mod cli;

@@ -4,9 +4,10 @@
 //! directory for its credentials and for the small files beside its simulated store.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 
 use certificates::{CertificateAuthority, CertificateWithKey, DEFAULT_CA_VALIDITY, NodeCertificateRequest};
 use clap::Parser as _;
@@ -20,23 +21,27 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use tempfile::TempDir;
 
-use crate::plan::{NODE_NAMES, Plan};
+use crate::plan::{Plan, node_name};
 use crate::run::{Rule, Sim, sleep_millis};
 
 pub(crate) const API_PORT: u16 = 8080;
 /// 32 zero bytes.
 const GOSSIP_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n";
 
-/// The CA's certificate and those of the nodes. Their bytes are random, but no run depends on them.
-static CERTIFICATES: LazyLock<(String, Vec<CertificateWithKey>)> = LazyLock::new(|| {
-    let ca = CertificateAuthority::create("simulated", DEFAULT_CA_VALIDITY).expect("a CA");
-    let issue = |name: &&str| {
-        // They must also be valid at the simulated date.
-        let (name, validity) = (name.parse().expect("a name"), DEFAULT_CA_VALIDITY);
-        ca.issue(&NodeCertificateRequest { name, hosts: Vec::new(), validity }).expect("issued")
+/// The bytes of all certificates are random, but no run depends on them.
+static CA: LazyLock<CertificateAuthority> =
+    LazyLock::new(|| CertificateAuthority::create("simulated", DEFAULT_CA_VALIDITY).expect("a CA"));
+/// The certificates that runs have needed so far, by node index.
+static CERTIFICATES: Mutex<BTreeMap<usize, CertificateWithKey>> = Mutex::new(BTreeMap::new());
+
+fn node_certificate(index: usize) -> CertificateWithKey {
+    let issue = || {
+        // It must also be valid at the simulated date.
+        let (name, validity) = (node_name(index).parse().expect("a name"), DEFAULT_CA_VALIDITY);
+        CA.issue(&NodeCertificateRequest { name, hosts: Vec::new(), validity }).expect("issued")
     };
-    (ca.issued().certificate_pem.clone(), NODE_NAMES.iter().map(issue).collect())
-});
+    CERTIFICATES.lock().expect("issuing does not panic").entry(index).or_insert_with(issue).clone()
+}
 
 pub(crate) struct SimNode {
     pub(crate) host: Host,
@@ -62,8 +67,8 @@ impl SimNodes {
     pub(crate) fn create(&self, plan: &Plan) {
         // Prefer tmpfs, because the daemon fsyncs its real files.
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory");
-        let hosts: Vec<Host> = CERTIFICATES.1[..plan.hosts]
-            .iter()
+        let hosts: Vec<Host> = (0..plan.hosts)
+            .map(node_certificate)
             .map(|issued| CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).expect("a certificate"))
             .map(|certificate| Host::add(certificate.to_vec()))
             .collect();
@@ -87,10 +92,10 @@ impl SimNodes {
 }
 
 fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
-    let (name, ip) = (NODE_NAMES[index], hosts[index].ip());
+    let (name, ip) = (node_name(index), hosts[index].ip());
     let file = |suffix: &str| root.join(format!("{name}.{suffix}"));
-    CERTIFICATES.1[index].write(&file("pem"), &file("key")).expect("written");
-    certificates::write_public(&file("ca"), CERTIFICATES.0.as_bytes()).expect("written");
+    node_certificate(index).write(&file("pem"), &file("key")).expect("written");
+    certificates::write_public(&file("ca"), CA.issued().certificate_pem.as_bytes()).expect("written");
     certificates::write_private(&file("gossip"), GOSSIP_KEY.as_bytes()).expect("written");
     let files = [
         ("data-dir", "data"),
@@ -110,7 +115,7 @@ fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
     flags.extend(hosts[..3].iter().map(|seed| format!("--join={}:7946", seed.ip())));
     if index < plan.members {
         flags.extend([
-            format!("--bootstrap={}", NODE_NAMES[..plan.members].join(",")),
+            format!("--bootstrap={}", (0..plan.members).map(node_name).collect::<Vec<_>>().join(",")),
             format!("--partitions={}", plan.partitions),
             format!("--replicas={}", plan.replicas),
         ]);
@@ -171,10 +176,10 @@ pub(crate) fn start(sim: &Rc<Sim>, index: usize) {
 }
 
 async fn handle_exit(sim: Rc<Sim>, index: usize, kills: u64, result: Result<(), Error>) {
-    let (node, name) = (sim.nodes.get(index), NODE_NAMES[index]);
+    let (node, name) = (sim.nodes.get(index), node_name(index));
     // The messages name the temporary directory, which differs between runs.
     let reason =
-        result.as_ref().err().map(|error| error.to_string().replace(&*node.data_directory().to_string_lossy(), name));
+        result.as_ref().err().map(|error| error.to_string().replace(&*node.data_directory().to_string_lossy(), &name));
     sim.trace(format_args!("{name} exits: {}", reason.as_deref().unwrap_or("stopped")));
     let is_store_failure = matches!(result, Err(Error::Store(_) | Error::StoreFailed { .. } | Error::Identity(_)));
     let was_injected = is_store_failure && (node.had_disk_errors.get() || node.is_damaged.get());

@@ -18,6 +18,12 @@ use crate::themes;
 /// The nodes. The letter is the zone, and a node is identified by its index here.
 pub(crate) const NODE_NAMES: [&str; 6] = ["a1", "b1", "c1", "c2", "a2", "b2"];
 
+/// Continues [`NODE_NAMES`] for large clusters, with a node for each zone in turn.
+pub(crate) fn node_name(index: usize) -> String {
+    let generated = || format!("{}{}", ["a", "b", "c"][index % 3], index / 3 + 1);
+    NODE_NAMES.get(index).map_or_else(generated, |name| (*name).to_owned())
+}
+
 /// One fault or operator action. A `usize` is an index into [`NODE_NAMES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScenarioStep {
@@ -397,7 +403,7 @@ fn draw_ambush(random: &mut StdRng) -> Ambush {
                 AmbushFault::KillAll,
                 AmbushFault::Pause,
                 AmbushFault::Isolate,
-                AmbushFault::HangDisk,
+                AmbushFault::Disk(Fault::Hung),
             ],
         ),
         millis: pick(random, &[10, 1500, 4000, 8000]),

@@ -121,6 +121,35 @@ pub(crate) struct Sim {
 }
 
 impl Sim {
+    /// Prepares a run on this thread.
+    pub(crate) fn new(plan: Plan, detail: TraceDetail) -> Rc<Self> {
+        capture_logs(detail == TraceDetail::Logs);
+        kvsim_daemon::disable_safeguard(plan.without);
+        let (nodes, history, stores, ambush, is_ending, violations, counts) = Default::default();
+        let (promptness, seen_updates, resting_until, watched_node, callers, running_clients) = Default::default();
+        Rc::new(Self {
+            plan,
+            nodes,
+            history,
+            stores,
+            ambush,
+            is_ending,
+            promptness,
+            seen_updates,
+            resting_until,
+            watched_node,
+            callers,
+            running_clients,
+            detail,
+            violations,
+            counts,
+        })
+    }
+
+    pub(crate) fn take_violations(&self) -> Vec<RuleViolation> {
+        self.violations.take()
+    }
+
     /// Starts a task that must end before the final checks begin.
     pub(crate) fn spawn_client(&self, client: impl Future<Output = ()> + 'static) {
         let running = Rc::clone(&self.running_clients);
@@ -202,33 +231,13 @@ fn capture_logs(is_on: bool) {
 }
 
 pub(crate) fn execute(plan: Plan, detail: TraceDetail) -> RunOutcome {
-    capture_logs(detail == TraceDetail::Logs);
-    kvsim_daemon::disable_safeguard(plan.without);
-    let (nodes, history, stores, ambush, is_ending, violations, counts) = Default::default();
-    let (promptness, seen_updates, resting_until, watched_node, callers, running_clients) = Default::default();
-    let sim = Rc::new(Sim {
-        plan,
-        nodes,
-        history,
-        stores,
-        ambush,
-        is_ending,
-        promptness,
-        seen_updates,
-        resting_until,
-        watched_node,
-        callers,
-        running_clients,
-        detail,
-        violations,
-        counts,
-    });
+    let sim = Sim::new(plan, detail);
     if let Err(panic) = kvsim_world::run(sim.plan.seed, run_scenario(Rc::clone(&sim))) {
         sim.fail(Rule::NoCrash, panic);
     }
     sim.nodes.remove_files();
     RunOutcome {
-        violations: sim.violations.take(),
+        violations: sim.take_violations(),
         trace: TRACE.take(),
         counts: sim.counts.take(),
         longest_wait: sim.promptness.longest_wait.get(),

@@ -19,6 +19,8 @@ use crate::{time, worker};
 
 /// The simulated CPU time of one poll. It keeps a task that yields in a loop from stopping the clock.
 const POLL_COST: Duration = Duration::from_micros(3);
+/// All hosts share one clock, so a poll must cost less in a large world, or its hosts would starve each other.
+const HOSTS_PER_CPU: u16 = 8;
 
 struct Task {
     host: Host,
@@ -140,7 +142,7 @@ fn poll(id: u64, host: Host) {
         Some((task.future.take()?, task.waker.clone()))
     });
     let Some((mut future, waker)) = taken else { return };
-    time::skip(POLL_COST);
+    time::skip(POLL_COST / u32::from(crate::host::count().div_ceil(HOSTS_PER_CPU)));
     let step = id ^ (u64::from(time::age().subsec_nanos()) << 32);
     FINGERPRINT.set((FINGERPRINT.get() ^ step).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29));
     host.enter(|| {

@@ -12,10 +12,11 @@ use crate::{disk, executor, time, worker};
 
 /// The wall time at which every world begins: 2030-01-01, in microseconds since 1970.
 const WALL_ORIGIN_MICROS: u64 = 1_893_456_000_000_000;
+const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 0);
 
 /// A simulated machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Host(u8);
+pub struct Host(u16);
 
 #[derive(Default)]
 struct HostState {
@@ -38,7 +39,11 @@ pub(crate) fn reset() {
 }
 
 pub(crate) fn all() -> impl DoubleEndedIterator<Item = Host> {
-    (0..u8::try_from(HOSTS.with_borrow(Vec::len)).expect("at most 255 hosts")).map(Host)
+    (0..count()).map(Host)
+}
+
+pub(crate) fn count() -> u16 {
+    u16::try_from(HOSTS.with_borrow(Vec::len)).expect("at most 65535 hosts")
 }
 
 impl Host {
@@ -67,11 +72,13 @@ impl Host {
     /// Returns the host's address, which exists only in the simulated network.
     #[must_use]
     pub fn ip(self) -> IpAddr {
-        Ipv4Addr::new(127, 0, 1, self.0).into()
+        Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + u32::from(self.0)).into()
     }
 
     pub(crate) fn from_ip(ip: IpAddr) -> Option<Self> {
-        all().find(|host| host.ip() == ip)
+        let IpAddr::V4(ip) = ip else { return None };
+        let number = u16::try_from(ip.to_bits().checked_sub(FIRST_ADDRESS.to_bits())?).ok()?;
+        (number < count()).then_some(Self(number))
     }
 
     fn with_state<T>(self, access: impl FnOnce(&mut HostState) -> T) -> T {

@@ -11,6 +11,8 @@ const SWAPPERS: Workload = Workload { clients: 4, read_percent: 10, most_pause_m
 const MIXED: Workload = Workload { read_percent: 50, conditional_percent: 60, ..SWAPPERS };
 const UPDATERS: Workload = Workload { updaters: 4, most_pause_millis: 100, ..IDLE };
 const JITTER: ScenarioStep = Degrade { delay_millis: 30, loss_percent: 0 };
+/// The duration of an ambush that only a later step ends, in milliseconds.
+const UNTIL_THE_END: u64 = 600_000;
 
 fn with_five_nodes(replicas: usize, plan: Plan) -> Plan {
     Plan { members: 5, hosts: 5, replicas, ..plan }
@@ -55,13 +57,15 @@ fn refuted_round_zero_for_every_replica() {
     check_refuted(Safeguard::RoundZeroOwner, Rule::UniqueEtags, &first_writes_race());
 }
 
+/// Only a1 stores the second puts. b1 refuses conditional writes because of them, and accepts the same ones without a1.
 #[test]
 fn refuted_differing_promises_as_a_read() {
-    check_refuted(
-        Safeguard::AgreeingPromises,
-        Rule::Linearizable,
-        &lossy_links_plan(Workload { clients: 8, named_percent: 100, ..MIXED }),
-    );
+    let slow = [PutCold(A1), SECOND, Disk(B1, Fault::Slow), Disk(C1, Fault::Slow)];
+    let outage = [ambush(AmbushTrigger::Record, 0, AmbushFault::KillAll, UNTIL_THE_END), PutCold(A1)];
+    let refused = [Disk(B1, Fault::None), Start(A1), Start(B1), WaitMillis(3000), SwapCold(B1)];
+    let accepted = [Kill(A1), Disk(C1, Fault::None), Start(C1), WaitMillis(3000), SwapCold(B1)];
+    let plan = scripted_plan(IDLE, &[&slow[..], &outage, &refused, &accepted].concat());
+    check_refuted(Safeguard::AgreeingPromises, Rule::Linearizable, &plan);
 }
 
 #[test]
@@ -84,14 +88,19 @@ fn refuted_a_response_after_the_first_deciding_vote() {
     check_refuted(Safeguard::DecidedRecordOnQuorum, Rule::Durable, &scripted_plan(SWAPPERS, &[Kill(C1), SECOND]));
 }
 
-/// The proposals of c1 arrive late. The disk of b1 hangs between the new epoch and a deciding vote of the old one.
+/// The network holds the proposals of c1 until b1 is syncing the next epoch, so their deciding votes queue behind it.
+/// The disk of b1 hangs between the two, while c2 copies from a1 and b1.
 #[test]
 fn refuted_a_scan_that_overtakes_queued_votes() {
-    let apart = [Cut(C2, C1), Disk(B1, Fault::Slow), Lossy(C1), SECOND];
-    let moves =
-        [ambush(AmbushTrigger::Epoch, 2, AmbushFault::HangDisk, 4000), Add(C2), RestSeconds(5), WaitMillis(5000)];
-    let workload = Workload { clients: 12, hot_keys: 100, ..SWAPPERS };
-    check_refuted(Safeguard::VoteScanBarrier, Rule::Durable, &scripted_plan(workload, &[&apart[..], &moves].concat()));
+    let after_own_vote = ambush(AmbushTrigger::Accept, 0, AmbushFault::Isolate, UNTIL_THE_END);
+    // a1 and b1 each sync a promise and a vote, and the slow b1 is last.
+    let before_epoch = ambush(AmbushTrigger::RingVote, 3, AmbushFault::Disk(Fault::HungSyncs), UNTIL_THE_END);
+    let after_epoch = ambush(AmbushTrigger::Epoch, 0, AmbushFault::Disk(Fault::Hung), 2000);
+    let held = [PutCold(A1), SECOND, after_own_vote, SwapCold(C1), Kill(C1), WaitMillis(9000)];
+    let queued = [Disk(B1, Fault::Slow), before_epoch, Add(C2), Heal, Cut(C1, A1), WaitMillis(500)];
+    let copied = [after_epoch, Disk(B1, Fault::None), AwaitStableRing];
+    let plan = scripted_plan(IDLE, &[&held[..], &queued, &copied].concat());
+    check_refuted(Safeguard::VoteScanBarrier, Rule::Durable, &plan);
 }
 
 #[test]

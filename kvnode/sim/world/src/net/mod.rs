@@ -4,6 +4,7 @@
 //! TCP does. Buffers are unbounded, so a sender never sees backpressure.
 
 mod tcp;
+mod traffic;
 mod udp;
 
 use std::cell::{Cell, RefCell};
@@ -14,6 +15,11 @@ use rand::RngExt as _;
 
 pub use self::tcp::{Backlog, TcpListener, TcpSocket, TcpStream, reset_connections};
 pub use self::udp::UdpSocket;
+#[doc(hidden)]
+pub use self::{
+    tcp::open_peer_sockets,
+    traffic::{NodeTraffic, take_traffic},
+};
 use crate::host::Host;
 
 /// The delay and loss rate of all network links.
@@ -66,6 +72,7 @@ pub fn heal() {
 
 pub(crate) fn reset() {
     heal();
+    take_traffic();
     tcp::reset();
     udp::reset();
 }

@@ -15,6 +15,7 @@ use bytes::{Buf as _, Bytes};
 use rand::RngExt as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::traffic;
 use crate::host::Host;
 use crate::time::{self, Instant};
 
@@ -74,6 +75,13 @@ pub fn reset_connections(host: Host) {
             pipe.reader.take().into_iter().for_each(Waker::wake);
         }
     });
+}
+
+/// Counts the open ends of connections between nodes.
+#[must_use]
+pub fn open_peer_sockets() -> usize {
+    let is_open = |pipe: &&Pipe| traffic::is_between_nodes(pipe.from, pipe.to) && !pipe.is_reader_closed;
+    TCP.with_borrow(|tcp| tcp.pipes.values().filter(is_open).count())
 }
 
 impl TcpNetwork {
@@ -232,6 +240,11 @@ impl AsyncWrite for TcpStream {
             let is_split = bytes.len() > 1 && crate::random(|random| random.random_ratio(1, 16));
             let length =
                 if is_split { crate::random(|random| random.random_range(1..bytes.len())) } else { bytes.len() };
+            if length > 0 && traffic::is_between_nodes(Host::current(), self.peer) {
+                // Splitting only tests the framing, so the parts count as one packet.
+                let packets = usize::from(!is_split);
+                traffic::record(packets, length + packets * traffic::SEGMENT_OVERHEAD);
+            }
             if length > 0 {
                 tcp.send(self.read_pipe ^ 1, Segment::Data(Bytes::copy_from_slice(&bytes[..length])));
             }

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use super::traffic;
 use crate::host::Host;
 use crate::time;
 
@@ -71,6 +72,7 @@ impl UdpSocket {
         let (host, from) = (Host::current(), self.0.0);
         let target = Host::from_ip(to.ip())
             .filter(|target| !host.is_dying() && !super::is_cut(host, *target) && !super::is_lost(host, *target));
+        traffic::record(1, datagram.len() + traffic::DATAGRAM_OVERHEAD);
         let copies = target.map_or(0, |target| 1 + usize::from(super::is_lost(host, target)));
         for datagram in std::iter::repeat_n(datagram.to_vec(), copies) {
             time::schedule(time::now() + super::delay(), move || deliver(datagram, from, to));
