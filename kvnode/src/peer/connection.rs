@@ -100,6 +100,8 @@ impl<S> SendQueue<S> {
 pub(super) trait ConnectionHandler<S> {
     /// Handles a frame; an error closes the connection. Must not block.
     fn on_frame(&mut self, frame: Frame, now: Instant) -> Result<(), Malformed>;
+    /// Counts the frames and bytes of one read.
+    fn count_received(&self, frames: usize, bytes: usize);
     /// Called after all frames of one poll.
     fn on_frames_done(&mut self, port: &SendQueue<S>, now: Instant);
     /// Whether to stop reading for back-pressure. Called under the lock.
@@ -270,15 +272,19 @@ where
                 break IoStep::More;
             }
             self.incoming.reserve(if total == 0 { FIRST_READ_BYTES } else { READ_BYTES });
-            match pin!(self.stream.read_buf(&mut self.incoming)).poll(cx) {
+            let length = match pin!(self.stream.read_buf(&mut self.incoming)).poll(cx) {
                 Poll::Pending => break IoStep::Waits,
                 Poll::Ready(Err(error)) => return Err(error.into()),
                 Poll::Ready(Ok(0)) => return Err(CloseReason::Closed),
-                Poll::Ready(Ok(length)) => total += length,
-            }
+                Poll::Ready(Ok(length)) => length,
+            };
+            total += length;
+            let mut frames = 0;
             while let Some(frame) = codec::take_frame(&mut self.incoming)? {
                 self.handler.on_frame(frame, now)?;
+                frames += 1;
             }
+            self.handler.count_received(frames, length);
             if self.handler.paused(&self.port.queue.lock()) {
                 break IoStep::More;
             }

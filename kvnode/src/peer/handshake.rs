@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use super::PeerIdentity;
 use super::claim::{NodeIdClaim, ProcessRegistration};
 use super::tls::{PeerTls, is_valid_for_name};
+use super::traffic::ConnectionTraffic;
 use super::trust::{ChannelBinding, HandshakeSide, PeerTrust};
 use super::wire::{self, ConnectionPurpose, Hello, HelloRefusal, Malformed, Welcome};
 use crate::gossip::keyring::KeyProof;
@@ -34,6 +35,8 @@ pub struct LocalIdentity {
     claim: Option<NodeIdClaim>,
     /// If `None`, keys are neither proven nor checked, as in releases before 0.4.0.
     trust: Option<Arc<PeerTrust>>,
+    /// Shared by the client and the server.
+    pub(crate) traffic: ConnectionTraffic,
 }
 
 /// The results of the TLS handshake.
@@ -74,7 +77,8 @@ impl TlsSession {
 impl LocalIdentity {
     #[must_use]
     pub fn new(identity: PeerIdentity, cluster: Option<ClusterId>) -> Self {
-        Self { identity, cluster: Mutex::new(cluster), claim: None, trust: None, wire_versions: Mutex::default() }
+        let (wire_versions, traffic) = Default::default();
+        Self { identity, cluster: Mutex::new(cluster), claim: None, trust: None, wire_versions, traffic }
     }
 
     /// Adds a claim: handshakes then identify this process, and it serves only once the claim is verified.

@@ -2,8 +2,8 @@
 //! connection.
 //!
 //! This file defines the requests and replies. `wire` encodes them, `codec` frames them, `tls` and `trust` authenticate
-//! peers, and `client` and `server` transport them. The module makes no decisions about quorums, rings or members;
-//! payloads of other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
+//! peers, `client` and `server` transport them, and `traffic` counts them. The module makes no decisions about quorums,
+//! rings or members; payloads of other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
 
 pub mod claim;
 pub mod client;
@@ -15,6 +15,7 @@ pub mod latency;
 pub mod server;
 mod socket;
 pub mod tls;
+pub(crate) mod traffic;
 pub(crate) mod trust;
 pub mod wire;
 

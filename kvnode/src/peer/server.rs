@@ -494,6 +494,10 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         Ok(())
     }
 
+    fn count_received(&self, frames: usize, bytes: usize) {
+        self.shared.local.traffic.record(self.identity.id, frames, bytes);
+    }
+
     fn on_frames_done(&mut self, _port: &SendQueue<ReplyState>, _now: Instant) {}
 
     fn paused(&self, queue: &SendQueueState<ReplyState>) -> bool {

@@ -36,6 +36,7 @@ use self::evidence::LivenessEvidence;
 use crate::gossip::keyring::{Keyring, NONCE_BYTES, OpenError};
 use crate::gossip::packet::{self, DecodeError, MAX_DATAGRAM};
 use crate::node::operation::MemberState;
+use crate::peer::traffic::ZoneTraffic;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 
@@ -137,6 +138,7 @@ struct TrafficCounters {
     sent: AtomicU64,
     unsent: AtomicU64,
     received: AtomicU64,
+    received_by_zone: ZoneTraffic,
     malformed: AtomicU64,
     unknown_key: AtomicU64,
     forged: AtomicU64,
@@ -308,6 +310,10 @@ impl GossipHandle {
     pub fn health_score(&self) -> u32 {
         self.shared.core.lock().machine.health_score()
     }
+    /// Returns the counts of valid datagrams.
+    pub(crate) fn received_by_zone(&self) -> &ZoneTraffic {
+        &self.shared.traffic.received_by_zone
+    }
     /// Returns the counters for metrics.
     #[must_use]
     pub fn counters(&self) -> GossipTraffic {
@@ -470,6 +476,8 @@ impl GossipShared {
         };
         match packet::decode(&content) {
             Ok(packet) => {
+                let is_same_zone = packet.sender.zone == self.core.lock().machine.local().zone;
+                self.traffic.received_by_zone.record(is_same_zone, 1, datagram.len());
                 (self.on_datagram)(&packet.sender);
                 self.input(MembershipInput::Packet { from, packet });
             }

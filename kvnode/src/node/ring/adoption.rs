@@ -142,6 +142,8 @@ fn refresh_peers(state: &Arc<RingState>) {
     let local = state.members.gossip.local();
     let address = local.addresses.peer.to_string();
     peers.retain(|peer| peer.name != local.name || peer.address != address);
+    let same_zone = members.iter().filter(|record| record.member.zone == local.zone);
+    state.members.local.traffic.set_same_zone_peers(same_zone.map(|record| record.member.id).collect());
     state.peers.set_peers(peers);
     state.members.set_liveness(absent, draining);
 }

@@ -3,6 +3,7 @@
 //! Names follow the Prometheus conventions: base units, and `_total` on counters, which the encoder adds. No value is
 //! kept here; each component has its own counters.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::metrics::{MetricSample, Metrics};
 use crate::node::membership::clocks;
 use crate::node::membership::gossip::GossipTraffic;
 use crate::peer::client::PeerStatistics;
+use crate::peer::traffic::ZoneTraffic;
 use crate::storage::Statistics;
 
 /// Registers this node as a source that is sampled at every scrape.
@@ -25,6 +27,8 @@ fn samples(status: &StatusState) -> Vec<MetricSample> {
     let mut samples = store_samples(&status.storage.statistics());
     samples.extend(gossip_samples(&status.members.gossip.counters()));
     samples.extend(status.peers.statistics().iter().filter(|one| !is_removed(status, one)).flat_map(peer_samples));
+    samples.extend(traffic_samples("tcp", &status.members.local.traffic.received));
+    samples.extend(traffic_samples("udp", status.members.gossip.received_by_zone()));
     samples.extend(clock_samples(status));
     samples.extend(status.credentials.samples(&status.peers));
     let watchers = u32::try_from(status.watch.watchers()).unwrap_or(u32::MAX);
@@ -115,6 +119,19 @@ fn gossip_samples(traffic: &GossipTraffic) -> Vec<MetricSample> {
         MetricSample::counter(outcomes, outcome_help, to_f64(members.died)).with("outcome", "confirmed"),
         MetricSample::counter("gossip_stalls", "Times this process was stalled for too long", to_f64(members.stalls)),
     ]
+}
+
+fn traffic_samples(transport: &'static str, traffic: &ZoneTraffic) -> Vec<MetricSample> {
+    let mut samples = Vec::new();
+    for (zone, count) in [("same", &traffic.same_zone), ("other", &traffic.other_zones)] {
+        let counter = |name, help, count: &AtomicU64| {
+            let sample = MetricSample::counter(name, help, to_f64(count.load(Ordering::Relaxed)));
+            sample.with("transport", transport).with("from_zone", zone)
+        };
+        samples.push(counter("peer_received_messages", "Frames and datagrams received from peers", &count.messages));
+        samples.push(counter("peer_received_bytes", "Bytes of the messages received from peers", &count.bytes));
+    }
+    samples
 }
 
 fn peer_samples(statistics: &PeerStatistics) -> Vec<MetricSample> {

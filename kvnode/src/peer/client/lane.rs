@@ -501,6 +501,10 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         Ok(())
     }
 
+    fn count_received(&self, frames: usize, bytes: usize) {
+        self.shared.local.traffic.record(self.facts.address.id, frames, bytes);
+    }
+
     fn on_frames_done(&mut self, port: &SendQueue<LaneState>, now: Instant) {
         self.pinged = None;
         if !self.pongs.is_empty() {

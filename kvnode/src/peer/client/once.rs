@@ -76,7 +76,8 @@ pub(super) async fn request(
         codec::put_request(&mut out, 0, remaining, TrafficClass::Sync, request)?;
         stream.write_all(&out).await?;
         stream.flush().await?;
-        let reply = read_reply(&mut stream).await?;
+        let (reply, bytes) = read_reply(&mut stream).await?;
+        local.traffic.record(identity.id, 1, bytes);
         // The reply has arrived, so a failed TLS shutdown does not matter.
         drop(stream.shutdown().await);
         Ok((identity, reply))
@@ -84,18 +85,20 @@ pub(super) async fn request(
     clock::until(deadline, exchange).await.unwrap_or(Err(RequestAddressError::TimedOut))
 }
 
-async fn read_reply(stream: &mut PeerStream) -> Result<PeerReply, RequestAddressError> {
-    let mut incoming = BytesMut::new();
+/// Returns the reply and the number of bytes read.
+async fn read_reply(stream: &mut PeerStream) -> Result<(PeerReply, usize), RequestAddressError> {
+    let (mut incoming, mut bytes) = (BytesMut::new(), 0);
     loop {
         while let Some(frame) = codec::take_frame(&mut incoming)? {
             match frame {
-                Frame::Reply { id: 0, body } => return Ok(wire::decode_reply(body)?),
+                Frame::Reply { id: 0, body } => return Ok((wire::decode_reply(body)?, bytes)),
                 Frame::Pong { .. } => {}
                 _ => return Err(Malformed { what: "frame kind" }.into()),
             }
         }
-        if stream.read_buf(&mut incoming).await? == 0 {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        match stream.read_buf(&mut incoming).await? {
+            0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+            length => bytes += length,
         }
     }
 }
