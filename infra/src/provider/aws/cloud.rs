@@ -47,6 +47,13 @@ impl Aws {
         Self { clients, material }
     }
 
+    /// Keeps the connection, and takes secrets and binaries from `material` instead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_material(self, material: Arc<dyn MaterialSource>) -> Self {
+        Self { material, ..self }
+    }
+
     #[must_use]
     pub const fn clients(&self) -> &AwsClients {
         &self.clients

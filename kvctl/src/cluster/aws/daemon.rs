@@ -1,4 +1,4 @@
-//! The kvnode binary and the added settings that new instances of a cluster get.
+//! Selects and records the binaries and the added settings that new instances of a cluster get.
 //!
 //! They are files in the cluster's directory, which `share` keeps in AWS. Only `up --kvnode`, a change of the CPU
 //! architecture, and rolls that have reached every node change them.
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use certificates::write_private;
 use infra::desired::DesiredInputs;
 use infra::network::{Network, NetworkSpec};
-use infra::provider::aws::Aws;
+use infra::provider::aws::{Aws, describe_image};
 use infra::topology::NodeName;
 use infra::user_data;
 use serde::{Deserialize, Serialize};
@@ -20,12 +20,40 @@ use super::state_dir::{DAEMON_FILE, load_json, save_json};
 use crate::cluster::aws_target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
 use crate::error::CommandError;
 use crate::provider::aws::material;
+use crate::provider::binary_check;
+use crate::provider::elf::{Architecture, Glibc};
+use crate::provider::local::launch;
 use crate::rolling::change::RollChange;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
 
-/// This machine's copy of the cluster's binary, in the cluster's directory.
-const DOWNLOAD_FILE: &str = "kvnode";
+/// The path and SHA-256 digest of a binary.
+pub(super) type HashedBinary = (PathBuf, String);
+
+/// A program that the instances run.
+#[derive(Clone, Copy)]
+enum Program {
+    Kvnode,
+    Kvctl,
+}
+
+impl Program {
+    const fn file_name(self) -> &'static str {
+        match self {
+            Self::Kvnode => "kvnode",
+            Self::Kvctl => "kvctl",
+        }
+    }
+
+    /// Returns the path of this machine's copy of the cluster's binary.
+    fn download_path(self, target: &AwsTarget) -> PathBuf {
+        target.dir.root().join(self.file_name())
+    }
+
+    fn find_download(self, target: &AwsTarget, sha256: &str) -> Option<PathBuf> {
+        Some(self.download_path(target)).filter(|path| material::hash_file(path).is_ok_and(|own| own == sha256))
+    }
+}
 
 #[derive(Default, Serialize, Deserialize)]
 struct DaemonRecord {
@@ -60,7 +88,7 @@ fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
 }
 
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.
-pub(super) fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
+fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { sha256, is_arm, .. } = load(target)?;
     Ok(sha256.filter(|_| is_arm == target.network.has_arm_processors()))
 }
@@ -74,7 +102,7 @@ pub(super) fn record_binary(target: &AwsTarget, sha256: Option<&str>) -> Result<
 }
 
 /// Returns the digest of the nodes' kvctl, unless there is none for the instances' architecture.
-pub(super) fn recorded_kvctl_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
+fn recorded_kvctl_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { kvctl_sha256, is_arm, .. } = load(target)?;
     Ok(kvctl_sha256.filter(|_| is_arm == target.network.has_arm_processors()))
 }
@@ -89,28 +117,142 @@ pub(super) fn record_kvctl(target: &AwsTarget, sha256: &str) -> Result<(), Comma
 }
 
 pub(super) fn is_downloaded(target: &AwsTarget, binary: &Path) -> bool {
-    binary == target.dir.root().join(DOWNLOAD_FILE)
+    binary == Program::Kvnode.download_path(target)
 }
 
-/// Returns the path of an earlier download of the binary with this digest.
-pub(super) fn find_download(target: &AwsTarget, sha256: &str) -> Option<PathBuf> {
-    Some(target.dir.root().join(DOWNLOAD_FILE)).filter(|path| material::hash_file(path).is_ok_and(|own| own == sha256))
+/// Selects the binaries for new instances, and downloads those that only the cluster's bucket has.
+pub(super) struct BinarySelector<'a> {
+    pub(super) session: &'a Session,
+    pub(super) target: &'a AwsTarget,
+    pub(super) cloud: &'a Aws,
+    pub(super) account: &'a str,
 }
 
-/// Downloads a binary from the cluster's bucket. Returns `None` if it is not there or not intact.
-pub(super) async fn download(
+impl BinarySelector<'_> {
+    /// Returns the named kvnode, else the cluster's, else this machine's. The instances must be able to run it.
+    pub(super) async fn select_kvnode(&self, named: Option<&Path>) -> Result<HashedBinary, CommandError> {
+        let binary = match named {
+            Some(_) => find_local_kvnode(self.session, self.target, named)?,
+            None => self.fetch_cluster_kvnode().await?,
+        };
+        self.check_platform(&binary.0).await?;
+        Ok(binary)
+    }
+
+    /// Returns the kvctl for the nodes' backups: one from this machine, else the one that they already have.
+    pub(super) async fn select_kvctl(&self, kvnode: &Path) -> Result<Option<HashedBinary>, CommandError> {
+        let local =
+            self.target.network.has_backups().then(|| find_kvctl(self.session, self.target, kvnode)).transpose();
+        let (Err(_), Some(digest)) = (&local, recorded_kvctl_digest(self.target)?) else { return local };
+        self.download(Program::Kvctl, &digest).await?.map_or(local, |path| Ok(Some((path, digest))))
+    }
+
+    async fn fetch_cluster_kvnode(&self) -> Result<HashedBinary, CommandError> {
+        let (path, digest) = find_cluster_kvnode(self.session, self.target)?;
+        if path.is_file() {
+            return Ok((path, digest));
+        }
+        if let Some(path) = self.download(Program::Kvnode, &digest).await? {
+            return Ok((path, digest));
+        }
+        self.session.ui.warn(format!(
+            "warning: the cluster's kvnode (SHA-256 {digest}) is no longer in its bucket, so new instances get this \
+             machine's; to choose another, add --kvnode PATH"
+        ));
+        find_local_kvnode(self.session, self.target, None)
+    }
+
+    async fn check_platform(&self, kvnode: &Path) -> Result<(), CommandError> {
+        let network = &self.target.network;
+        let platform = instance_platform(network);
+        binary_check::check(kvnode, [(format!("instances {}", network.draft().instance_type), &platform)])?;
+        // Only its name in EC2 identifies an image that is given by id. The preflight reports a failed lookup.
+        if network.glibc().is_none()
+            && let Ok(Some(image)) = describe_image(self.cloud.clients(), &network.draft().image).await
+            && let Some((major, minor)) = Network::glibc_of_image(&image.name)
+        {
+            let platform = binary_check::MachinePlatform { glibc: Some(Glibc(major, minor)), ..platform };
+            binary_check::check(kvnode, [(format!("image {}", image.name), &platform)])?;
+        }
+        Ok(())
+    }
+
+    /// Downloads a binary from the cluster's bucket, once. Returns `None` if it is not there or not intact.
+    async fn download(&self, program: Program, sha256: &str) -> Result<Option<PathBuf>, CommandError> {
+        if let Some(path) = program.find_download(self.target, sha256) {
+            return Ok(Some(path));
+        }
+        let network = &self.target.network;
+        let bytes = Box::pin(self.cloud.read_binary(&network.bucket(self.account), sha256, program.file_name())).await;
+        let bytes = bytes.map_err(|failure| failure::from_call(&failure, network, CommandStage::Untouched))?;
+        let Some(bytes) = bytes.filter(|bytes| hex::encode(Sha256::digest(bytes)) == sha256) else { return Ok(None) };
+        let path = program.download_path(self.target);
+        write_private(&path, &bytes).map_err(state::Error::from)?;
+        Ok(Some(path))
+    }
+}
+
+/// Finds the cluster's kvnode on this machine. The path is empty if only its digest is known.
+pub(super) fn find_cluster_kvnode(session: &Session, target: &AwsTarget) -> Result<HashedBinary, CommandError> {
+    let own = find_local_kvnode(session, target, None);
+    match recorded_digest(target)? {
+        Some(digest) if !own.as_ref().is_ok_and(|(_, own)| *own == digest) => {
+            Ok((Program::Kvnode.find_download(target, &digest).unwrap_or_default(), digest))
+        }
+        _ => own,
+    }
+}
+
+fn find_local_kvnode(
+    session: &Session,
     target: &AwsTarget,
-    cloud: &Aws,
-    account: &str,
-    sha256: &str,
-    program: &str,
-) -> Result<Option<PathBuf>, CommandError> {
-    let bytes = Box::pin(cloud.read_binary(&target.network.bucket(account), sha256, program)).await;
-    let bytes = bytes.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
-    let Some(bytes) = bytes.filter(|bytes| hex::encode(Sha256::digest(bytes)) == sha256) else { return Ok(None) };
-    let path = target.dir.root().join(program);
-    write_private(&path, &bytes).map_err(state::Error::from)?;
-    Ok(Some(path))
+    named: Option<&Path>,
+) -> Result<HashedBinary, CommandError> {
+    let search_path = &session.settings.search_path;
+    let kvctl_dir = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
+    let fitting = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
+    let binary = launch::find_binary(named.map(Path::to_owned).or_else(fitting).as_deref(), search_path)?;
+    let digest = material::hash_file(&binary)?;
+    Ok((binary, digest))
+}
+
+/// Finds `kvnode-ARCH`, the binary that a release includes for instances of another platform than this machine's.
+fn find_cross_binary<'a>(network: &Network, directories: impl Iterator<Item = &'a PathBuf>) -> Option<PathBuf> {
+    let architecture = if network.has_arm_processors() { "aarch64" } else { "x86_64" };
+    if (std::env::consts::OS, std::env::consts::ARCH) == ("linux", architecture) {
+        return None;
+    }
+    directories.map(|directory| directory.join(format!("kvnode-{architecture}"))).find(|path| path.is_file())
+}
+
+/// Finds a kvctl that the instances can run, and returns its path and digest. Those of this release come first.
+fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<HashedBinary, CommandError> {
+    let network = &target.network;
+    let name = if network.has_arm_processors() { "kvctl-aarch64" } else { "kvctl-x86_64" };
+    let own = std::env::current_exe().unwrap_or_default();
+    let nearby =
+        [own.with_file_name(name), own, kvnode.with_file_name(name), kvnode.with_file_name(Program::Kvctl.file_name())];
+    let candidates =
+        nearby.into_iter().chain(session.settings.search_path.iter().map(|directory| directory.join(name)));
+    let instances = format!("instances {}", network.draft().instance_type);
+    let mut lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
+    // An earlier download may be older than the kvctl that the nodes have now.
+    for path in candidates.filter(|path| path.is_file() && *path != Program::Kvctl.download_path(target)) {
+        match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
+            Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
+            Err(error) => lines.push(error.to_string()),
+        }
+    }
+    lines.dedup();
+    Err(CommandError::usage(lines.join("\n"))
+        .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH")))
+}
+
+/// Returns the architecture and glibc version of the network's instances.
+fn instance_platform(network: &Network) -> binary_check::MachinePlatform {
+    let processor = if network.has_arm_processors() { Architecture::Aarch64 } else { Architecture::X86_64 };
+    let glibc = network.glibc().map(|(major, minor)| Glibc(major, minor));
+    binary_check::MachinePlatform { processor: Some(processor), glibc }
 }
 
 /// Records a finished roll of the nodes `rolled`.

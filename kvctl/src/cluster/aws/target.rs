@@ -8,15 +8,16 @@ use std::sync::Arc;
 use certificates::write_private;
 use infra::desired::{self, DesiredInputs};
 use infra::network::Network;
-use infra::provider::aws::{Aws, AwsClients, AwsOptions, CallerIdentity, describe_image};
+use infra::provider::aws::{Aws, AwsClients, AwsOptions, CallerIdentity};
 use infra::resource::{DesiredResource, Kind};
 use infra::spec::{self, Specification};
 use infra::topology::NodeName;
 use kvclient::Trust;
 use kvnode_runtime::clock;
 
+use super::daemon::{self, BinarySelector, HashedBinary};
 use super::failure::CommandStage;
-use super::{daemon, state_dir};
+use super::state_dir;
 use crate::cluster::aws_target::saved_spec_file;
 pub(crate) use crate::cluster::aws_target::{AwsTarget, resolve};
 use crate::cluster::lifecycle::save_context;
@@ -24,9 +25,6 @@ use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material::{self, ClusterDirMaterial};
-use crate::provider::binary_check;
-use crate::provider::elf::{Architecture, Glibc};
-use crate::provider::local::launch;
 use crate::session::Session;
 use crate::state::{self, ClusterDir, secrets};
 
@@ -37,15 +35,22 @@ pub(super) const RETIRED_FILE: &str = "retired";
 pub(super) struct AwsConnection {
     pub(super) cloud: Aws,
     /// The path and SHA-256 digest of the kvnode binary. Both are empty if none was found and none is needed.
-    pub(super) binary: (PathBuf, String),
+    pub(super) binary: HashedBinary,
     /// The path and digest of the kvctl for the nodes; `None` without backups, or if nothing is deployed.
-    pub(super) kvctl: Option<(PathBuf, String)>,
+    pub(super) kvctl: Option<HashedBinary>,
     /// The identity of the AWS credentials.
     pub(super) caller: CallerIdentity,
     pub(super) desired: Vec<DesiredResource>,
 }
 
 impl AwsConnection {
+    fn with_binaries(self, target: &AwsTarget, binary: HashedBinary, kvctl: Option<HashedBinary>) -> Self {
+        let material = ClusterDirMaterial::new(target.dir.clone(), binary.0.clone(), binary.1.clone());
+        let cloud = self.cloud.with_material(Arc::new(material.with_kvctl(kvctl.clone())));
+        let connected = Self { cloud, binary, kvctl, ..self };
+        Self { desired: connected.resources(&target.network), ..connected }
+    }
+
     pub(super) fn kvctl_sha256(&self) -> &str {
         self.kvctl.as_ref().map_or("", |(_, digest)| digest)
     }
@@ -60,66 +65,19 @@ impl AwsConnection {
 }
 
 impl AwsTarget {
-    /// Finds the kvnode binary and returns its path and digest.
-    ///
-    /// # Errors
-    /// The binary is missing or unreadable.
-    pub(super) fn find_binary(
-        &self,
-        session: &Session,
-        named: Option<&Path>,
-    ) -> Result<(PathBuf, String), CommandError> {
-        let search_path = &session.settings.search_path;
-        let kvctl_dir = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
-        let fitting = || find_cross_binary(&self.network, kvctl_dir.iter().chain(search_path));
-        let binary = launch::find_binary(named.map(Path::to_owned).or_else(fitting).as_deref(), search_path)?;
-        let digest = material::hash_file(&binary)?;
-        Ok((binary, digest))
-    }
-
-    /// Finds the cluster's binary on this machine. The path is empty if only its digest is known.
-    fn find_cluster_binary(&self, session: &Session) -> Result<(PathBuf, String), CommandError> {
-        let own = self.find_binary(session, None);
-        match daemon::recorded_digest(self)? {
-            Some(digest) if !own.as_ref().is_ok_and(|(_, own)| *own == digest) => {
-                Ok((daemon::find_download(self, &digest).unwrap_or_default(), digest))
-            }
-            _ => own,
-        }
-    }
-
-    /// Returns the binary for new instances: the named one, else the cluster's, else this machine's.
-    async fn select_binary(&self, session: &Session, named: Option<&Path>) -> Result<(PathBuf, String), CommandError> {
-        if named.is_some() {
-            return self.find_binary(session, named);
-        }
-        let (path, digest) = self.find_cluster_binary(session)?;
-        if path.is_file() {
-            return Ok((path, digest));
-        }
-        let AwsConnection { cloud, caller, .. } = self.connect_to_account(session).await?;
-        if let Some(path) = daemon::download(self, &cloud, &caller.account, &digest, "kvnode").await? {
-            return Ok((path, digest));
-        }
-        session.ui.warn(format!(
-            "warning: the cluster's kvnode (SHA-256 {digest}) is no longer in its bucket, so new instances get this \
-             machine's; to choose another, add --kvnode PATH"
-        ));
-        self.find_binary(session, None)
-    }
-
-    /// Returns the kvctl for the nodes' backups: one from this machine, else the one that they already have.
-    async fn select_kvctl(&self, session: &Session, kvnode: &Path) -> Result<Option<(PathBuf, String)>, CommandError> {
-        let local = self.network.has_backups().then(|| find_kvctl(session, &self.network, kvnode)).transpose();
-        let (Err(_), Some(digest)) = (&local, daemon::recorded_kvctl_digest(self)?) else { return local };
-        let AwsConnection { cloud, caller, .. } = self.connect_to_account(session).await?;
-        let downloaded = daemon::download(self, &cloud, &caller.account, &digest, "kvctl").await?;
-        downloaded.map_or(local, |path| Ok(Some((path, digest))))
-    }
-
     /// Like [`AwsTarget::connect`], for a caller that does not use the desired resources.
     pub(super) async fn connect_to_account(&self, session: &Session) -> Result<AwsConnection, CommandError> {
-        self.connect_with(session, PathBuf::new(), String::new(), None).await
+        let clients = AwsClients::connect(&client_options(session, &self.network)).await.map_err(|error| {
+            CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
+        })?;
+        let caller = clients
+            .caller()
+            .await
+            .map_err(|failure| super::failure::from_call(&failure, &self.network, CommandStage::Untouched))?;
+        self.refuse_other_account(&caller)?;
+        let material = ClusterDirMaterial::new(self.dir.clone(), PathBuf::new(), String::new());
+        let cloud = Aws::new(clients, Arc::new(material));
+        Ok(AwsConnection { cloud, binary: Default::default(), kvctl: None, caller, desired: Vec::new() })
     }
 
     /// Connects to AWS and checks the caller's identity.
@@ -132,30 +90,15 @@ impl AwsTarget {
         session: &Session,
         binary: Option<&Path>,
     ) -> Result<AwsConnection, CommandError> {
-        let (binary, digest) = Box::pin(self.select_binary(session, binary)).await?;
-        binary_check::check(
-            &binary,
-            [(format!("instances {}", self.network.draft().instance_type), &instance_platform(&self.network))],
-        )?;
-        let kvctl = Box::pin(self.select_kvctl(session, &binary)).await?;
-        let mut connected = self.connect_with(session, binary, digest, kvctl).await?;
+        let connected = self.connect_to_account(session).await?;
+        let selector =
+            BinarySelector { session, target: self, cloud: &connected.cloud, account: &connected.caller.account };
+        let binary = Box::pin(selector.select_kvnode(binary)).await?;
+        let kvctl = Box::pin(selector.select_kvctl(&binary.0)).await?;
+        let mut connected = connected.with_binaries(self, binary, kvctl);
         let kvctl_sha256 = connected.kvctl_sha256().to_owned();
         desired::add_job_files(&mut connected.desired, &self.network, &connected.caller.account, &kvctl_sha256);
-        self.check_binary_against_image(&connected).await?;
         Ok(connected)
-    }
-
-    /// Checks the binary against an image that only its name in EC2 identifies. The preflight reports a failed lookup.
-    async fn check_binary_against_image(&self, connected: &AwsConnection) -> Result<(), CommandError> {
-        if self.network.glibc().is_none()
-            && let Ok(Some(image)) = describe_image(connected.cloud.clients(), &self.network.draft().image).await
-            && let Some((major, minor)) = Network::glibc_of_image(&image.name)
-        {
-            let platform =
-                binary_check::MachinePlatform { glibc: Some(Glibc(major, minor)), ..instance_platform(&self.network) };
-            binary_check::check(&connected.binary.0, [(format!("image {}", image.name), &platform)])?;
-        }
-        Ok(())
     }
 
     /// Like [`AwsTarget::connect`], for commands that upload no binary. If none is found, its S3 object is omitted from
@@ -164,36 +107,12 @@ impl AwsTarget {
     /// # Errors
     /// See [`AwsTarget::connect`].
     pub(super) async fn connect_without_binary(&self, session: &Session) -> Result<AwsConnection, CommandError> {
-        match self.find_cluster_binary(session) {
-            Ok((binary, digest)) => self.connect_with(session, binary, digest, None).await,
-            Err(_) => {
-                let mut connected = self.connect_with(session, PathBuf::new(), String::new(), None).await?;
-                connected.desired.retain(|resource| resource.key.kind != Kind::Object);
-                Ok(connected)
-            }
+        let binary = daemon::find_cluster_kvnode(session, self).unwrap_or_default();
+        let mut connected = self.connect_to_account(session).await?.with_binaries(self, binary, None);
+        if connected.binary.1.is_empty() {
+            connected.desired.retain(|resource| resource.key.kind != Kind::Object);
         }
-    }
-
-    async fn connect_with(
-        &self,
-        session: &Session,
-        binary: PathBuf,
-        digest: String,
-        kvctl: Option<(PathBuf, String)>,
-    ) -> Result<AwsConnection, CommandError> {
-        let clients = AwsClients::connect(&client_options(session, &self.network)).await.map_err(|error| {
-            CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
-        })?;
-        let caller = clients
-            .caller()
-            .await
-            .map_err(|failure| super::failure::from_call(&failure, &self.network, CommandStage::Untouched))?;
-        self.refuse_other_account(&caller)?;
-        let inputs = DesiredInputs { account: caller.account.clone(), artifact_sha256: digest.clone() };
-        let material = ClusterDirMaterial::new(self.dir.clone(), binary.clone(), digest.clone());
-        let cloud = Aws::new(clients, Arc::new(material.with_kvctl(kvctl.clone())));
-        let desired = desired::resources(&self.network, &inputs);
-        Ok(AwsConnection { cloud, binary: (binary, digest), kvctl, caller, desired })
+        Ok(connected)
     }
 
     fn refuse_other_account(&self, caller: &CallerIdentity) -> Result<(), CommandError> {
@@ -321,42 +240,6 @@ impl AwsTarget {
         }
         Ok(())
     }
-}
-
-/// Finds `kvnode-ARCH`, the binary that a release includes for instances of another platform than this machine's.
-fn find_cross_binary<'a>(network: &Network, directories: impl Iterator<Item = &'a PathBuf>) -> Option<PathBuf> {
-    let architecture = if network.has_arm_processors() { "aarch64" } else { "x86_64" };
-    if (std::env::consts::OS, std::env::consts::ARCH) == ("linux", architecture) {
-        return None;
-    }
-    directories.map(|directory| directory.join(format!("kvnode-{architecture}"))).find(|path| path.is_file())
-}
-
-/// Finds a kvctl that the instances can run, and returns its path and digest. Those of this release come first.
-fn find_kvctl(session: &Session, network: &Network, kvnode: &Path) -> Result<(PathBuf, String), CommandError> {
-    let name = if network.has_arm_processors() { "kvctl-aarch64" } else { "kvctl-x86_64" };
-    let own = std::env::current_exe().unwrap_or_default();
-    let nearby = [own.with_file_name(name), own, kvnode.with_file_name(name), kvnode.with_file_name("kvctl")];
-    let candidates =
-        nearby.into_iter().chain(session.settings.search_path.iter().map(|directory| directory.join(name)));
-    let instances = format!("instances {}", network.draft().instance_type);
-    let mut lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
-    for path in candidates.filter(|path| path.is_file()) {
-        match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
-            Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
-            Err(error) => lines.push(error.to_string()),
-        }
-    }
-    lines.dedup();
-    Err(CommandError::usage(lines.join("\n"))
-        .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH")))
-}
-
-/// Returns the architecture and glibc version of the network's instances.
-fn instance_platform(network: &Network) -> binary_check::MachinePlatform {
-    let processor = if network.has_arm_processors() { Architecture::Aarch64 } else { Architecture::X86_64 };
-    let glibc = network.glibc().map(|(major, minor)| Glibc(major, minor));
-    binary_check::MachinePlatform { processor: Some(processor), glibc }
 }
 
 /// Returns the AWS client options for a network.
