@@ -102,6 +102,14 @@ pub(crate) async fn sharing<T>(
     Err(unavailable())
 }
 
+pub(crate) async fn with_ring_lock<T>(
+    _: &Session,
+    _: &str,
+    _: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    Err(unavailable())
+}
+
 pub(crate) async fn refresh_credentials(_: &Session, _: &AwsTarget) {}
 
 pub(crate) async fn refresh_specification(_: &Session, _: Option<&str>, _: &LayoutOptions) {}

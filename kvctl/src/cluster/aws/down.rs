@@ -110,6 +110,7 @@ pub(super) async fn run(session: &Session, target: &AwsTarget, options: &SdkDown
     }
     let kept = kept_resources(&plan);
     for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
+        share::lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
     }
     drop(lock);

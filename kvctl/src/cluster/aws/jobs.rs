@@ -56,9 +56,7 @@ pub(super) async fn install(
     if !network.has_jobs() && !is_pending {
         return Ok(());
     }
-    if is_pending {
-        share::lock().await?;
-    }
+    share::lock().await?;
     let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
     let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
     let script = scripts::jobs_command(network, &connected.caller.account, connected.kvctl_sha256());

@@ -15,7 +15,7 @@ pub(crate) use catalog::{list, rebuild_context, run_doctor_checks};
 pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, refresh_credentials};
 pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, status, up};
 pub(crate) use operations::{
-    drill, local_node_processes, logs, open_ssh_tunnels, open_tunnels, rolling_restart, shell, verify,
+    drill, local_node_processes, logs, open_ssh_tunnels, open_tunnels, rolling_restart, shell, verify, with_ring_lock,
 };
 pub(crate) use template::{initial_specification, required_edit, specification_in_vpc};
 

@@ -34,6 +34,15 @@ pub(crate) async fn open_ssh_tunnels(session: &Session, access: ApiAccess<'_>) {
     }
 }
 
+/// Runs a change of the ring. In AWS it runs under the cluster's lock, and does not start without it.
+pub(crate) async fn with_ring_lock<T>(
+    session: &Session,
+    change: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    let ((name, context), change) = (session.context()?, Box::pin(change));
+    if context.aws.is_some() { Box::pin(aws::with_ring_lock(session, &name, change)).await } else { change.await }
+}
+
 /// Restarts the nodes of the current cluster one batch at a time.
 pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
     match detect_provider(session, None, &LayoutOptions::default())? {

@@ -13,26 +13,20 @@ use super::change::{self, RingChangeMonitor};
 use crate::error::CommandError;
 use crate::session::Session;
 
-/// Calls `show` with the loss, and recovers unless `dry_run` is set.
-pub(crate) async fn run(
+/// Returns what a recovery would lose.
+pub(crate) async fn preview(client: &Client) -> Result<RecoveryResponse, CommandError> {
+    let all_must_run = "every node of the ring must be running; start the lost ones with an empty data directory";
+    client.force_recovery(Vec::new()).await.map_err(|error| change::refusal_error(error).hint(all_must_run))
+}
+
+/// Gives up the data of the `lost` nodes, and waits until they are rebuilt.
+pub(crate) async fn force(
     session: &Session,
     client: &Client,
-    dry_run: bool,
+    lost: Vec<String>,
     timeout: Option<Duration>,
-    show: impl FnOnce(&RecoveryResponse) -> Result<(), CommandError>,
 ) -> Result<RecoveryResponse, CommandError> {
-    let all_must_run = "every node of the ring must be running; start the lost ones with an empty data directory";
-    let planned = client.force_recovery(Vec::new()).await;
-    let planned = planned.map_err(|error| change::refusal_error(error).hint(all_must_run))?;
-    show(&planned)?;
-    if dry_run {
-        return Ok(planned);
-    }
-    let (cluster, _) = session.context()?;
-    session
-        .ui
-        .confirm(&format!("This permanently discards data that only {} held", planned.lost.join(", ")), &cluster)?;
-    let forced = client.force_recovery(planned.lost).await.map_err(change::refusal_error)?;
+    let forced = client.force_recovery(lost).await.map_err(change::refusal_error)?;
     session.ui.warn(format!("forced epoch {}; never start the lost nodes from their old disks again", forced.epoch));
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
     let begun = RingChangeResponse { epoch: forced.epoch, moves: 0, nodes: [].into(), loses: None };

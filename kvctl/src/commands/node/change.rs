@@ -9,6 +9,7 @@ use std::time::Duration;
 use kvnode_api::types::{RingChangeResponse, ShareDocument};
 use serde::Serialize;
 
+use crate::cluster::dispatch::with_ring_lock;
 use crate::cluster::ring::nodes::{self, NodeOperation};
 use crate::cluster::ring::rebalance::{RebalanceOptions, RebalanceStage};
 use crate::error::CommandError;
@@ -94,7 +95,8 @@ async fn change(
     flags: &RebalanceArgs,
 ) -> Result<Exit, CommandError> {
     let options = RebalanceOptions { dry_run: flags.dry_run, no_wait: flags.no_wait, timeout: flags.timeout };
-    let (change, stage, done) = nodes::request_ring_change(session, node, kind, flags.accept_risk, &options).await?;
+    let request = nodes::request_ring_change(session, node, kind, flags.accept_risk, &options);
+    let (change, stage, done) = if flags.dry_run { request.await } else { with_ring_lock(session, request).await }?;
     match stage {
         RebalanceStage::Previewed { pending, text } => {
             print_change(session, &change, false, &text)?;

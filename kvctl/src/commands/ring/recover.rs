@@ -7,6 +7,7 @@ use std::time::Duration;
 use kvnode_api::types::RecoveryResponse;
 
 use super::TIMEOUT;
+use crate::cluster::dispatch::with_ring_lock;
 use crate::cluster::ring::{members, recover};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -26,10 +27,15 @@ pub struct ForceRecoverArgs {
 
 pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Exit, CommandError> {
     let client = members::ring_client(session, TIMEOUT, "the ring").await?;
-    let show = |loss: &RecoveryResponse| {
-        if session.is_machine_readable() { Ok(()) } else { session.ui.line(format_loss(loss)) }
-    };
-    let recovery = recover::run(session, &client, args.dry_run, args.timeout, show).await?;
+    let mut recovery = recover::preview(&client).await?;
+    if !session.is_machine_readable() {
+        session.ui.line(format_loss(&recovery))?;
+    }
+    if !args.dry_run {
+        let what = format!("This permanently discards data that only {} held", recovery.lost.join(", "));
+        session.ui.confirm(&what, &session.context()?.0)?;
+        recovery = with_ring_lock(session, recover::force(session, &client, recovery.lost, args.timeout)).await?;
+    }
     if session.is_machine_readable() {
         session.ui.json(&recovery)?;
     }

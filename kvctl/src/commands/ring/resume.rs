@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvnode_api::types::RingChangeRequest;
 
+use crate::cluster::dispatch::with_ring_lock;
 use crate::cluster::ring::members;
 use crate::cluster::ring::rebalance::{self, RebalanceOptions};
 use crate::error::CommandError;
@@ -30,10 +31,13 @@ pub struct RingResumeArgs {
 }
 
 pub(super) async fn run(session: &Session, resume: &RingResumeArgs) -> Result<Exit, CommandError> {
-    let client = members::ring_client(session, TIMEOUT, "the ring").await?;
     let request = RingChangeRequest { accept_risk: resume.accept_risk, ..RingChangeRequest::default() };
     let options = RebalanceOptions { dry_run: false, no_wait: false, timeout: resume.timeout };
-    let (change, _) = rebalance::run(session, &client, request, &options).await?;
+    let resumed = async {
+        let client = members::ring_client(session, TIMEOUT, "the ring").await?;
+        rebalance::run(session, &client, request, &options).await
+    };
+    let (change, _) = with_ring_lock(session, resumed).await?;
     if session.is_machine_readable() {
         session.ui.json(&change)?;
     } else {

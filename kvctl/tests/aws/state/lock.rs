@@ -3,16 +3,21 @@
 //! Two state directories stand for two operators.
 
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kvnode_runtime::clock;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::json;
 
 use super::{FETCH, UP, delivered_tokens, edit_record, read_record, terminate};
+use crate::change::FOUR_NODES;
+use crate::change::cluster::RunningAwsCluster;
 use crate::commands::references::write_spec;
 use crate::commands::run_expecting_refusal;
 use crate::harness::{AwsTestBed, DOWN};
+use crate::instances::bed_with_node_addresses;
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 fn once(actions: &'static str, effect: FaultEffect) -> Vec<FaultRule> {
@@ -87,4 +92,43 @@ fn holder_renews_the_lock_and_stops_when_it_is_lost() {
     assert!(std::fs::read_to_string(bed.file("log")).expect("written").contains("has lost the lock"));
     assert_eq!(read_record(bed.client()), taken);
     assert!(bed.proxy.changes().iter().all(|call| call.action != "RunInstances"));
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn ring_change_holds_the_lock_until_it_is_interrupted_and_can_be_aborted() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    cluster.write_spec(FOUR_NODES);
+    cluster.kvctl(UP, 0);
+    cluster.kvctl(FETCH, 0);
+    let is_locked = || !read_record(bed.client())["lock"].is_null();
+
+    // The signal is sent at the write that takes the lock, so the command cannot finish first.
+    let pid = Arc::new(OnceLock::new());
+    let known = Arc::clone(&pid);
+    let pause = FaultEffect::Meanwhile(Arc::new(move |_| kill(*known.wait(), Signal::SIGSTOP).expect("our child")));
+    bed.proxy.reset(once("PUT object", pause), 0);
+    let mut drain = bed.command("node drain a2").env("PATH", bed.file("plugin")).spawn().expect("kvctl starts");
+    let pid = *pid.get_or_init(|| Pid::from_raw(drain.id().cast_signed()));
+    while !is_locked() {
+        assert!(drain.try_wait().expect("our child").is_none(), "the drain took no lock");
+        clock::pause_thread(Duration::from_millis(100));
+    }
+    for line in ["node decommission a2", "ring resume", "token create x"] {
+        assert!(cluster.kvctl(&format!("{line} --state-dir second"), 13).stderr.contains("is locked by"), "{line}");
+    }
+    cluster.kvctl("node drain a2 --dry-run --state-dir second", 10);
+    for dir in ["state", "second"] {
+        assert!(
+            cluster.kvctl(&format!("ring abort --state-dir {dir}"), 0).stderr.contains("without the cluster's lock")
+        );
+    }
+    assert_eq!((cluster.ring().as_str(), is_locked()), ("a1 a2 b1 c1", true));
+    for signal in [Signal::SIGINT, Signal::SIGCONT] {
+        kill(pid, signal).expect("our child");
+    }
+    assert_eq!((drain.wait().expect("our child").code(), is_locked()), (Some(130), false));
+    cluster.kvctl("node drain a2 --state-dir second", 0);
+    assert_eq!((cluster.ring().as_str(), is_locked()), ("(a2) a1 b1 c1", false));
 }

@@ -19,5 +19,7 @@ pub(crate) use command::run;
 pub(super) use plan::StatePlan;
 pub(super) use pull::{SecretUse, resolve_current};
 pub(crate) use pull::{refresh_credentials, refresh_specification};
-pub(super) use transaction::{checkpoint, delete_state, lock, lock_secrets, publish, record_up, with_removal};
+pub(super) use transaction::{
+    checkpoint, delete_state, lock, lock_for_cleanup, lock_secrets, publish, record_up, with_removal,
+};
 pub(crate) use transaction::{with_lock, with_sync};

@@ -138,7 +138,9 @@ impl RemoteState {
             self.write(|record| record.secrets = None).await?;
             self.mark_config_current()?;
         }
-        self.parameters = None;
+        if self.parameters.take().is_some() {
+            self.lock().await?;
+        }
         self.delete_unused_keys().await?;
         Box::pin(self.clear_shared_parameters(None)).await
     }

@@ -190,17 +190,27 @@ pub(in crate::cluster::aws) async fn record_up(connected: &AwsConnection, shares
     Box::pin(remote.publish()).await
 }
 
-/// Deletes the cluster's state in AWS, then its directory and its context.
-pub(in crate::cluster::aws) async fn delete_state(session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
+/// Takes the lock for the last steps of `down`, unless the cluster has no record. Without resources to delete, `down`
+/// has neither locked nor asked yet.
+pub(in crate::cluster::aws) async fn lock_for_cleanup(delete_data: bool) -> Result<(), CommandError> {
     let shared = current()?;
     let mut remote = shared.lock().await;
-    // Without resources to delete, `down` has not asked yet. The secrets may be all that is left of a lost cluster.
-    if remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
-        session.ui.confirm(&format!("This deletes the CA and the tokens of {}", target.name), target.name.as_str())?;
+    // The secrets may be all that is left of a lost cluster.
+    if delete_data && remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
+        let name = remote.target.name.as_str();
+        remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
     }
     if remote.record.serial > 0 {
         Box::pin(remote.lock()).await?;
     }
+    Ok(())
+}
+
+/// Deletes the cluster's state in AWS, then its directory and its context.
+pub(in crate::cluster::aws) async fn delete_state(session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
+    lock_for_cleanup(true).await?;
+    let shared = current()?;
+    let mut remote = shared.lock().await;
     Box::pin(remote.stop_sharing()).await?;
     if remote.has_bucket {
         Box::pin(remote.store.delete(remote.clients())).await.map_err(|failure| remote.call_error(&failure))?;

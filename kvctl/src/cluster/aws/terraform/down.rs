@@ -126,9 +126,11 @@ pub(crate) async fn run(
     }
     let kept_buckets = delete_leftovers(&driver, options.delete_data, &intent).await?;
     for bucket in &kept_buckets {
+        share::lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
     }
     if options.delete_data {
+        share::lock_for_cleanup(true).await?;
         delete_remote_state(&driver, remote).await?;
     }
     let document = TerraformDownReport {

@@ -107,6 +107,8 @@ pub(crate) async fn run_subcommand(session: &Session, options: &TerraformOptions
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
             down(session, target, &TerraformRunOptions { delete_data, dry_run, timeout, ..base }).await
         }
-        TerraformStep::Unlock { ref id } => unlock::run(session, target, &base, id).await,
+        TerraformStep::Unlock { ref id } => {
+            share::with_lock(session, target, Box::pin(unlock::run(session, target, &base, id))).await
+        }
     }
 }

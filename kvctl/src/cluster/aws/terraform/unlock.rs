@@ -5,6 +5,7 @@
 use super::driver::TerraformDriver;
 use super::failure;
 use super::options::TerraformRunOptions;
+use crate::cluster::aws::share;
 use crate::cluster::aws::target::AwsTarget;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -31,6 +32,7 @@ pub(crate) async fn run(
         "This releases the lock; a Terraform run that is still active could corrupt the state",
         target.name.as_str(),
     )?;
+    share::lock().await?;
     driver.write_variables_to_destroy()?;
     driver.init(true).await?;
     let unlocked =
