@@ -35,23 +35,29 @@ resource "aws_acm_certificate" "lb" {
   }
 }
 
+# All of an account's certificates for one name share this record, so kvctl removes it from the state instead of
+# destroying it. The key gives the record of another name or zone another address.
 resource "aws_route53_record" "validation" {
-  for_each = local.requests
+  for_each = { for role, alias in local.requests : "${alias.zone}/${alias.name}" => role }
 
-  zone_id = each.value.zone
-  name    = one(aws_acm_certificate.lb[each.key].domain_validation_options).resource_record_name
-  type    = "CNAME"
-  ttl     = 300
-  records = [one(aws_acm_certificate.lb[each.key].domain_validation_options).resource_record_value]
-  # An earlier certificate for this name has the same record.
+  zone_id         = var.alias.zone
+  name            = one(aws_acm_certificate.lb[each.value].domain_validation_options).resource_record_name
+  type            = "CNAME"
+  ttl             = 300
+  records         = [one(aws_acm_certificate.lb[each.value].domain_validation_options).resource_record_value]
   allow_overwrite = true
+
+  lifecycle {
+    # A new certificate has the same record, but its plan does not know that and would replace it.
+    ignore_changes = [name]
+  }
 }
 
 resource "aws_acm_certificate_validation" "requested" {
   for_each = local.requests
 
   certificate_arn         = aws_acm_certificate.lb[each.key].arn
-  validation_record_fqdns = [aws_route53_record.validation[each.key].fqdn]
+  validation_record_fqdns = [for record in aws_route53_record.validation : record.fqdn]
 }
 
 resource "aws_lb_target_group" "nodes" {

@@ -24,6 +24,8 @@ const LOCAL_BACKEND: &str = "backend_override.tf";
 const LOCAL_BACKEND_TEXT: &str = "terraform {\n  backend \"local\" {}\n}\n";
 /// The file that holds the import blocks for the next plan.
 const IMPORTS: &str = "imports.tf";
+/// The file with the blocks that take resources out of the state in the next plan.
+const REMOVALS: &str = "removals.tf";
 const PLAN: &str = "cluster.tfplan";
 const PLACEHOLDER_FILE: &str = "not-on-this-machine";
 /// Maximum output size, enough for the state of hundreds of nodes.
@@ -69,6 +71,7 @@ impl TerraformWorkspace {
         write_if_changed(&dir.join(BACKEND), &backend.text(path_style))?;
         remove(&dir.join(LOCAL_BACKEND))?;
         remove(&dir.join(IMPORTS))?;
+        remove(&dir.join(REMOVALS))?;
         remove(&dir.join(STAGE_VARIABLES))?;
         Ok(Self { dir: dir.to_owned(), binary })
     }
@@ -94,6 +97,11 @@ impl TerraformWorkspace {
     /// Writes additional variables, which the next [`TerraformWorkspace::prepare`] removes.
     pub(crate) fn write_stage_variables(&self, variables: &Value) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(STAGE_VARIABLES), &format!("{variables:#}\n"))?)
+    }
+
+    /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.
+    pub(crate) fn write_removals(&self, blocks: &str) -> Result<(), Error> {
+        Ok(write_if_changed(&self.dir.join(REMOVALS), blocks)?)
     }
 
     /// Keeps a backup bucket that is among the `state`'s addresses, even if backups are now off.

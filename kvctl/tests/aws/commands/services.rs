@@ -36,6 +36,10 @@ pub(crate) fn assert_options_applied(bed: &AwsTestBed, domain: &str) {
     assert!(client.ec2("DescribeVpcEndpoints", &[]).body.contains("us-east-1.kms"));
 }
 
+pub(crate) fn count_validation_records(bed: &AwsTestBed, zone: &str) -> usize {
+    bed.client().route53(&format!("/{zone}/rrset"), "", "").body.matches("<Type>CNAME<").count()
+}
+
 fn delete_validation_record(bed: &AwsTestBed, zone: &str) {
     let body = bed.client().route53(&format!("/{zone}/rrset"), "", "").body;
     let records = body.split("<ResourceRecordSet>").filter_map(|rest| rest.split_once("</ResourceRecordSet>"));
@@ -68,6 +72,7 @@ fn requested_certificate_replaces_imported_one_and_stays_renewable() {
     assert_options_applied(&bed, "store.example.com");
     bed.kvctl(DOWN).exits(0);
     assert!(list_certificates(&bed).is_empty());
+    assert_eq!(count_validation_records(&bed, &zone), 2);
 }
 
 #[test]

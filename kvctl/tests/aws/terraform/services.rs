@@ -2,9 +2,9 @@
 //!
 //! `commands::services` has the checks.
 
-use super::kit::TerraformTestBed;
+use super::kit::{DOWN, TerraformTestBed};
 use crate::commands::references::{UP_FILE, create_hosted_zone};
-use crate::commands::services::{assert_options_applied, write_options};
+use crate::commands::services::{assert_options_applied, count_validation_records, write_options};
 
 #[test]
 #[ignore = "deep: terraform"]
@@ -19,4 +19,7 @@ fn requested_certificate_is_planned_adopted_and_renamed() {
     lab.kvctl(UP_FILE).exits(0);
     assert_options_applied(&lab.bed, "store.example.com");
     lab.kvctl("cluster plan").exits(0);
+    assert_eq!(count_validation_records(&lab.bed, &zone), 2, "after the rename");
+    lab.kvctl(DOWN).exits(0);
+    assert_eq!(count_validation_records(&lab.bed, &zone), 2, "after down");
 }

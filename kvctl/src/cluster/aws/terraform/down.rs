@@ -3,7 +3,8 @@
 //!
 //! Data volumes are first removed from the state, because Terraform would snapshot and delete them. Without
 //! `--delete-data` they are kept for the next `up`. The bucket is removed from the state too and left to kvctl: an
-//! older state has `force_destroy`, with which Terraform would delete the backups in it. A second call resumes.
+//! older state has `force_destroy`, with which Terraform would delete the backups in it. A certificate's
+//! validation record leaves the state and stays. A second call resumes.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::driver::{TerraformDriver, TerraformObservation, refuse_blocked};
-use super::failure;
 use super::options::TerraformRunOptions;
+use super::{failure, validation_record};
 use crate::cluster::aws::apply::apply_plan;
 use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::target::AwsTarget;
@@ -166,7 +167,9 @@ async fn plan_destroy(
         known = destroyed_ids(&planned);
         changes = planned.changes;
         detached = changes.changes.iter().map(|one| one.address.clone()).collect();
-        detached.retain(|address: &String| DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix)));
+        detached.retain(|address: &String| {
+            validation_record::is_record(address) || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
+        });
         changes.changes.retain(|one| !detached.contains(&one.address));
     }
     let tagged = |found: &ObservedResource| found.cluster() == Some(seen.observed.cluster.as_str());

@@ -17,7 +17,7 @@ use kvnode_runtime::clock;
 use super::options::TerraformRunOptions;
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
-use super::{balancer_key, failure};
+use super::{balancer_key, failure, validation_record};
 use crate::cluster::aws::change::NodeChange;
 use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::share::{self, StatePlan};
@@ -251,6 +251,9 @@ impl<'a> TerraformDriver<'a> {
     ) -> Result<TerraformPlanFile, CommandError> {
         let state = if remote { self.state_list().await? } else { Vec::new() };
         self.workspace.keep_backup_bucket(&state).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let removals =
+            validation_record::forget_others(&state, validation_record::desired_key(&self.desired).as_deref());
+        self.workspace.write_removals(&removals).map_err(|error| failure::from_terraform(&error, "plan"))?;
         let compared = ResourceComparison::of(&self.desired, &seen.observed);
         let orphans = infra::terraform::find_orphans(&compared, &state);
         self.workspace.write_imports(&orphans).map_err(|error| failure::from_terraform(&error, "plan"))?;

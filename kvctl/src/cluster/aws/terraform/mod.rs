@@ -16,6 +16,7 @@ mod preview;
 mod progress;
 mod unlock;
 mod up;
+mod validation_record;
 mod variables;
 
 use std::path::Path;
