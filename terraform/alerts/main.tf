@@ -1,6 +1,6 @@
 # CloudWatch alarms and their SNS topic. kvctl's SDK engine reads the same alarms.json.
 #
-# Each kind of watched resource has its own block, because `kvctl compare engines` cannot follow an id through locals.
+# Each kind of watched resource has its own call, because `kvctl compare engines` cannot follow an id through locals.
 
 locals {
   alarms     = jsondecode(file("${path.module}/alarms.json"))
@@ -11,10 +11,7 @@ locals {
   # CloudWatch refuses the recover action for most types with instance storage.
   recoverable = { for node, type in var.instance_types : node => can(regex("^[acmrt][0-9][^d.]*\\.", type)) && !strcontains(type, "metal") }
 
-  published = merge(
-    { for name, alarm in local.alarms : name => alarm if alarm.scope == "cluster" || (alarm.scope == "backup" && var.backups) },
-    [for node in var.nodes : { for name, alarm in local.alarms : "${node}-${name}" => merge(alarm, { node = node }) if alarm.scope == "node" }]...
-  )
+  common = { name = var.name, tags = var.tags, topic_arn = local.topic_arn }
 }
 
 resource "aws_sns_topic" "alerts" {
@@ -34,112 +31,59 @@ resource "aws_sns_topic_subscription" "email" {
   endpoint  = var.recipient
 }
 
-resource "aws_cloudwatch_metric_alarm" "published" {
-  for_each = local.published
+module "cluster" {
+  source = "./alarms"
 
-  alarm_name          = "${var.name}-alarm-${each.key}"
-  alarm_description   = each.value.description
-  namespace           = "kvstore/${var.name}"
-  metric_name         = each.value.metric
-  dimensions          = try({ Node = each.value.node }, null)
-  statistic           = each.value.statistic
-  comparison_operator = each.value.comparison
-  threshold           = each.value.threshold
-  period              = each.value.period_seconds
-  evaluation_periods  = each.value.periods
-  treat_missing_data  = each.value.missing_data
-  alarm_actions       = [local.topic_arn]
-  ok_actions          = [local.topic_arn]
-
-  tags = merge(var.tags, { Name = "${var.name}-alarm-${each.key}", "kvstore:role" = each.key })
-
+  common     = local.common
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "cluster" || (alarm.scope == "backup" && var.backups) }
+  namespace  = "kvstore/${var.name}"
   depends_on = [aws_sns_topic.alerts]
 }
 
-resource "aws_cloudwatch_metric_alarm" "recover" {
-  for_each = { for node in var.nodes : node => local.alarms.recover }
+module "node" {
+  source   = "./alarms"
+  for_each = toset(var.nodes)
 
-  alarm_name          = "${var.name}-alarm-${each.key}-recover"
-  alarm_description   = each.value.description
-  namespace           = "AWS/EC2"
-  metric_name         = each.value.metric
-  dimensions          = { InstanceId = var.instance_ids[each.key] }
-  statistic           = each.value.statistic
-  comparison_operator = each.value.comparison
-  threshold           = each.value.threshold
-  period              = each.value.period_seconds
-  evaluation_periods  = each.value.periods
-  treat_missing_data  = each.value.missing_data
-  alarm_actions       = concat([local.topic_arn], local.recoverable[each.key] ? ["${local.ec2_action}:recover"] : [])
-  ok_actions          = [local.topic_arn]
-
-  tags = merge(var.tags, { Name = "${var.name}-alarm-${each.key}-recover", "kvstore:role" = "${each.key}-recover" })
-
+  common     = local.common
+  prefix     = "${each.key}-"
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "node" }
+  namespace  = "kvstore/${var.name}"
+  dimensions = { Node = each.key }
   depends_on = [aws_sns_topic.alerts]
 }
 
-resource "aws_cloudwatch_metric_alarm" "reboot" {
-  for_each = { for node in var.nodes : node => local.alarms.reboot }
+module "instance" {
+  source   = "./alarms"
+  for_each = toset(var.nodes)
 
-  alarm_name          = "${var.name}-alarm-${each.key}-reboot"
-  alarm_description   = each.value.description
-  namespace           = "AWS/EC2"
-  metric_name         = each.value.metric
-  dimensions          = { InstanceId = var.instance_ids[each.key] }
-  statistic           = each.value.statistic
-  comparison_operator = each.value.comparison
-  threshold           = each.value.threshold
-  period              = each.value.period_seconds
-  evaluation_periods  = each.value.periods
-  treat_missing_data  = each.value.missing_data
-  alarm_actions       = [local.topic_arn, "${local.ec2_action}:reboot"]
-  ok_actions          = [local.topic_arn]
-
-  tags = merge(var.tags, { Name = "${var.name}-alarm-${each.key}-reboot", "kvstore:role" = "${each.key}-reboot" })
-
+  common     = local.common
+  prefix     = "${each.key}-"
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "instance" }
+  namespace  = "AWS/EC2"
+  dimensions = { InstanceId = var.instance_ids[each.key] }
+  actions = {
+    reboot  = ["${local.ec2_action}:reboot"]
+    recover = local.recoverable[each.key] ? ["${local.ec2_action}:recover"] : []
+  }
   depends_on = [aws_sns_topic.alerts]
 }
 
-resource "aws_cloudwatch_metric_alarm" "load_balancer" {
-  for_each = { for name, alarm in local.alarms : name => alarm if alarm.scope == "load_balancer" && var.listens }
+module "load_balancer" {
+  source = "./alarms"
 
-  alarm_name          = "${var.name}-alarm-${each.key}"
-  alarm_description   = each.value.description
-  namespace           = "AWS/ApplicationELB"
-  metric_name         = each.value.metric
-  dimensions          = { LoadBalancer = var.load_balancer }
-  statistic           = each.value.statistic
-  comparison_operator = each.value.comparison
-  threshold           = each.value.threshold
-  period              = each.value.period_seconds
-  evaluation_periods  = each.value.periods
-  treat_missing_data  = each.value.missing_data
-  alarm_actions       = [local.topic_arn]
-  ok_actions          = [local.topic_arn]
-
-  tags = merge(var.tags, { Name = "${var.name}-alarm-${each.key}", "kvstore:role" = each.key })
-
+  common     = local.common
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "load_balancer" && var.listens }
+  namespace  = "AWS/ApplicationELB"
+  dimensions = { LoadBalancer = var.load_balancer }
   depends_on = [aws_sns_topic.alerts]
 }
 
-resource "aws_cloudwatch_metric_alarm" "certificate" {
-  for_each = { for name, alarm in local.alarms : name => alarm if alarm.scope == "certificate" && var.listens }
+module "certificate" {
+  source = "./alarms"
 
-  alarm_name          = "${var.name}-alarm-${each.key}"
-  alarm_description   = each.value.description
-  namespace           = "AWS/CertificateManager"
-  metric_name         = each.value.metric
-  dimensions          = { CertificateArn = var.certificate_arn }
-  statistic           = each.value.statistic
-  comparison_operator = each.value.comparison
-  threshold           = each.value.threshold
-  period              = each.value.period_seconds
-  evaluation_periods  = each.value.periods
-  treat_missing_data  = each.value.missing_data
-  alarm_actions       = [local.topic_arn]
-  ok_actions          = [local.topic_arn]
-
-  tags = merge(var.tags, { Name = "${var.name}-alarm-${each.key}", "kvstore:role" = each.key })
-
+  common     = local.common
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "certificate" && var.listens }
+  namespace  = "AWS/CertificateManager"
+  dimensions = { CertificateArn = var.certificate_arn }
   depends_on = [aws_sns_topic.alerts]
 }

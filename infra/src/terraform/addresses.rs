@@ -251,14 +251,16 @@ fn bucket_address(resource_type: &str, role: &str) -> String {
 }
 
 fn alarm_address(role: &str, alarm: &Alarm) -> String {
-    let (key, block) = match alarm.watched {
-        None => (role, "published"),
-        Some((Kind::LoadBalancer, _)) => (role, "load_balancer"),
-        Some((Kind::Certificate, _)) => (role, "certificate"),
-        // An instance's alarm has a role such as `a1-reboot`.
-        Some(_) => role.split_once('-').unwrap_or_default(),
+    // The alarm of a node or its instance has a role such as `a1-reboot`.
+    let (node, name) = role.split_once('-').unwrap_or_default();
+    let (module, key) = match alarm.watched {
+        None if alarm.dimensions.is_empty() => ("cluster".to_owned(), role),
+        None => (keyed_address("node", node), name),
+        Some((Kind::LoadBalancer, _)) => ("load_balancer".to_owned(), role),
+        Some((Kind::Certificate, _)) => ("certificate".to_owned(), role),
+        Some(_) => (keyed_address("instance", node), name),
     };
-    keyed_address(&format!("{ALERTS_MODULE}.aws_cloudwatch_metric_alarm.{block}"), key)
+    keyed_address(&format!("{ALERTS_MODULE}.module.{module}.aws_cloudwatch_metric_alarm.main"), key)
 }
 
 fn role_module(role: &str) -> &'static str {

@@ -18,11 +18,11 @@ variables {
 run "existing_topic_and_instance_storage" {
   command = plan
   assert {
-    condition     = length(aws_sns_topic.alerts) == 0 && aws_cloudwatch_metric_alarm.recover["a2"].alarm_actions == toset([var.recipient])
+    condition     = length(aws_sns_topic.alerts) == 0 && module.instance["a2"].actions.recover == toset([var.recipient])
     error_message = "an instance with its own storage only notifies the given topic"
   }
   assert {
-    condition     = contains(aws_cloudwatch_metric_alarm.recover["a1"].alarm_actions, "arn:aws:automate:us-east-1:ec2:recover")
+    condition     = contains(module.instance["a1"].actions.recover, "arn:aws:automate:us-east-1:ec2:recover")
     error_message = "other instances are recovered"
   }
 }

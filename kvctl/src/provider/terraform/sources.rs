@@ -18,10 +18,11 @@ macro_rules! sources {
 }
 
 /// The path and content of each embedded Terraform file.
-const SOURCES: [(&str, &str); 51] = sources! {
+const SOURCES: [(&str, &str); 55] = sources! {
     ".terraform.lock.hcl"
     "alb/main.tf" "alb/outputs.tf" "alb/variables.tf" "alb/versions.tf"
     "alerts/alarms.json" "alerts/main.tf" "alerts/outputs.tf" "alerts/variables.tf" "alerts/versions.tf"
+    "alerts/alarms/main.tf" "alerts/alarms/outputs.tf" "alerts/alarms/variables.tf" "alerts/alarms/versions.tf"
     "backend.tf"
     "endpoints/main.tf" "endpoints/outputs.tf" "endpoints/variables.tf" "endpoints/versions.tf"
     "main.tf"

@@ -1,0 +1,34 @@
+# The alarms, and the resource that they watch.
+
+variable "common" {
+  description = "The cluster's name and tags, and the topic to notify."
+  type        = object({ name = string, tags = map(string), topic_arn = string })
+}
+
+variable "alarms" {
+  description = "Entries of alarms.json, by name."
+  type        = map(any)
+}
+
+variable "prefix" {
+  description = "Precedes each alarm's name, to tell the nodes apart."
+  type        = string
+  default     = ""
+}
+
+variable "namespace" {
+  description = "CloudWatch namespace of the metrics."
+  type        = string
+}
+
+variable "dimensions" {
+  description = "Dimensions that identify the watched resource."
+  type        = map(string)
+  default     = null
+}
+
+variable "actions" {
+  description = "ARNs of further actions, by the alarm's name."
+  type        = map(list(string))
+  default     = {}
+}
