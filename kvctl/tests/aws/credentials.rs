@@ -4,9 +4,10 @@ use std::fs;
 
 use serde_json::json;
 
+use crate::change::cluster::RunningAwsCluster;
 use crate::credential_scenarios::{self, ScenarioCluster, fake_clock_environment};
-use crate::harness::UP;
-use crate::instances::{bed_with_node_addresses, boot, install_plugin, write_daemon_wrapper};
+use crate::harness::{AwsTestBed, UP};
+use crate::instances::{EmulatedInstance, bed_with_node_addresses, boot, install_plugin, write_daemon_wrapper};
 
 fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
@@ -28,9 +29,14 @@ fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {
         command
     };
     let endpoints = ["10.0.0.11", "10.0.32.11", "10.0.64.11"].map(|address| format!("https://{address}:8080")).into();
-    scenario(&ScenarioCluster { kvctl, home, dir: dir.clone(), endpoints });
+    scenario(&ScenarioCluster { kvctl, home, dir, endpoints });
     bed.assert_nothing_denied();
+    assert_balancer_is_current(&bed);
+    bed.client().reset();
+}
 
+fn assert_balancer_is_current(bed: &AwsTestBed) {
+    let dir = bed.file("state/.aws/kvstore-dev");
     let acm =
         |action: &str, request| bed.client().json("acm", &format!("CertificateManager.{action}"), &request).json();
     let listed = acm("ListCertificates", json!({ "Includes": { "keyTypes": ["EC_prime256v1"] } }));
@@ -40,7 +46,30 @@ fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {
         let expected = fs::read_to_string(dir.join(file)).expect("readable");
         assert!(imported[field].as_str().is_some_and(|pem| pem.starts_with(expected.trim())), "{field}: {imported}");
     }
-    bed.client().reset();
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn failed_import_into_acm_delays_no_node_and_is_resumed() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    let instances = EmulatedInstance::all(&bed);
+    let read_all = |file: &str| -> Vec<String> {
+        instances.iter().map(|instance| instance.read(&format!("etc/kvstore/credentials/{file}"))).collect()
+    };
+    let holders = || read_all("tokens").iter().filter(|list| list.contains("leaked")).count();
+    cluster.kvctl("token create leaked", 0);
+    assert_eq!(holders(), 3);
+    let before = read_all("certificate.pem");
+    bed.client().configure(&json!({ "denied": ["acm:ImportCertificate"] }));
+    for line in ["certs renew", "token revoke leaked"] {
+        assert!(cluster.kvctl(line, 15).stderr.contains("ImportCertificate"), "{line}");
+    }
+    assert!(read_all("certificate.pem").iter().all(|renewed| !before.contains(renewed)));
+    assert_eq!(holders(), 0);
+    bed.client().configure(&json!({ "denied": [] }));
+    cluster.kvctl("cluster up -f cluster.yaml --yes --state-dir second", 0);
+    assert_balancer_is_current(&bed);
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl<'a> RunningAwsCluster<'a> {
     }
 
     #[expect(clippy::print_stderr, reason = "a test that fails shows every command before the failure")]
-    fn run(&self, line: &str, rules: Vec<FaultRule>) -> KvctlRun {
+    pub(crate) fn run(&self, line: &str, rules: Vec<FaultRule>) -> KvctlRun {
         let mut command = (self.command)(line);
         command.env("PATH", self.bed.file("plugin"));
         self.bed.proxy.reset(rules, 0);

@@ -2,13 +2,16 @@
 //!
 //! `terraform::change` runs the same scenarios with Terraform.
 
+use std::sync::Arc;
+
 use serde_json::json;
 
-use super::OTHER_ZONE;
 use super::cluster::{PLAN, RunningAwsCluster, UP};
+use super::{LARGER_INSTANCE_TYPE, OTHER_ZONE};
 use crate::harness::KvctlRun;
 use crate::instances::bed_with_node_addresses;
-use crate::proxy::FaultEffect::KillAfter;
+use crate::proxy::FaultEffect::{KillAfter, Meanwhile};
+use crate::proxy::{FaultRule, Trigger};
 
 fn resource_id(cluster: &RunningAwsCluster<'_>, name: &str) -> String {
     cluster.bed.inventory().id(&format!("kvstore-dev-{name}")).to_owned()
@@ -155,5 +158,41 @@ fn instance_is_replaced_only_if_its_volume_is_really_gone() {
     cluster.up_killed_at(KillAfter, "TerminateInstances");
     cluster.kvctl(UP, 0);
     assert_ne!(resource_id(&cluster, "node-b1"), instance);
+    cluster.assert_converged("a1 b1 c1");
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn volume_stays_if_another_node_fails_after_the_plan() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    let (before, hung) = (bed.inventory(), json!({ "hung_instances": [resource_id(&cluster, "node-b1")] }));
+    // The first write takes the lock, after the plan has been confirmed.
+    let effect = Meanwhile(Arc::new(move |client| client.configure(&hung)));
+    let rule = FaultRule { actions: "PUT object", when: Trigger::First(1), effect };
+    let run = cluster.run(&format!("{UP} --replace-volume c1"), vec![rule]);
+    assert_prints(run.exits(13), "deleting the volume of c1 may lose data");
+    assert_eq!(bed.proxy.hits(), [1]);
+    assert_eq!(before.missing_in(&bed.inventory()), [""; 0]);
+    // The refused request is not carried out later.
+    assert_replaces(&cluster, "--replace-instance b1", &["node-b1"]);
+    cluster.assert_converged("a1 b1 c1");
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn accept_outage_covers_neither_data_loss_nor_the_healthy_instances_of_a_repair() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    bed.client().configure(&json!({ "hung_instances": [resource_id(&cluster, "node-b1")] }));
+    assert_prints(&cluster.kvctl(&format!("{UP} --replace-volume c1 --accept-outage"), 13), "may lose data");
+    assert_prints(&cluster.kvctl(&format!("{UP} --replace-volume c1 --accept-risk"), 13), "c1 may still be serving");
+    cluster.write_spec(LARGER_INSTANCE_TYPE);
+    assert_replaces(&cluster, "--replace-instance b1 --accept-outage", &["node-a1", "node-b1", "node-c1"]);
+    let replacement = ["TerminateInstances", "RunInstances"];
+    let mut calls: Vec<String> = bed.proxy.changes().into_iter().map(|call| call.action).collect();
+    calls.retain(|action| replacement.contains(&action.as_str()));
+    calls.dedup();
+    assert_eq!(calls, replacement.repeat(3));
     cluster.assert_converged("a1 b1 c1");
 }

@@ -166,7 +166,8 @@ impl<'a> NodeChange<'a> {
         }
         self.check_repairs(accept_outage)?;
         // An outage that was accepted for a repair does not extend to the healthy instances of an unfinished roll.
-        let is_for_repair = self.is_staged() && self.preview.discard.outage.is_some();
+        // That holds even if the repair needs none, as when its command is repeated after an interruption.
+        let is_for_repair = self.is_staged() && !self.preview.discard.instances.is_empty();
         if accept_outage && !is_for_repair {
             self.rolls = false;
             self.preview.replace.clear();
