@@ -20,6 +20,7 @@
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
+#   takeover    a cluster that 0.3.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
 #   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   health      each health condition on real nodes, ended by its advice (root) 4  kvnode/api/src/health, kvnode/src/node/status
@@ -59,7 +60,7 @@ marked() {
 run() {
     case $1 in
     aws | terraform | opentofu | sweep | mixtures) sh .ci/emulator.sh ;;
-    machines | hosts | whole-aws | arm | dist) sh .ci/hosts.sh ;;
+    machines | hosts | whole-aws | takeover | arm | dist) sh .ci/hosts.sh ;;
     esac
     case $1 in
     storage)
@@ -91,6 +92,12 @@ run() {
         [ -n "$previous" ] || return 0
         KVSTORE_SOURCES=$previous/source KVCTL=$previous/kvctl KVNODE=$PWD/target/debug/kvnode sh .ci/python.sh
         export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" NEXTEST_TEST_THREADS=1
+        ;;
+    takeover)
+        cargo test --workspace --locked --test machine --no-run
+        previous=$(sh .ci/previous.sh)
+        [ -n "$previous" ] || return 0
+        export KVSTORE_PREVIOUS_KVNODE="$previous/kvnode"
         ;;
     # All that no other part has, so that no test that tries a sample is forgotten here.
     aws)
@@ -129,7 +136,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu sweep mixtures machines hosts whole-aws clients locks health page fuzz dist arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -149,7 +156,7 @@ for part; do
     opentofu) needed="terraform micromamba" ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
-    whole-aws) needed="terraform haproxy nft" ;;
+    whole-aws | takeover) needed="terraform haproxy nft" ;;
     *) needed= ;;
     esac
     for program in $needed; do command -v "$program" >/dev/null || missing="$missing $program"; done

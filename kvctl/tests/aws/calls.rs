@@ -6,7 +6,7 @@ use crate::proxy::{FaultEffect, FaultRule, RecordedCall, Trigger};
 
 /// Call limit for a first `up`, which makes about 310 calls for 109 steps.
 const MAX_UP_CALLS: usize = 600;
-/// Call limit for an `up` with nothing to do.
+/// Call limit for an `up` with nothing to do, and for `verify`.
 const MAX_NO_OP_UP_CALLS: usize = 100;
 const MAX_DOWN_CALLS: usize = 500;
 
@@ -29,9 +29,12 @@ fn peak_concurrency(calls: &[RecordedCall]) -> usize {
 fn call_count_and_concurrency_are_bounded() {
     let Some(bed) = AwsTestBed::start() else { return };
     let mut measurements = Vec::new();
-    for (what, line, most) in
-        [("first up", UP, MAX_UP_CALLS), ("quiet up", UP, MAX_NO_OP_UP_CALLS), ("down", DOWN, MAX_DOWN_CALLS)]
-    {
+    for (what, line, most) in [
+        ("first up", UP, MAX_UP_CALLS),
+        ("quiet up", UP, MAX_NO_OP_UP_CALLS),
+        ("verify", "verify all", MAX_NO_OP_UP_CALLS),
+        ("down", DOWN, MAX_DOWN_CALLS),
+    ] {
         let run = bed.kvctl_with(line, Vec::new(), 0);
         run.exits(0);
         let calls = bed.proxy.calls();

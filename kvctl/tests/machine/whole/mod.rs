@@ -10,6 +10,7 @@ mod existing;
 mod first_boot;
 mod graviton;
 mod hypervisor;
+mod takeover;
 mod unreadable_volume;
 
 use std::fs::File;

@@ -1,0 +1,83 @@
+"""Release 0.3.0 creates a cluster on the emulator, and today's kvctl takes it over while no request may fail.
+
+The test `whole::takeover` runs this program in the operator's directory. Its arguments are the engine, the directory with
+the programs of 0.3.0, and that with today's.
+"""
+
+import json
+import os
+import subprocess
+import sys
+import urllib.request
+from dataclasses import replace
+from pathlib import Path
+
+import scenario
+from scenario import Cluster
+
+
+def enforce_policy(cluster: Cluster, *variants: str) -> None:
+    """Limits the operator to the policies that this cluster's kvctl prints with each of these options."""
+    printed = (cluster.run("aws", "policy", "-f", "cluster.yaml", "--shared", *one.split()) for one in variants)
+    policy = {"Statement": [statement for text in printed for statement in json.loads(text)["Statement"]]}
+    settings = json.dumps({"policies": {"operator": policy}}).encode()
+    urllib.request.urlopen(f"{os.environ['AWS_ENDPOINT_URL']}/strict/settings", settings, timeout=60).close()
+
+
+def assert_nodes_run(cluster: Cluster, kvnode: Path) -> None:
+    expected = subprocess.check_output([kvnode, "--version"], text=True).split()[1]
+    versions = [node["version"] for node in json.loads(cluster.run("top", "-n", "1", "-o", "json"))["nodes"]]
+    assert versions == [expected] * 3, versions
+
+
+def create(old: Cluster) -> None:
+    (old.directory / "cluster.yaml").write_text(
+        f"provider: aws\nproject: {old.project}\ninstance_type: {old.instance_type}\nvolume_gib: 1\n"
+    )
+    enforce_policy(old, "")
+    scenario.up(old)
+    scenario.put_and_get(old)
+    (old.directory / "app.token").write_text(old.run("token", "create", "app"))
+    # One engine starts with its secrets in Parameter Store, and the other with them only in the state directory.
+    if old.engine == "sdk":
+        old.run("cluster", "share", "--yes")
+
+
+def take_over(cluster: Cluster, old_kvnode: Path) -> None:
+    before = cluster.instances(), cluster.volumes()
+    cluster.run("cluster", "status")
+    cluster.manage("up")
+    enforce_policy(cluster, *(f"--part {part}" for part in ["read-only", "operate", "secrets", "network", "setup"]))
+    cluster.run("cluster", "share", "--yes")
+    assert (cluster.instances(), cluster.volumes()) == before
+
+    cluster.state_directory = "colleague"
+    cluster.run("cluster", "share", "--fetch", "-f", "cluster.yaml")
+    if cluster.engine == "sdk":
+        # Today's boot script must start the cluster's old daemon on its old volume.
+        cluster.manage("up", "--replace-instance", "b1")
+        before = cluster.instances(), before[1]
+    assert_nodes_run(cluster, old_kvnode)
+    cluster.run("rolling-restart", "--yes", "--upgrade", str(cluster.kvnode))
+    assert_nodes_run(cluster, cluster.kvnode)
+
+    cluster.state_directory = "state"
+    scenario.node_takes_backup(cluster)
+    assert (cluster.instances(), cluster.volumes()) == before
+
+
+def main() -> None:
+    engine, previous, current = sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3])
+    old = Cluster(previous / "kvctl", previous / "kvnode", engine, "kvtest", "us-east-1", Path.cwd())
+    create(old)
+    cluster = replace(old, kvctl=current / "kvctl", kvnode=current / "kvnode")
+    with scenario.load(cluster):
+        take_over(cluster, old.kvnode)
+    scenario.data_is_intact(cluster)
+    cluster.run("kv", "get", "greeting", "--token-file", "app.token")
+    scenario.verify(cluster)
+    print(f"{engine}: {len(cluster.written)} keys were written and read, and no request failed")
+
+
+if __name__ == "__main__":
+    main()
