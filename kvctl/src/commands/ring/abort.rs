@@ -17,7 +17,7 @@ pub(super) async fn run(session: &Session, _abort: &RingAbortArgs) -> Result<Exi
     let abort = async || change::abort(&members::ring_client(session, TIMEOUT, "the ring").await?).await;
     let (after, revert_command) = match with_ring_lock(session, async { Ok(abort().await) }).await {
         // The command that waits for the rebalance holds the lock, and must not prevent its abort.
-        Err(error) if error.exit() == Exit::Refused => {
+        Err(error) if error.exit() != Exit::Interrupted => {
             session.ui.warn(format!("warning: aborting without the cluster's lock: {}", error.message()));
             abort().await?
         }
