@@ -66,9 +66,8 @@ bench-clients: build ## concurrent gets of the Python client beside a loop, and 
 bench-verify: build ## CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources
 	python3 -B kvctl/benches/verify.py
 
-bench-limits: build ## a queue behind deleted keys, and one token's latency while another floods the node
-	python3 -B kvnode/benches/limits.py queue
-	python3 -B kvnode/benches/limits.py flood
+bench-limits: ## a busy token beside a quiet one, and a queue behind deleted keys; rewrites docs/performance.md (or PARTS="put list batch queue ...")
+	python3 -B kvnode/benches/compare/limits.py $(PARTS)
 
 bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="applications nodes distance stalls small sizes background million")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

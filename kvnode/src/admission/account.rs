@@ -1,7 +1,7 @@
 //! A node's total capacity, and each token's share of it.
 //!
-//! Both are atomic counters, so a request that finds room takes no lock. Only requests that have to wait use the
-//! queues.
+//! Both are atomic counters, so a token that is alone and finds room takes no lock. The queues are for requests that
+//! wait for memory, and for tokens that share the node.
 
 use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -9,16 +9,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
-use super::pace::{MinimumRate, Pacer};
 use super::pool::FairSharePool;
+use super::queue::TurnQueue;
 use super::rate::RateLimiter;
+use super::sharing::SharingDetector;
 use super::transfers::Lanes;
 use crate::runtime::clock;
 
 /// Memory counts as scarce for this long after a request had to wait for it.
 const MEMORY_PRESSURE_WINDOW: Duration = Duration::from_secs(5);
+/// A full window is reported for this long.
+const FULL_WINDOW_REPORT_TIME: Duration = Duration::from_secs(3);
 /// The most requests per second that one token may send with the priority of a lease.
 const MAX_LEASE_RATE: NonZeroU32 = NonZeroU32::new(200).expect("positive");
 
@@ -30,13 +33,9 @@ pub struct NodeCapacity {
     pub(super) lanes: Lanes,
     /// Slots for requests in flight, whether running or waiting.
     pub(super) request_slots: FairSharePool,
-    /// Number of running requests.
-    pub(super) running: AtomicUsize,
-    /// Number of requests that pacing is delaying.
-    pub(super) held_back: AtomicUsize,
-    pub(super) pace: Mutex<Pacer>,
-    /// Caches whether `pace` has a window, so that unpaced requests can skip its lock.
-    pub(super) is_pacing: AtomicBool,
+    sharing: SharingDetector,
+    /// When a request last waited for its turn, and for how many running requests.
+    pub(super) last_full_window: Mutex<Option<(Instant, usize)>>,
     /// Number of requests that wait for memory. `freed` wakes them.
     pub(super) waiting: AtomicUsize,
     pub(super) freed: Notify,
@@ -53,10 +52,8 @@ impl NodeCapacity {
             memory: FairSharePool::new(bytes),
             lanes: Lanes::default(),
             request_slots: FairSharePool::new(requests),
-            running: AtomicUsize::new(0),
-            held_back: AtomicUsize::new(0),
-            pace: Mutex::default(),
-            is_pacing: AtomicBool::new(false),
+            sharing: SharingDetector::default(),
+            last_full_window: Mutex::new(None),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
             last_wait: Mutex::new(None),
@@ -84,20 +81,12 @@ impl NodeCapacity {
         self.request_slots.used()
     }
 
-    /// Returns the concurrency limit for busy tokens, or `None` while nothing is paced.
+    /// Returns how many requests fill a busy token's window, or `None` if no request has waited for its turn lately.
     #[must_use]
     pub fn window(&self) -> Option<f64> {
-        self.query_pacer(Pacer::window)
-    }
-
-    /// Takes the lock only while some token is paced.
-    fn query_pacer(&self, query: impl FnOnce(&mut Pacer, Duration) -> Option<f64>) -> Option<f64> {
-        if !self.is_pacing.load(Ordering::Relaxed) {
-            return None;
-        }
-        let (mut pace, now) = (self.pace.lock(), self.age(clock::monotonic_now()));
-        self.is_pacing.store(pace.window(now).is_some(), Ordering::Relaxed);
-        query(&mut pace, now)
+        let (at, running) = (*self.last_full_window.lock())?;
+        let running = f64::from(u32::try_from(running).unwrap_or(u32::MAX));
+        (clock::monotonic_now() < at + FULL_WINDOW_REPORT_TIME).then_some(running)
     }
 
     /// Wakes the requests that wait for memory.
@@ -119,7 +108,7 @@ pub enum AdmissionRefusal {
     Requests,
     /// The token has used up its share of the memory, and none was released in time.
     Memory,
-    /// The token is paced, and its turn did not come in time.
+    /// The request waited behind others of its token, and its turn did not come in time.
     Paced,
     /// The token has used up its share of the connections.
     Connections,
@@ -160,20 +149,12 @@ pub struct TokenAccount {
 pub(super) struct TokenAccountState {
     pub(super) bytes: AtomicUsize,
     pub(super) request_slots: AtomicUsize,
-    pub(super) running: AtomicUsize,
-    /// Whether the last request was large. This predicts the next get, whose size is known only afterwards.
-    pub(super) was_bulk: AtomicBool,
     /// The token is neither paced nor protected by the pacing of others.
-    pub(super) is_unpaced: AtomicBool,
+    is_unpaced: AtomicBool,
     /// Memory wait queues, one for requests and one for watches. Only the head of each waits on the pool.
     pub(super) memory_queues: [tokio::sync::Mutex<()>; 2],
-    /// Queue of requests that pacing delays. `finished` wakes its head.
-    pub(super) turn_queue: tokio::sync::Mutex<()>,
-    pub(super) finished: Notify,
-    pub(super) paused_until: Mutex<Option<Instant>>,
-    pub(super) minimum_rate: Mutex<MinimumRate>,
-    /// Earliest time to read the next large request body while the token is paced.
-    pub(super) next_upload: Mutex<Option<Instant>>,
+    /// One queue for each cost class, and one for watches. A request is sent its estimated work when it may start.
+    pub(super) turn_queues: [Mutex<TurnQueue<oneshot::Sender<usize>>>; 4],
     watchers: AtomicUsize,
     rate: RateLimiter,
     lease_account: OnceLock<Arc<TokenAccount>>,
@@ -209,15 +190,9 @@ impl TokenAccount {
         self.state.is_unpaced.store(!is_on, Ordering::Relaxed);
     }
 
-    /// Returns this account's concurrency limit, or `None` while it is not paced.
-    pub(super) fn window(&self) -> Option<f64> {
-        let window = self.capacity.query_pacer(|pace, now| pace.window_of(self.id, now));
-        window.filter(|_| !self.state.is_unpaced.load(Ordering::Relaxed))
-    }
-
-    /// Returns whether the window is below one, so that the account must pause between requests.
-    pub(crate) fn is_throttled(&self) -> bool {
-        self.window().is_some_and(|window| window < 1.0)
+    /// Records that the token uses the node, and returns whether it must take turns because another one does too.
+    pub(super) fn record_presence(&self, now: Instant) -> bool {
+        !self.state.is_unpaced.load(Ordering::Relaxed) && self.capacity.sharing.record(self.id, self.capacity.age(now))
     }
 
     pub fn count_request(&self) {
@@ -245,6 +220,7 @@ impl TokenAccount {
     /// Admits the renewal or release of a lock to an account of its own, which the token's other requests cannot fill.
     /// It still counts against `rate`, at their expense. Returns `None` if such requests alone exceed the rate.
     pub(crate) fn admit_lease(&self, rate: Option<NonZeroU32>, now: Instant) -> Option<Arc<Self>> {
+        self.record_presence(now);
         let account = self.state.lease_account.get_or_init(|| {
             let account = self.capacity.open_account();
             account.set_pacing(false);

@@ -6,8 +6,8 @@
 //!
 //! - `pool`: short-lived resources (memory, requests in flight). A token may hold a multiple of what is still free.
 //! - `slots` and `connections`: long-lived resources (watchers, connections). The token with the most is evicted first.
-//! - `pace`: limits the concurrency of other tokens while one token's small requests are slow. `baseline` measures the
-//!   normal latency.
+//! - `sharing`, `window`, `queue` and `turn`: CPU and disk time. While tokens share the node, each runs only as much
+//!   work at once as keeps the cluster busy. The rest waits in its own queue, so that light tokens overtake it.
 //! - `rate`: an operator's explicit rate limit for a token.
 //! - `transfers`: memory for pages in transit between nodes.
 //!
@@ -15,24 +15,27 @@
 //! needs.
 
 mod account;
-mod baseline;
 mod connections;
-mod pace;
 mod pool;
+mod queue;
 mod rate;
+mod sharing;
 mod slots;
 mod ticket;
 mod transfers;
+mod turn;
+mod window;
 
 #[cfg(test)]
 mod tests;
 
 pub use account::{AccountUsage, AdmissionRefusal, NodeCapacity, TokenAccount};
 pub use connections::{ConnectionEntry, ConnectionTable};
-pub use pace::RequestCost;
 pub use slots::{FairSlots, SlotHandle};
 pub use ticket::AdmissionTicket;
 pub use transfers::{PAGE_BYTES, TransferKind, TransferReservation};
+pub use turn::RequestCost;
+pub(crate) use window::OPERATION_WORK;
 
 // Names of release 0.3.0.
 #[doc(hidden)]

@@ -41,57 +41,77 @@ async fn greedy_watches_and_requests_leave_memory_for_others() {
     assert_eq!((capacity.memory(), capacity.requests()), ((0, 1000), 0));
 }
 
+/// Starts a request that fills a window by itself. It waits for its turn for `patience` at most.
+async fn start_large(
+    account: &Arc<TokenAccount>,
+    cost: RequestCost,
+    patience: Duration,
+) -> Result<AdmissionTicket, AdmissionRefusal> {
+    let (mut ticket, now) = (AdmissionTicket::new(Arc::clone(account)), clock::monotonic_now());
+    ticket.add_work(8 << 20);
+    ticket.start(cost, now, now + patience).await.map(|()| ticket)
+}
+
+/// Fills an account's window of writes with a request that begins in the future, and therefore never stalls.
+fn fill_write_window(account: &TokenAccount) -> u64 {
+    let mut queue = account.state.turn_queues[RequestCost::Write as usize].lock();
+    let id = queue.push(8 << 20, tokio::sync::oneshot::channel().0);
+    assert!(queue.start_next(ONE_HOUR).is_some());
+    id
+}
+
+async fn write_refusal(account: &Arc<TokenAccount>) -> Option<AdmissionRefusal> {
+    start_large(account, RequestCost::Write, Duration::ZERO).await.err()
+}
+
 #[tokio::test]
-async fn a_paced_token_runs_one_large_request_at_a_time_and_a_light_one_never_waits() {
-    let capacity = NodeCapacity::new(1000, 100);
+async fn other_tokens_lock_renewals_and_other_kinds_of_requests_overtake_a_backlog() {
+    let (capacity, now) = (NodeCapacity::new(1000, 100), clock::monotonic_now());
     let (busy, light) = (capacity.open_account(), capacity.open_account());
-    let now = clock::monotonic_now();
-    let start = async |account: &Arc<TokenAccount>, work, began| {
-        let mut ticket = AdmissionTicket::new(Arc::clone(account));
-        ticket.start(work, began, now).await.map(|()| ticket)
-    };
-    // The request starts in the future, so the learned idle latency is zero.
-    drop(start(&light, RequestCost::Read, now + ONE_HOUR).await);
-    let first = start(&busy, RequestCost::Bulk, now + ONE_HOUR).await.expect("nothing is paced yet");
-    for _ in 0..8 {
-        drop(start(&light, RequestCost::Read, now - Duration::from_secs(1)).await.expect("it is never paced"));
+    let running = fill_write_window(&busy);
+    assert_eq!(write_refusal(&light).await, None);
+    let mut backlog = [(); 3].map(|()| Box::pin(start_large(&busy, RequestCost::Write, ONE_HOUR)));
+    assert!(backlog.iter_mut().all(|request| request.now_or_never().is_none()));
+    assert_eq!((capacity.window(), capacity.requests()), (Some(1.0), 3));
+
+    assert_eq!(write_refusal(&light).await, None);
+    assert_eq!(write_refusal(&busy.admit_lease(None, now).expect("within the rate")).await, None);
+    assert!(start_large(&busy, RequestCost::Read, Duration::ZERO).await.is_ok());
+    assert_eq!(AdmissionTicket::for_watch(Arc::clone(&busy)).start(RequestCost::Write, now, now).await, Ok(()));
+    assert_eq!(write_refusal(&busy).await, Some(AdmissionRefusal::Paced));
+
+    busy.state.turn_queues[RequestCost::Write as usize].lock().cancel(running);
+    let [cancelled, second, third] = backlog;
+    drop(cancelled);
+    for mut request in [second, third] {
+        assert!(request.as_mut().now_or_never().is_none(), "a large request yields once");
+        assert!(request.now_or_never().is_some_and(|started| started.is_ok()), "it waits for no timer");
     }
-    assert_eq!(start(&busy, RequestCost::Bulk, now).await.err(), Some(AdmissionRefusal::Paced));
-    busy.set_pacing(false);
-    assert!(start(&busy, RequestCost::Bulk, now + ONE_HOUR).await.is_ok(), "pacing is off for this token");
-    busy.set_pacing(true);
-    assert_eq!(start(&busy, RequestCost::Bulk, now).await.err(), Some(AdmissionRefusal::Paced));
-    let own = [start(&light, RequestCost::Bulk, now).await, start(&light, RequestCost::Bulk, now).await];
-    assert!(own.iter().all(Result::is_ok), "the protected token is not paced for its own sake");
-    let upload = |ticket: &AdmissionTicket, deadline| ticket.schedule_upload(1 << 20, now, deadline);
-    let starts = [(); 3].map(|()| upload(&first, now + ONE_HOUR));
-    assert!(starts[0].is_none() && starts.is_sorted_by(|one, next| one < next), "{starts:?}");
-    assert_eq!(upload(&first, now), None, "no upload waits past its deadline");
-    assert!(own.iter().flatten().all(|ticket| upload(ticket, now + ONE_HOUR).is_none()));
-    drop((first, own));
-    assert!(start(&busy, RequestCost::Bulk, now).await.is_ok());
     assert_eq!(capacity.requests(), 0);
 }
 
 #[tokio::test]
-async fn slow_requests_of_a_paced_token_do_not_block_its_next_small_one() {
-    let capacity = NodeCapacity::new(1000, 100);
-    let (busy, light) = (capacity.open_account(), capacity.open_account());
-    let now = clock::monotonic_now();
-    let start = |account: &Arc<TokenAccount>, work, began| {
-        let mut ticket = AdmissionTicket::new(Arc::clone(account));
-        ticket.start(work, began, now + ONE_HOUR).now_or_never().and_then(Result::ok).map(|()| ticket)
-    };
-    drop(start(&light, RequestCost::Read, now + ONE_HOUR));
-    let _unfinished = [(); 8].map(|()| start(&busy, RequestCost::Write, now).expect("nothing is paced yet"));
-    for _ in 0..8 {
-        drop(start(&light, RequestCost::Read, now - Duration::from_secs(1)));
+async fn a_token_takes_turns_only_beside_another_one_and_if_both_have_pacing_on() {
+    let (capacity, now) = (NodeCapacity::new(1000, 100), clock::monotonic_now());
+    let [busy, exempt, lock_holder] = [(); 3].map(|()| capacity.open_account());
+    fill_write_window(&busy);
+    exempt.set_pacing(false);
+    for account in [&busy, &exempt, &busy, &busy.admit_lease(None, now).expect("within the rate"), &busy] {
+        assert_eq!((write_refusal(account).await, capacity.window()), (None, None));
     }
-    assert!(start(&busy, RequestCost::Bulk, now).is_none(), "the window is full");
-    let beyond_the_window = start(&busy, RequestCost::Write, now);
-    assert!(beyond_the_window.is_some());
-    busy.state.minimum_rate.lock().suspend_until(ONE_HOUR);
-    assert!(start(&busy, RequestCost::Write, now).is_none(), "it starts no more than the floor allows");
+    assert!(lock_holder.admit_lease(None, now).is_some());
+    assert_eq!(write_refusal(&busy).await, Some(AdmissionRefusal::Paced));
+    busy.set_pacing(false);
+    assert_eq!(write_refusal(&busy).await, None);
+}
+
+#[tokio::test]
+async fn a_request_that_hangs_does_not_block_its_token() {
+    let capacity = NodeCapacity::new(1000, 100);
+    let busy = capacity.open_account();
+    assert_eq!(write_refusal(&capacity.open_account()).await, None);
+    let _hanging = start_large(&busy, RequestCost::Bulk, Duration::ZERO).await.expect("the window is empty");
+    assert!(start_large(&busy, RequestCost::Bulk, Duration::from_secs(30)).await.is_ok());
 }
 
 #[tokio::test]

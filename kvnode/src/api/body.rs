@@ -4,7 +4,7 @@
 //! body is drained in the background, so that clients which read the response only after their last byte still see it.
 
 use std::borrow::Cow;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -62,15 +62,6 @@ pub(super) fn expected_length(body: RequestBody<'_>, max: usize) -> Result<usize
         return Err(too_large_error(max, &format!("{} bytes are announced", hint.lower())));
     }
     Ok(usize::try_from(hint.upper().unwrap_or(max as u64)).unwrap_or(max).min(max))
-}
-
-/// Waits until a body of this size may be read. Only large bodies of a paced token are delayed.
-pub(super) async fn pace(ticket: &AdmissionTicket, bytes: usize, deadline: Instant) {
-    if bytes > MAX_SMALL_VALUE_BYTES
-        && let Some(at) = ticket.schedule_upload(bytes, clock::monotonic_now(), deadline)
-    {
-        Box::pin(clock::sleep_until(at)).await;
-    }
 }
 
 /// Reads a body of at most `max` bytes.

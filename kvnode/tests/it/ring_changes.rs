@@ -191,7 +191,6 @@ async fn run_ring_changes(keys: usize, with_kills: bool) -> Vec<String> {
     let (stop, tasks, mut known) = (StopFlag::default(), Tasks::new(), BTreeMap::new());
     let recorder = start_recorded_clients(&cluster, &stop, &tasks);
     for id in 0..CLIENTS {
-        // With a token of its own, this load would be paced in favour of the clients whose history is checked.
         let client = cluster.client_with_timeout(id % 2, Role::Admin, WAIT_TIMEOUT);
         tasks.spawn_to_end("client", run_client(client, id, Arc::clone(&seen), stop.clone()));
     }

@@ -20,7 +20,7 @@ use kvnode_api::put;
 use super::query::{self, DataQuery};
 use super::state::Api;
 use super::{audit, conditional, kv, media, outcome, scope};
-use crate::admission::{AdmissionTicket, RequestCost};
+use crate::admission::{AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::{self, RequestBody};
 use crate::api::limits::{
     BATCH_CONCURRENCY, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS, MAX_RESPONSE_MEMORY_BYTES,
@@ -60,9 +60,10 @@ pub(super) async fn batch<S: NodeService>(
     if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
         return Err(conditional::adjust_overload_outcome(idempotency::may_have_idempotency_key(body).await, refused));
     }
-    body::pace(&ticket, expected, deadline).await;
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
+    // The operations of a batch are cheaper than single ones, because they share messages.
+    ticket.add_work(raw_body.len() + OPERATION_WORK / 4 * request.operations.len());
     drop(raw_body);
     scope::check_batch(parts, &request.operations)?;
     if !(1..=MAX_BATCH_OPERATIONS).contains(&request.operations.len()) {

@@ -85,9 +85,8 @@ pub(super) async fn get<S: NodeService>(
         return Box::pin(explain(api, parts, key, options)).await;
     }
     let got = api.node.get(key, options).await.map_err(|failed| record_failure(api, Operation::Get, &failed))?;
-    if got.value.as_ref().is_some_and(|(_, value)| value.bytes.len() > MAX_SMALL_VALUE_BYTES) {
-        ticket.mark_bulk();
-    }
+    // The value was read even if the response leaves it out.
+    ticket.note_response(got.value.as_ref().map_or(0, |(_, value)| value.bytes.len()));
     read_response(got, query.consistency, &parts.headers)
 }
 
@@ -165,13 +164,13 @@ pub(super) async fn put<S: NodeService>(
     let max = api.shared.limits.max_value_bytes;
     let expected = body::expected_length(body, max)?;
     api.shared.reserve(ticket, expected, query.admission_deadline(started)).await.map_err(shed)?;
-    body::pace(ticket, expected, query.admission_deadline(started)).await;
     let bytes = body::attach_reservation(body::read(body, max).await?, ticket, &api.shared.bodies);
     // The timeout starts after the last byte of the body, so that a slow upload does not use up the replicas' time.
     let (now, work) = (
         clock::monotonic_now(),
         if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write },
     );
+    ticket.add_work(bytes.len());
     api.shared.start_operation(ticket, work, now, query.admission_deadline(now)).await.map_err(shed)?;
     let options = operation_options(&query, now);
     if let Some(conditional::UpdateHeaders { condition, name, issued }) = update {

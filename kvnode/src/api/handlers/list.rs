@@ -10,11 +10,13 @@ mod schema;
 mod shape;
 mod walk;
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use kvnode_api::headers::KV_CLUSTER;
@@ -43,6 +45,8 @@ const FORM: &str = "form";
 const MAX_QUOTED_CHARS: usize = 64;
 /// The memory reserved per listed key: the longest key from each replica, and escaped twice in the response.
 const RESERVED_BYTES_PER_KEY: usize = 16 * Key::MAX_BYTES;
+/// The work of reading one key, in bytes: about its size in a response.
+const WORK_PER_KEY: usize = 64;
 
 /// GET of a page of keys.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys), responses(
@@ -74,12 +78,20 @@ pub(super) async fn list<S: NodeService>(
     let admitted_by = started + requested.timeout / 2;
     api.shared.reserve(ticket, (query.limit * item_bytes).min(MAX_RESPONSE_MEMORY_BYTES), admitted_by).await?;
     api.shared.start_operation(ticket, RequestCost::Bulk, started, admitted_by).await?;
-    let read = |query| api.node.list(query);
+    // A count, or a listing of sizes or prefixes, reads much more than its response shows.
+    let read_bytes = AtomicUsize::new(0);
+    let read = |query| {
+        api.node.list(query).inspect_ok(|page| {
+            let bytes = page.items.iter().map(|(_, record)| WORK_PER_KEY + record.value_bytes()).sum();
+            read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        })
+    };
     let found = match &shape {
         ListingShape::Keys => read(query).await.map(WalkResult::from),
         ListingShape::Delimited(delimiter) => walk::list_with_delimiter(read, query, delimiter).await,
         ListingShape::Count => walk::count(read, query).await,
     };
+    ticket.note_response(read_bytes.load(Ordering::Relaxed));
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
     let epoch = HeaderValue::from(found.epoch);
     let mut response = respond(api, &build_listing(&shape, found, fields, requested.has_plus_sign));

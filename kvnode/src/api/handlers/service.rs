@@ -23,7 +23,7 @@ use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
 use super::{batch, cluster, conditional, events, health, kv, list, load, probes, quorum, repair, ring, scope, ui};
-use crate::admission::{AdmissionRefusal, AdmissionTicket, RequestCost};
+use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
 use crate::api::outbox::OutboxFull;
@@ -41,6 +41,8 @@ use crate::runtime::clock;
 const REFUSAL_DELAY: Duration = Duration::from_millis(25);
 /// The memory reserved for a cluster view, sized for 4096 partitions.
 const VIEW_BYTES: usize = 1 << 20;
+/// The work of a cluster view, which examines every partition even if its response is short.
+const VIEW_WORK: usize = 16 * OPERATION_WORK;
 /// The largest value that is written with the priority of a lease.
 const MAX_LEASE_BYTES: u64 = 16 * 1024;
 
@@ -223,6 +225,7 @@ impl<S: NodeService> Api<S> {
         if !is_exempt {
             let now = clock::monotonic_now();
             self.shared.reserve(&mut ticket, VIEW_BYTES, now + DEFAULT_TIMEOUT).await?;
+            ticket.add_work(VIEW_WORK);
             self.shared.start_operation(&mut ticket, RequestCost::Bulk, now, now + DEFAULT_TIMEOUT).await?;
         }
         let response = match action {

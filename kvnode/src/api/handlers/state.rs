@@ -147,7 +147,7 @@ impl ApiState {
             }
             AdmissionRefusal::Memory => "the token's requests and unread responses fill its share of the node's memory",
             AdmissionRefusal::Paced => {
-                "the token's requests slow down other tokens, and this one's turn did not come in time"
+                "the request waited too long behind the token's other requests; send fewer at once"
             }
             AdmissionRefusal::Connections => "the token has its share of the node's connections",
             AdmissionRefusal::Watchers => "the token has its share of the node's watchers, or of the memory for them",

@@ -141,7 +141,7 @@ async fn write<S: NodeService>(
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
     let room = api.shared.limits.max_value_bytes.saturating_sub(HEADER_BYTES);
-    body::pace(ticket, body::expected_length(body, MAX_STATE_BYTES).unwrap_or(0), default_deadline()).await;
+    ticket.add_work(body::expected_length(body, MAX_STATE_BYTES).unwrap_or(0));
     let written = async {
         let state = upload::receive(body, &parts.headers, room).await?;
         apply(api, key, TerraformChange::Write { id, state }, ticket).await

@@ -1,18 +1,12 @@
 //! In-process tests of isolation between tokens: shares, rate limits, expiry, and browser sandboxing of stored values.
 
 use std::num::NonZeroU32;
-use std::task::Poll;
-use std::time::Duration;
 
-use futures_util::{FutureExt as _, stream};
-use http_body_util::StreamBody;
-use hyper::body::Frame;
+use futures_util::FutureExt as _;
 
 use super::fake::FakeNode;
 use super::*;
-use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::tokens::Terms;
-use crate::runtime::clock;
 
 fn bearer(role: Role) -> String {
     format!("Bearer {}", token(role))
@@ -151,33 +145,33 @@ async fn a_weak_etag_is_named_as_the_cause() {
     }
 }
 
-/// Starts an upload that never sends a byte, and returns whether the node polls its body at once.
-fn is_read_at_once(api: &Api<FakeNode>, method: &str, path: &str) -> bool {
-    let mut is_read = false;
-    let body = StreamBody::new(stream::poll_fn(|_| {
-        is_read = true;
-        Poll::<Option<Result<Frame<Bytes>, String>>>::Pending
-    }));
-    let request = Request::builder().method(method).uri(path).header("host", "node");
-    let request = request.header("authorization", bearer(Role::Write)).body(body).expect("a request");
-    assert!(api.respond(request, &session(api)).now_or_never().is_none(), "{path}");
-    is_read
-}
-
 #[tokio::test]
-async fn every_kind_of_upload_is_staggered_while_its_token_is_paced() {
-    for (method, path) in [("PUT", "/v1/kv/k"), ("POST", "/v1/batch"), ("POST", "/v1/terraform/shop?ID=1")] {
+async fn a_light_token_overtakes_every_kind_of_large_request_and_all_are_served() {
+    let (large, writer) = ("v".repeat(100_000), bearer(Role::Write));
+    let batch = format!("{{\"operations\":[{}]}}", vec![r#"{"op":"delete","key":"a"}"#; 100].join(","));
+    let writer = [("authorization", &*writer)];
+    for (line, body) in [
+        ("PUT /v1/kv/large?timeout=30s", &*large),
+        ("GET /v1/kv/large?timeout=30s", ""),
+        ("HEAD /v1/kv/large?timeout=30s", ""),
+        ("GET /v1/kv?values=true&limit=1&timeout=30s", ""),
+        ("POST /v1/batch?timeout=30s", &*batch),
+        ("GET /v1/partitions", ""),
+    ] {
         let api = api(&FakeNode::default(), Limits::default());
-        assert!((0..20).all(|_| is_read_at_once(&api, method, path)), "{path}");
+        let busy = || Box::pin(send_request(&api, line, &writer, body.to_owned()));
+        let light = || send_request(&api, "GET /v1/kv/absent", &[], "");
+        // The first request of each kind shows the size of its responses.
+        send_request(&api, "PUT /v1/kv/large", &[], large.clone()).await;
+        assert!(busy().await.status.is_success() && light().await.status == 404, "{line}");
 
-        // A light token has one fast read on the idle node, and slow ones beside a busy token.
-        let ([light, busy], now) = ([(); 2].map(|()| api.shared.capacity.open_account()), clock::monotonic_now());
-        let (mut bulk, long) = (AdmissionTicket::new(busy), Duration::from_secs(10));
-        AdmissionTicket::new(Arc::clone(&light)).start(RequestCost::Read, now + long, now).await.expect("room");
-        bulk.start(RequestCost::Bulk, now, now).await.expect("room");
-        for _ in 0..8 {
-            AdmissionTicket::new(Arc::clone(&light)).start(RequestCost::Read, now - long, now).await.expect("room");
+        let mut flood = [(); 8].map(|()| busy());
+        assert!(flood.iter_mut().all(|request| request.now_or_never().is_none()), "{line}");
+        assert!(api.shared.capacity.window().is_some_and(|running| running <= 4.0), "{line}");
+        assert!(light().now_or_never().is_some_and(|response| response.status == 404), "{line}");
+        for request in flood {
+            assert!(request.await.status.is_success(), "{line}");
         }
-        assert!(!(0..20).all(|_| is_read_at_once(&api, method, path)), "{path}");
+        assert_eq!((api.shared.capacity.requests(), api.shared.capacity.memory().0), (0, 0), "{line}");
     }
 }

@@ -125,9 +125,7 @@ async fn run<S: NodeService>(
         generation,
         is_h2,
     });
-    let session = Arc::clone(&handler.session);
-    let stream = SlicedStream::new(stream, move || session.account().is_throttled());
-    let stream = ObservedStream::new(stream, Arc::clone(&handler.activity), !is_h2);
+    let stream = ObservedStream::new(SlicedStream::new(stream), Arc::clone(&handler.activity), !is_h2);
     if is_h2 {
         let ending = Notify::new();
         let reply = |request| Arc::clone(&handler).respond(request, handler.begin_request());

@@ -2,35 +2,25 @@
 //!
 //! A socket can take a megabyte without blocking, and encrypting that much holds the event loop for longer than a small
 //! request takes in all. So after every slice the connection waits until the loop has looked at its other sockets.
-//! A throttled token's connection also sleeps, because threads that wait for this core do not run until the loop is
-//! idle.
 
 use std::io;
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::task::{Context, Poll};
 
-use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use crate::runtime::clock;
 
 /// Maximum number of bytes that TLS accepts in one write.
 const SLICE_BYTES: usize = 64 << 10;
-/// The shortest sleep of the runtime. A throttled connection still moves about 30 MB a second.
-const THROTTLE_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) struct SlicedStream<T> {
     stream: T,
     /// Bytes read and written since the stream last had to wait.
     moved: usize,
-    is_throttled: Box<dyn Fn() -> bool + Send>,
-    pause: Option<BoxFuture<'static, ()>>,
 }
 
 impl<T: Unpin> SlicedStream<T> {
-    pub(super) fn new(stream: T, is_throttled: impl Fn() -> bool + Send + 'static) -> Self {
-        Self { stream, moved: 0, is_throttled: Box::new(is_throttled), pause: None }
+    pub(super) fn new(stream: T) -> Self {
+        Self { stream, moved: 0 }
     }
 
     /// `transfer` returns the number of bytes that it moved.
@@ -39,14 +29,6 @@ impl<T: Unpin> SlicedStream<T> {
         cx: &mut Context<'_>,
         transfer: impl FnOnce(Pin<&mut T>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        if self.moved >= SLICE_BYTES && (self.is_throttled)() {
-            self.moved = 0;
-            self.pause = Some(Box::pin(clock::sleep(THROTTLE_PAUSE)));
-        }
-        if let Some(pause) = &mut self.pause {
-            ready!(pause.as_mut().poll(cx));
-            self.pause = None;
-        }
         // Waking the task directly would run it again before any socket is polled.
         let gives_way = self.moved >= SLICE_BYTES && pin!(tokio::task::yield_now()).poll(cx).is_pending();
         let polled = if gives_way { Poll::Pending } else { transfer(Pin::new(&mut self.stream), cx) };
@@ -120,24 +102,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_throttled_transfer_sleeps_between_slices() {
-        let (bytes, mut writer) = (vec![7; 16 * SLICE_BYTES], SlicedStream::new(Vec::new(), || true));
-        assert_eq!(pauses(writer.write_all(&bytes[..1000])).await, 0);
-        let began = clock::monotonic_now();
-        writer.write_all(&bytes[1000..]).await.expect("it succeeds");
-        assert!(began.elapsed() >= 15 * THROTTLE_PAUSE);
-        assert_eq!(writer.stream, bytes);
-    }
-
-    #[tokio::test]
     async fn a_large_transfer_gives_way_after_each_slice_and_a_small_one_never() {
         for (length, expected) in [(1000, 0), (SLICE_BYTES, 0), (16 * SLICE_BYTES, 15)] {
             let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
-            let mut writer = SlicedStream::new(Vec::new(), || false);
+            let mut writer = SlicedStream::new(Vec::new());
             assert_eq!(pauses(writer.write_all(&bytes)).await, expected);
             assert_eq!(writer.stream, bytes);
 
-            let (mut reader, mut read) = (SlicedStream::new(&bytes[..], || false), vec![0; length]);
+            let (mut reader, mut read) = (SlicedStream::new(&bytes[..]), vec![0; length]);
             let in_parts = async {
                 for part in read.chunks_mut(4096) {
                     reader.read_exact(part).await?;

@@ -1,0 +1,62 @@
+//! Sizes the *window*: how much work of one token may run at once on a node that it shares with other tokens.
+//!
+//! Work beyond what keeps the cluster busy adds no throughput. It only waits in the event loop, the peer connections and
+//! the commit queue, in front of other tokens. So the window grows while requests take about as long as the fastest of
+//! their size, and shrinks while they take longer, like TCP's delay-based congestion control. Distant zones, slow disks
+//! and many cores therefore get a larger window. Work is measured in bytes, and the caller supplies the time.
+
+use std::time::Duration;
+
+/// The work of one operation apart from its data, as the number of bytes that take about as long to process.
+pub(crate) const OPERATION_WORK: usize = 4 << 10;
+/// The smallest window has enough small operations to share messages and syncs.
+pub(super) const MIN_WINDOW: usize = 64 * OPERATION_WORK;
+/// A request counts as delayed if it takes twice as long as the fastest of its size, plus this.
+const LATENCY_SLACK: Duration = Duration::from_millis(2);
+/// The window is cut this often. Otherwise, the delay that it causes would come to count as the normal latency.
+const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+/// Each size class holds requests with four times the work of the one before.
+const SIZE_CLASSES: usize = 7;
+
+/// The limit on the running work of one queue.
+#[derive(Debug)]
+pub(super) struct Window {
+    limit: usize,
+    /// The shortest latency of each size class, in this probe interval and in the previous one.
+    fastest: [[Duration; 2]; SIZE_CLASSES],
+    next_probe: Duration,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self { limit: MIN_WINDOW, fastest: [[Duration::MAX; 2]; SIZE_CLASSES], next_probe: Duration::ZERO }
+    }
+}
+
+impl Window {
+    /// Returns the limit at this time.
+    pub(super) fn limit(&mut self, now: Duration) -> usize {
+        if now >= self.next_probe {
+            if now >= self.next_probe + PROBE_INTERVAL {
+                *self = Self::default();
+            }
+            self.limit = (self.limit / 4).max(MIN_WINDOW);
+            self.fastest = self.fastest.map(|[current, _]| [Duration::MAX, current]);
+            self.next_probe = now + PROBE_INTERVAL;
+        }
+        self.limit
+    }
+
+    /// Learns from a finished request. The limit changes by at most a quarter for each window of work, and grows only
+    /// if requests wait for it.
+    pub(super) fn observe(&mut self, work: usize, took: Duration, has_backlog: bool) {
+        let class = ((work / OPERATION_WORK).max(1).ilog(4) as usize).min(SIZE_CLASSES - 1);
+        let [current, previous] = self.fastest[class];
+        self.fastest[class][0] = current.min(took);
+        if took > 2 * took.min(current).min(previous) + LATENCY_SLACK {
+            self.limit = self.limit.saturating_sub(work / 4).max(MIN_WINDOW);
+        } else if has_backlog {
+            self.limit = self.limit.saturating_add(work / 4);
+        }
+    }
+}
