@@ -30,3 +30,7 @@ pub const KV_ISSUED: HeaderName = HeaderName::from_static("kv-issued");
 pub const KV_SESSION: HeaderName = HeaderName::from_static("kv-session");
 /// Set to `lease` on the renewal or release of a lock, which then does not wait behind its token's other requests.
 pub const KV_PRIORITY: HeaderName = HeaderName::from_static("kv-priority");
+/// Set to `true` on a request for one key, to ask for [`KV_REPLICA`].
+pub const KV_LOCATE: HeaderName = HeaderName::from_static("kv-locate");
+/// The API address of a node in the same zone that holds the key, if the responding node does not.
+pub const KV_REPLICA: HeaderName = HeaderName::from_static("kv-replica");

@@ -9,6 +9,7 @@ use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::lease::{LeaseClaim, LeaseDecision};
+use protocol::ring::epoch::NodeAddress;
 
 use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, ProbeCheck, RecoveryOutcome,
@@ -188,6 +189,10 @@ impl NodeService for Node {
 
     async fn explain(&self, key: Key, options: OperationOptions) -> Result<KeyExplanation, FailedOperation> {
         explain::explain_key(&self.groups.coordinator, key, options.deadline).await
+    }
+
+    fn replica_in_zone(&self, key: &Key) -> Option<NodeAddress> {
+        self.groups.coordinator.replica_in_zone(key)
     }
 
     fn view(&self) -> ClusterView {

@@ -9,6 +9,7 @@ use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::lease;
+use protocol::ring::epoch::NodeAddress;
 
 use super::operation::{
     BatchItem, BatchOutcome, ConditionalResult, ConditionalWrite, FailedOperation, FailureKind, KeyExplanation,
@@ -88,6 +89,11 @@ pub trait NodeService: Clone + Send + Sync + 'static {
         let failure =
             OperationFailure { kind: FailureKind::OldReplica, may_be_applied: false, required: 0, received: 0 };
         std::future::ready(Err(FailedOperation { failure, epoch: EpochNumber(0), partition: None, replicas_total: 0 }))
+    }
+    /// Returns the API address of a node in this zone that holds the key, if this node does not.
+    #[doc(hidden)]
+    fn replica_in_zone(&self, _key: &Key) -> Option<NodeAddress> {
+        None
     }
     /// Lists one page of keys in order.
     fn list(&self, query: ListQuery) -> impl Future<Output = Result<ListResult, FailedOperation>> + Send;

@@ -98,13 +98,13 @@ impl QuorumRead {
             {
                 ReadProgress::Pending
             }
-            QuorumEvent::Reply { from, reply: ReplicaReply::Refused(refusal), .. } => {
-                self.on_failure(from, Some(refusal), out)
+            QuorumEvent::Reply { from, ask, reply: ReplicaReply::Refused(refusal) } => {
+                self.on_failure(from, ask, Some(refusal), out)
             }
-            QuorumEvent::Reply { from, reply, .. } => self.on_reply(from, reply, out),
-            QuorumEvent::Unreached { from, .. } => self.on_failure(from, None, out),
+            QuorumEvent::Reply { from, ask, reply } => self.on_reply(from, ask, reply, out),
+            QuorumEvent::Unreached { from, ask, .. } => self.on_failure(from, ask, None, out),
             QuorumEvent::Hedge => {
-                self.ask_another_replica(out);
+                self.ask_another_replica(self.next_request_kind(), out);
                 ReadProgress::Pending
             }
             QuorumEvent::Deadline => self.fail(self.replicas.too_late(self.required_replies(), false)),
@@ -119,7 +119,13 @@ impl QuorumRead {
         if self.phase == ReadPhase::WriteBack { self.write_back_required } else { self.required }
     }
 
-    fn on_reply(&mut self, from: ReplicaIndex, reply: ReplicaReply, out: &mut Vec<SendRequest>) -> ReadProgress {
+    fn on_reply(
+        &mut self,
+        from: ReplicaIndex,
+        ask: ReplicaRequestKind,
+        reply: ReplicaReply,
+        out: &mut Vec<SendRequest>,
+    ) -> ReadProgress {
         match (self.phase, reply) {
             (ReadPhase::Query, ReplicaReply::Record(record)) => {
                 let version = version_of(record.as_ref());
@@ -134,7 +140,7 @@ impl QuorumRead {
                 self.replicas.answered(from, version_of(self.best.as_ref()).stamp);
             }
             // A reply of the wrong kind means a faulty peer, and counts as a failure.
-            _ => return self.on_failure(from, Some(ReplicaRefusal::StoreFailed), out),
+            _ => return self.on_failure(from, ask, Some(ReplicaRefusal::StoreFailed), out),
         }
         match self.phase {
             ReadPhase::Query if self.replicas.answers() >= self.required => self.on_quorum(out),
@@ -205,6 +211,7 @@ impl QuorumRead {
     fn on_failure(
         &mut self,
         from: ReplicaIndex,
+        ask: ReplicaRequestKind,
         refusal: Option<ReplicaRefusal>,
         out: &mut Vec<SendRequest>,
     ) -> ReadProgress {
@@ -212,14 +219,16 @@ impl QuorumRead {
         if self.replicas.usable() < self.required_replies() {
             return self.fail(self.replicas.too_few(self.required_replies(), false));
         }
-        self.ask_another_replica(out);
+        // The record is on its way from a nearer replica, so a version is replaced by a version.
+        let ask = if ask == ReplicaRequestKind::ReadVersion { ask } else { self.next_request_kind() };
+        self.ask_another_replica(ask, out);
         ReadProgress::Pending
     }
 
     /// Asks one more replica, or both nodes of a moving one.
-    fn ask_another_replica(&mut self, out: &mut Vec<SendRequest>) {
+    fn ask_another_replica(&mut self, ask: ReplicaRequestKind, out: &mut Vec<SendRequest>) {
         let enough = self.replicas.asked() + 1;
-        while self.replicas.asked() < enough && self.ask_one(self.next_request_kind(), out) {}
+        while self.replicas.asked() < enough && self.ask_one(ask, out) {}
     }
 
     /// Returns the request for an additional replica. A query asks for the full record until one has arrived.
@@ -241,3 +250,19 @@ impl QuorumRead {
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::{QuorumRead as Get, ReadProgress as Progress};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_is_requested_again_only_if_its_request_failed() {
+        let preference = [0, 1, 2].map(ReplicaIndex);
+        for (from, ask) in preference.into_iter().zip([ReplicaRequestKind::Read, ReplicaRequestKind::ReadVersion]) {
+            let (mut read, mut out) =
+                (QuorumRead::start(&preference, Consistency::Quorum, &mut Vec::new()), Vec::new());
+            read.on_event(QuorumEvent::Unreached { from, ask, may_have_acted: false }, &mut out);
+            assert_eq!(out, [SendRequest { to: preference[2], ask }]);
+        }
+    }
+}

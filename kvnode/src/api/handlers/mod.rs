@@ -4,7 +4,7 @@
 //! calls a handler: `kv`, `update`, `conditional`, `list`, `batch` and `events` for keys; `cluster`, `ring`, `repair`
 //! and `load` for operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` writes the audit log.
 //! Handlers share `state`, and key handlers get a ticket on the token's account (`accounts`). `terraform` is the state
-//! backend. `issue_time` has the time headers that retries rely on.
+//! backend. `issue_time` has the time headers that retries rely on, and `locate` those that lead clients to a replica.
 
 mod accounts;
 pub(super) mod action;
@@ -26,6 +26,7 @@ mod key_in_query;
 mod kv;
 mod list;
 mod load;
+mod locate;
 mod media;
 #[cfg(test)]
 pub(super) mod openapi;

@@ -16,7 +16,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
-use kvnode_api::headers::{KV_PRIORITY, KV_TIME};
+use kvnode_api::headers::{KV_PRIORITY, KV_REPLICA, KV_TIME};
 use tracing::field::display;
 
 use super::action::ApiAction;
@@ -77,11 +77,15 @@ impl<S: NodeService> Api<S> {
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
         let client = *ids.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
+        let mut replica = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
                 let entry = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
-                (action.operation(), entry.finish(self.dispatch(action, parts, body, started, session).await))
+                (
+                    action.operation(),
+                    entry.finish(self.dispatch(action, parts, body, started, session, &mut replica).await),
+                )
             }
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
@@ -97,6 +101,9 @@ impl<S: NodeService> Api<S> {
         }
         let now = clock::monotonic_now();
         response.headers_mut().insert(KV_TIME, self.shared.time.at(now, || self.node.now_micros()));
+        if let Some(replica) = replica {
+            response.headers_mut().insert(KV_REPLICA, replica);
+        }
         let took = now.saturating_duration_since(started);
         self.shared.metrics.answered(operation, response.status().as_u16(), took);
         self.shared.slow.observe(operation, response.status(), started, took, &ids);
@@ -114,9 +121,11 @@ impl<S: NodeService> Api<S> {
         body: RequestBody<'_>,
         started: Instant,
         session: &ConnectionSession,
+        replica: &mut Option<HeaderValue>,
     ) -> Result<HttpResponse, ApiError> {
         let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
+        *replica = super::locate::replica_header(&self.node, action, &parts);
         let _in_flight = action.is_on_keys().then(|| self.shared.requests.enter(1));
         match action {
             ApiAction::List if events::is_watch_request(&parts) => {

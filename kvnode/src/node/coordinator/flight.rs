@@ -45,7 +45,7 @@ impl OperationContext {
 
     /// Returns how long to wait before asking one more replica; `None` if this node is the only one.
     pub(super) fn hedge_delay(&self) -> Option<Duration> {
-        let other = self.route.first_remote()?;
+        let other = self.route.awaited_remote(self.options.consistency.required(self.route.participants().copies()))?;
         Some(match self.batch {
             // Latencies are those of single reads, which say little about a shared message.
             Some(_) => hedging::MAX_HEDGE_DELAY,
@@ -74,6 +74,8 @@ pub(super) enum FlightAction {
 pub(super) trait OperationMachine: Send + Sized + 'static {
     /// Whether the operation's writes count as client writes or as repair.
     const ORIGIN: WriteOrigin;
+    /// Whether a hedge against the first replica would move the value.
+    const HEDGES_VALUE: bool = false;
     /// Handles an event. [`Event::Deadline`] is the last one.
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction;
     /// Called at the time requested with [`FlightAction::WakeAt`].
@@ -200,13 +202,23 @@ impl<M: OperationMachine> InFlightOperation<M> {
                 None => {}
             }
         }
-        let is_due = has_stalled || (now < *started_at + hedging::MAX_HEDGE_DELAY && coordinator.hedges.spend());
+        let may_hedge_early = now < *started_at + hedging::MAX_HEDGE_DELAY && !self.awaits_value_in_zone(state);
+        let is_due = has_stalled || (may_hedge_early && coordinator.hedges.spend());
         state.hedge_at = (!is_due || Safeguard::RepeatedHedges.is_on()).then_some(next_check);
         let next = if is_due { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
         if !state.sends.is_empty() {
             self.target.count_hedge();
         }
         next
+    }
+
+    /// Whether a hedge would fetch from another zone what this zone is about to deliver. Large values are always late,
+    /// and traffic between zones is billed, so only a stall justifies that.
+    fn awaits_value_in_zone(&self, state: &FlightState<M>) -> bool {
+        let OperationContext { coordinator, route, .. } = &self.target;
+        let [first, .., last] = *route.preference() else { return false };
+        let is_near = |replica| route.is_in_zone(replica, &coordinator.members.zone);
+        M::HEDGES_VALUE && state.awaited_since[first.index()].is_some() && is_near(first) && !is_near(last)
     }
 
     fn feed(&self, state: &mut FlightState<M>, event: QuorumEvent) -> FlightAction {

@@ -20,12 +20,13 @@ use protocol::id::{NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::{Content, Record};
-use protocol::register::replicas::{QuorumFailure, QuorumFailureKind, QuorumTracker};
-use protocol::ring::epoch::RingEpoch;
+use protocol::register::replicas::{QuorumFailure, QuorumFailureKind};
+use protocol::ring::epoch::{RingEpoch, RingNode};
 
 use super::failure::no_ring;
-use super::request;
+pub(in crate::node) use super::scan_plan::ScanPlan;
 use super::state::Coordinator;
+use super::{request, scan_plan};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, ListQuery, ListResult, OperationOptions};
 use crate::node::replica::local::successor_key;
@@ -108,7 +109,9 @@ impl RoundQuery {
     /// Builds the scan for one of `nodes` nodes.
     fn scan_of(&self, query: &ListQuery, ring: &RingEpoch, partitions: Vec<PartitionId>, nodes: usize) -> ScanRequest {
         let live_only = if self.is_live_only { ScanRequest::LIVE_ONLY } else { 0 };
-        let limit = ScanRequest::limit_of(self.limit, ROUND_BYTES / nodes) | live_only;
+        let share = scan_plan::share_of_page(self.limit, partitions.len(), ring.partitioner().count().into());
+        let items = if self.is_live_only { share } else { self.limit };
+        let limit = ScanRequest::limit_of(items, ROUND_BYTES / nodes) | live_only;
         let (start, end) = (self.start.clone(), query.end.clone());
         ScanRequest { epoch: ring.number(), partitions, start, end, limit, with_values: query.with_values }
     }
@@ -150,9 +153,6 @@ pub(in crate::node) fn is_missing_on_some_replica(
     }
 }
 
-/// The partitions that each node is asked for, in ascending order.
-pub(in crate::node) type ScanPlan = BTreeMap<NodeId, Vec<PartitionId>>;
-
 /// Reads one merged page from nodes that are not `excluded`. `request` builds a scan from its partitions and the number
 /// of nodes in its plan. Each failure or stall adds a plan without that node, and the first complete plan wins.
 pub(in crate::node) async fn read_round(
@@ -183,7 +183,8 @@ pub(in crate::node) async fn read_round(
             let has_page = |(node, partitions): (&NodeId, &Vec<PartitionId>)| {
                 pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some)
             };
-            if let Some(complete) = plans.iter().find(|plan| plan.iter().all(has_page)) {
+            let ended = pages.len() - scans.len();
+            if let Some(complete) = plans.iter().find(|plan| plan.len() <= ended && plan.iter().all(has_page)) {
                 stalled
                     .iter()
                     .filter(|node| !complete.contains_key(node))
@@ -216,38 +217,19 @@ pub(in crate::node) async fn read_round(
     }
 }
 
-/// Chooses the nodes to scan: enough replicas of each partition, preferred ones first.
+/// Chooses the nodes to scan.
 fn plan_scans(
     coordinator: &Arc<Coordinator>,
     ring: &Arc<RingEpoch>,
     consistency: Consistency,
     excluded: &HashSet<NodeId>,
 ) -> Result<ScanPlan, FailedOperation> {
-    let mut plan = ScanPlan::new();
-    for partitions in &coordinator.replica.scans.replica_sets.for_ring(ring).partitions {
-        // These partitions have the same replicas, so one choice serves all.
-        let Some(&partition) = partitions.first() else { continue };
-        let route = coordinator.route_partition(Arc::clone(ring), partition);
-        let required = consistency.required(route.participants().copies());
-        let mut replicas = QuorumTracker::new(route.participants());
-        while replicas.asked() < required {
-            let Some(replica) = replicas.ask_next() else {
-                return Err(quorum_failure(
-                    coordinator,
-                    ring,
-                    (partition, consistency),
-                    QuorumFailureKind::Unreachable,
-                ));
-            };
-            if excluded.contains(&route.node(replica)) {
-                replicas.failed(replica, None);
-            } else {
-                plan.entry(route.node(replica)).or_default().extend_from_slice(partitions);
-            }
-        }
-    }
-    plan.values_mut().for_each(|partitions| partitions.sort_unstable());
-    Ok(plan)
+    let candidate = |node: &RingNode| (!excluded.contains(&node.id)).then(|| coordinator.candidate(node));
+    let candidates: Vec<_> = ring.nodes().iter().map(candidate).collect();
+    let grouped = coordinator.replica.scans.replica_sets.for_ring(ring);
+    scan_plan::plan(ring.nodes(), &candidates, &grouped, consistency.required(ring.replica_count())).map_err(
+        |partition| quorum_failure(coordinator, ring, (partition, consistency), QuorumFailureKind::Unreachable),
+    )
 }
 
 fn quorum_failure(

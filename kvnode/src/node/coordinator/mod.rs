@@ -2,7 +2,8 @@
 //!
 //! Reading order: `dispatch` (the entry points), `state`, `route` and `routing` (which replicas, in which order),
 //! `flight` (an operation in flight), `outbox` (its messages), `schedule` (its timers), `request` (reads and votes),
-//! `write`, `batch`, `conditional`, `forward`, `listing`, `explain`. `failure`, `hedging` and `key_queue` support them.
+//! `write`, `batch`, `conditional`, `forward`, `listing` with `scan_plan`, `explain`. `failure`, `hedging` and
+//! `key_queue` support them.
 //!
 //! Conditional writes and updates enter at `updates`. `conditional` chooses their proposer with the help of
 //! `contention`, and `handover` brings them there. `queued_writes` queues them for `proposer`, which uses
@@ -30,6 +31,7 @@ mod result_cache;
 mod result_lookup;
 mod route;
 mod routing;
+mod scan_plan;
 mod schedule;
 pub(super) mod state;
 #[cfg(test)]

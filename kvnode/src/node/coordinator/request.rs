@@ -100,6 +100,7 @@ impl ReadOperation {
 
 impl OperationMachine for ReadOperation {
     const ORIGIN: WriteOrigin = WriteOrigin::Repair;
+    const HEDGES_VALUE: bool = true;
 
     fn on_event(&mut self, event: QuorumEvent, _target: &OperationContext, sends: &mut Sends) -> FlightAction {
         self.progress = self.machine.on_event(event, sends);

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use protocol::id::{EpochNumber, NodeId, NodeName, PartitionId};
+use protocol::id::{EpochNumber, NodeId, NodeName, PartitionId, ZoneName};
 use protocol::register::replicas::{MAX_PARTICIPANTS, MovingReplica, Participants, ReplicaIndex};
 use protocol::ring::epoch::{RingEpoch, RingNode};
 
@@ -95,9 +95,14 @@ impl KeyRoute {
         self.epoch.node(self.node(replica)).map(|node| node.name.clone())
     }
 
-    /// Returns the most preferred remote replica, which is the one that an operation waits for.
-    pub(super) fn first_remote(&self) -> Option<NodeId> {
-        self.preference().iter().map(|replica| self.node(*replica)).find(|node| *node != self.this)
+    /// Returns the remote replica that an operation usually waits for longest: the last of the first `required`.
+    pub(super) fn awaited_remote(&self, required: usize) -> Option<NodeId> {
+        let (asked, others) = self.preference().split_at(required.min(self.count));
+        asked.iter().rev().chain(others).map(|replica| self.node(*replica)).find(|node| *node != self.this)
+    }
+
+    pub(super) fn is_in_zone(&self, replica: ReplicaIndex, zone: &ZoneName) -> bool {
+        self.epoch.node(self.node(replica)).is_some_and(|node| node.zone == *zone)
     }
 
     /// Whether this node holds the key.

@@ -13,7 +13,7 @@ use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::register::replicas::{QuorumFailure, QuorumFailureKind, ReplicaIndex};
 use protocol::register::{ReplicaRefusal, ReplicaRequest};
-use protocol::ring::epoch::RingEpoch;
+use protocol::ring::epoch::{NodeAddress, RingEpoch, RingNode};
 use protocol::stamp::Stamp;
 
 use super::contention::KeyActivities;
@@ -211,7 +211,22 @@ impl Coordinator {
 
     /// Returns the route of a partition under `epoch`.
     pub(super) fn route_partition(&self, epoch: Arc<RingEpoch>, partition: PartitionId) -> KeyRoute {
-        KeyRoute::new(epoch, partition, self.id, |replica| ReplicaCandidate {
+        KeyRoute::new(epoch, partition, self.id, |replica| self.candidate(replica))
+    }
+
+    /// Returns the API address of a responsive replica in this zone, unless this node holds the key itself.
+    pub(in crate::node) fn replica_in_zone(&self, key: &Key) -> Option<NodeAddress> {
+        let ring = self.replica.ring()?;
+        let partition = ring.partition_of(key);
+        if ring.replicas(partition).any(|node| node.id == self.id) {
+            return None;
+        }
+        let near = ring.replicas(partition).find(|node| node.zone == self.members.zone && self.is_preferred(node.id));
+        near.map(|node| node.api.clone())
+    }
+
+    pub(super) fn candidate(&self, replica: &RingNode) -> ReplicaCandidate {
+        ReplicaCandidate {
             is_self: replica.id == self.id,
             usable: if replica.id == self.id {
                 !self.is_own_disk_slow(SLOW_PEER_PENALTY)
@@ -220,6 +235,6 @@ impl Coordinator {
             },
             same_zone: replica.zone == self.members.zone,
             latency: self.mean_latency(replica.id),
-        })
+        }
     }
 }

@@ -12,7 +12,7 @@ pub(super) mod fence;
 mod full_disks;
 pub(super) mod local;
 pub(super) mod pages;
-mod replica_sets;
+pub(super) mod replica_sets;
 pub(super) mod saved_feed;
 pub(super) mod scans;
 pub(super) mod shared_message;

@@ -16,14 +16,22 @@ pub(in crate::node) struct ReplicaSets(ArcSwapOption<PartitionGroups>);
 
 pub(in crate::node) struct PartitionGroups {
     ring: Arc<RingEpoch>,
-    /// The partitions of each group, in ascending order.
-    pub(in crate::node) partitions: Vec<Vec<PartitionId>>,
+    pub(in crate::node) groups: Vec<PartitionGroup>,
+    /// For each of the ring's nodes, the indexes of its groups.
+    pub(in crate::node) by_node: Vec<Vec<usize>>,
+}
+
+pub(in crate::node) struct PartitionGroup {
+    /// The source and the destination of each replica, as indexes of the ring's nodes. They differ only during a move.
+    pub(in crate::node) replicas: Vec<[usize; 2]>,
+    /// In ascending order, and never empty.
+    pub(in crate::node) partitions: Vec<PartitionId>,
 }
 
 impl ReplicaSets {
     pub(in crate::node) fn for_ring(&self, ring: &Arc<RingEpoch>) -> Arc<PartitionGroups> {
         self.0.load_full().filter(|known| Arc::ptr_eq(&known.ring, ring)).unwrap_or_else(|| {
-            let grouped = Arc::new(PartitionGroups { ring: Arc::clone(ring), partitions: group_partitions(ring) });
+            let grouped = Arc::new(group_partitions(ring));
             self.0.store(Some(Arc::clone(&grouped)));
             grouped
         })
@@ -31,15 +39,24 @@ impl ReplicaSets {
 }
 
 /// A moving replica counts only if both of its nodes answer, so partitions with different moves have different quorums.
-fn group_partitions(ring: &RingEpoch) -> Vec<Vec<PartitionId>> {
+fn group_partitions(ring: &Arc<RingEpoch>) -> PartitionGroups {
+    let indexes: BTreeMap<_, usize> = ring.nodes().iter().map(|node| node.id).zip(0..).collect();
     let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
     for partition in (0..ring.partitioner().count()).map(PartitionId) {
-        let mut nodes: Vec<_> = ring.replicas(partition).map(|node| node.id).collect();
-        let moving = ring.move_of(partition).map(|it| (nodes.get(usize::from(it.position)).copied(), it.to));
-        nodes.sort_unstable();
-        groups.entry((nodes, moving)).or_default().push(partition);
+        let mut replicas: Vec<_> = ring.replicas(partition).map(|node| [indexes[&node.id]; 2]).collect();
+        if let Some((moving, destination)) = ring.move_of(partition).zip(ring.arriving(partition)) {
+            replicas[usize::from(moving.position)][1] = indexes[&destination.id];
+        }
+        replicas.sort_unstable();
+        groups.entry(replicas).or_default().push(partition);
     }
-    groups.into_values().collect()
+    let mut by_node = vec![Vec::new(); indexes.len()];
+    for (group, replicas) in groups.keys().enumerate() {
+        replicas.iter().flatten().for_each(|node| by_node[*node].push(group));
+    }
+    by_node.iter_mut().for_each(Vec::dedup);
+    let groups = groups.into_iter().map(|(replicas, partitions)| PartitionGroup { replicas, partitions }).collect();
+    PartitionGroups { ring: Arc::clone(ring), groups, by_node }
 }
 
 #[cfg(test)]
@@ -57,10 +74,11 @@ mod tests {
             let ring = Arc::new(ring);
             let grouped = sets.for_ring(&ring);
             assert!(Arc::ptr_eq(&grouped, &sets.for_ring(&ring)), "computed once");
-            assert_eq!(grouped.partitions.len(), groups);
-            assert_eq!(grouped.partitions.concat().len(), usize::from(ring.partitioner().count()));
+            let partitions: Vec<_> = grouped.groups.iter().map(|group| group.partitions.clone()).collect();
+            assert_eq!(partitions.len(), groups);
+            assert_eq!(partitions.concat().len(), usize::from(ring.partitioner().count()));
             let moves = |partition: &PartitionId| ring.move_of(*partition).is_some();
-            assert!(grouped.partitions.iter().all(|group| group.iter().all(moves) || !group.iter().any(moves)));
+            assert!(partitions.iter().all(|group| group.iter().all(moves) || !group.iter().any(moves)));
         }
     }
 }

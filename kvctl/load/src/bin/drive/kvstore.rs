@@ -80,7 +80,7 @@ impl CoordinationClient for Connection {
     }
 
     async fn watch(self, key: &str) -> Result<WatchEvents, LoadFailure> {
-        let (body, connection) = self.stream(&format!("/v1/kv?watch&prefix={key}")).await?;
+        let (body, connection) = self.stream(&format!("/v1/kv?watch&key={key}")).await?;
         let mut events = WatchEvents { body, connection: Box::pin(connection.map(drop)), text: String::new() };
         events.skip_past("event: complete").await?;
         Ok(events)

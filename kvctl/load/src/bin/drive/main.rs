@@ -5,6 +5,8 @@
 #![expect(clippy::print_stdout, reason = "its output is its purpose")]
 
 mod clients;
+mod counters;
+mod direct;
 mod etcd;
 mod kvstore;
 mod protobuf;
@@ -16,6 +18,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clients::{BatchClient, CoordinationClient};
+use direct::DirectClient;
 use etcd::EtcdClient;
 use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
@@ -59,6 +62,12 @@ struct BenchmarkJob {
     /// Runs the load of `kvctl drill pause` instead, on kvstore only.
     #[serde(default)]
     stalls: bool,
+    /// Sends each request to a replica of its key, on kvstore only.
+    #[serde(default)]
+    direct: bool,
+    /// How many endpoints of kvstore report their messages, bytes and syncs per operation.
+    #[serde(default)]
+    counted_nodes: usize,
     connections: usize,
     size: usize,
     keys: u64,
@@ -80,17 +89,31 @@ async fn main() -> Result<(), Error> {
     for target in &mut targets {
         target.timeout = Duration::from_secs_f64(job.timeout);
     }
-    let measured = match (&job.protocol, job.task) {
-        (Protocol::Kvstore, None) if job.stalls => Ok(drive_stalls(&job, &targets).await),
-        (Protocol::Kvstore, None) => drive::<Connection>(&job, &targets).await,
-        (Protocol::Kvstore, Some(task)) => drive_task::<Connection>(&job, task, &targets).await,
-        (Protocol::Etcd, None) => drive::<EtcdClient>(&job, &targets).await,
-        (Protocol::Etcd, Some(task)) => drive_task::<EtcdClient>(&job, task, &targets).await,
-        (Protocol::Redis, None) => drive::<RedisClient>(&job, &targets).await,
-        (Protocol::Redis, Some(_)) => Err("Redis takes only puts and gets".into()),
-    };
-    println!("{}", measured?);
+    direct::NODES.get_or_init(|| job.endpoints.iter().cloned().zip(targets.clone()).collect());
+    let counted = targets.iter().take(job.counted_nodes).map(Connection::open);
+    let mut counted = try_join_all(counted).await.map_err(LoadFailure::name)?;
+    let (measured, rates) =
+        tokio::join!(run_job(&job, &targets), counters::rates(&mut counted, job.warmup, job.seconds));
+    let mut measured = measured?;
+    for (name, rate) in rates.map_err(LoadFailure::name)? {
+        measured[name] = measured["rate"].as_f64().map(|operations| rate / operations).into();
+    }
+    println!("{measured}");
     Ok(())
+}
+
+async fn run_job(job: &BenchmarkJob, targets: &[LoadTarget]) -> Result<Value, Error> {
+    match (&job.protocol, job.task) {
+        (Protocol::Kvstore, None) if job.stalls => Ok(drive_stalls(job, targets).await),
+        (Protocol::Kvstore, None) if job.direct => drive::<DirectClient>(job, targets).await,
+        (Protocol::Kvstore, Some(task)) if job.direct => drive_task::<DirectClient>(job, task, targets).await,
+        (Protocol::Kvstore, None) => drive::<Connection>(job, targets).await,
+        (Protocol::Kvstore, Some(task)) => drive_task::<Connection>(job, task, targets).await,
+        (Protocol::Etcd, None) => drive::<EtcdClient>(job, targets).await,
+        (Protocol::Etcd, Some(task)) => drive_task::<EtcdClient>(job, task, targets).await,
+        (Protocol::Redis, None) => drive::<RedisClient>(job, targets).await,
+        (Protocol::Redis, Some(_)) => Err("Redis takes only puts and gets".into()),
+    }
 }
 
 fn build_load_plan(job: &BenchmarkJob) -> Result<LoadPlan, Error> {
