@@ -5,12 +5,16 @@
 
 use std::fmt;
 
+use ipnet::IpNet;
+
 use super::spec::{NetworkSpec, WaiverSpec};
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// Accepting more findings than this calls for a baseline file.
 pub const MAX_WAIVERS: usize = 100;
+/// The check whose waivers can name sources.
+const CHECK_WITH_SOURCES: &str = "KV-OPEN-005";
 const MAX_REASON_LENGTH: usize = 255;
 /// Maximum length of a waiver's `resource`, in characters.
 const MAX_RESOURCE_LENGTH: usize = 255;
@@ -64,6 +68,17 @@ pub struct Waiver {
     pub until: Day,
 }
 
+impl Waiver {
+    /// Splits the sources off a resource such as `bastion/tcp/22/from/CIDR+CIDR`. The error is an invalid block.
+    pub(crate) fn split_sources<'a>(check: &str, resource: &'a str) -> Result<(&'a str, Option<Vec<IpNet>>), &'a str> {
+        let Some((group, blocks)) = resource.rsplit_once("/from/").filter(|_| check == CHECK_WITH_SOURCES) else {
+            return Ok((resource, None));
+        };
+        let parse = |text: &'a str| text.parse::<IpNet>().ok().filter(|block| *block == block.trunc()).ok_or(text);
+        Ok((if group == "*" { "" } else { group }, Some(blocks.split('+').map(parse).collect::<Result<_, _>>()?)))
+    }
+}
+
 /// Parses the waivers, and records an error for each invalid one.
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<Waiver> {
     if draft.waivers.len() > MAX_WAIVERS {
@@ -85,6 +100,10 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
     if resource.is_empty() || resource.chars().count() > MAX_RESOURCE_LENGTH {
         let fix = "parts of the fingerprint such as instance/a1, a name, or \"*\"";
         refuse("resource", format!("a resource must have 1 to {MAX_RESOURCE_LENGTH} characters"), fix);
+    }
+    if let Err(block) = Waiver::split_sources(&spec.check, resource) {
+        let fix = "for example bastion/tcp/22/from/198.50.0.0/15+192.0.2.7/32";
+        refuse("resource", format!("{block:?} is not a CIDR block"), fix);
     }
     if reason.is_empty() || reason.chars().count() > MAX_REASON_LENGTH {
         refuse(

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::observed::ObservedResource;
@@ -188,6 +189,8 @@ pub struct FindingTraffic {
     pub(super) parts: Vec<TrafficPart>,
     /// The lines that a baseline stores, such as `tcp/22 from 192.0.2.0/24`.
     pub(super) records: BTreeSet<String>,
+    /// The blocks of the responsible rules.
+    pub(super) sources: BTreeSet<IpNet>,
 }
 
 /// Packets of a finding that share a check, a severity and a peer.

@@ -109,6 +109,7 @@ fn covers_finding(waiver: &Waiver, finding: &Finding) -> bool {
     (finding.status == FindingStatus::Fail || exposure::is_waivable_unknown(finding))
         && finding.id == waiver.check
         && meant
+        && !exposure::coverage::needs_named_sources(finding)
 }
 
 fn report_expired(report: &mut VerifyReport, expired: &[&Waiver]) {

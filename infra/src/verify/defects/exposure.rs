@@ -39,7 +39,8 @@ impl Defect for ExposureDefect<'_> {
                 "make the value known or readable, or add a waiver and verify the account after the apply".to_owned(),
             ),
             Self::Open { is_wide: true, .. } => {
-                Some("check the prefix length: the sources are very many public addresses".to_owned())
+                Some("check the prefix length: the sources are very many public addresses; if they are intended, add a waiver \
+                 for GROUP/from/CIDR".to_owned())
             }
             Self::Open { .. } | Self::Denied { .. } => None,
         }

@@ -10,18 +10,30 @@ use packets::{PacketSet, all_addresses};
 
 use super::checks::{DENIED, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::inventory::SENSITIVE;
+use super::masks::{mask_name, select_masked};
 use super::opening::PORT_CLASSES;
-use super::sets::{all_traffic, family, to_set, with_sources};
+use super::sets::{all_traffic, family, from_sources, to_set, with_sources};
 use crate::network::Waiver;
-use crate::verify::finding::{Finding, Severity, TrafficPart};
+use crate::verify::finding::{Finding, FindingStatus, Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
 
 /// Packets that a waiver or a baseline entry accepts.
 pub(in crate::verify) struct Grant<'a> {
     check: &'a str,
-    /// The name of the peer, which is empty for addresses; `None` for every peer.
-    peer: Option<&'a str>,
+    peers: GrantedPeers<'a>,
     packets: PacketSet,
+}
+
+/// The peers from which a grant accepts its packets.
+#[derive(Clone)]
+enum GrantedPeers<'a> {
+    Any,
+    /// Any peers, as long as they are too few to raise the severity above info.
+    Few,
+    /// The peer with this name, which is empty for addresses.
+    Named(&'a str),
+    /// The sensitive peers with these masks.
+    Masked(BTreeSet<&'a str>),
 }
 
 /// The result of applying a grant to a finding.
@@ -39,14 +51,18 @@ impl Grant<'_> {
         let Some(traffic) = &mut finding.traffic else { return GrantEffect::default() };
         let (mut is_touched, mut is_used) = (false, false);
         for part in &mut traffic.parts {
-            if self.applies_to(&finding.id, part) && part.packets.overlaps(&self.packets) {
-                part.packets = part.packets.difference(&self.packets);
+            if self.applies_to(&finding.id, part)
+                && let Some(granted) = self.packets_for(part, &traffic.sources)
+            {
+                part.packets = part.packets.difference(&granted);
                 is_touched = true;
                 is_used |= self.check == finding.id || part.severity > Severity::Info;
             }
         }
         let left = traffic.parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max();
-        let left = left.filter(|left| *left > Severity::Info || finding.severity == Severity::Info);
+        // An unknown of any severity fails the run, so its info ports need no waiver beside the severe ones.
+        let counts_info = finding.severity == Severity::Info || finding.status == FindingStatus::Fail;
+        let left = left.filter(|left| *left > Severity::Info || counts_info);
         finding.severity = left.unwrap_or(finding.severity);
         GrantEffect { is_used, accepts: is_touched && left.is_none() }
     }
@@ -54,9 +70,26 @@ impl Grant<'_> {
     /// A port that may be open to the internet may also be open to fewer addresses.
     fn applies_to(&self, finding: &str, part: &TrafficPart) -> bool {
         let is_for_internet = class_ports(self.check).is_some() && part.check != DENIED.id;
-        (self.check == finding || self.check == part.check || is_for_internet)
-            && self.peer.is_none_or(|peer| peer == part.peer)
+        (self.check == finding || self.check == part.check || is_for_internet) && part.packets.overlaps(&self.packets)
     }
+
+    /// The packets that are granted to the part's peer, if the part has any of them.
+    fn packets_for(&self, part: &TrafficPart, sources: &BTreeSet<IpNet>) -> Option<PacketSet> {
+        match &self.peers {
+            GrantedPeers::Few if part.severity > Severity::Info => None,
+            GrantedPeers::Named(name) if *name != part.peer => None,
+            GrantedPeers::Masked(masks) if part.peer.is_empty() || !masks.contains(mask_name(&part.peer).as_str()) => {
+                let granted = self.packets.intersection(&from_sources(select_masked(sources, masks)));
+                granted.overlaps(&part.packets).then_some(granted)
+            }
+            _ => Some(self.packets.clone()),
+        }
+    }
+}
+
+/// Whether a waiver must name the finding's sources. Its fingerprint stays the same however large they become.
+pub(in crate::verify) fn needs_named_sources(finding: &Finding) -> bool {
+    finding.id == LIMITED_SOURCES.id && finding.severity > Severity::Info
 }
 
 /// The packets that belong to a check of ports that are open to the internet.
@@ -102,7 +135,11 @@ pub(in crate::verify) struct WaiverGrants<'a>(Vec<(&'a str, Grant<'a>)>);
 
 impl<'a> WaiverGrants<'a> {
     pub(in crate::verify) fn of(waiver: &'a Waiver) -> Self {
-        let (check, resource) = (waiver.check.as_str(), waiver.resource.as_deref().unwrap_or_default());
+        let check = waiver.check.as_str();
+        let Ok((resource, sources)) = Waiver::split_sources(check, waiver.resource.as_deref().unwrap_or_default())
+        else {
+            return Self(Vec::new());
+        };
         if class_ports(check).is_none() && ![LIMITED_SOURCES.id, DENIED.id, RULES_ARE_KNOWN.id].contains(&check) {
             return Self(Vec::new());
         }
@@ -115,7 +152,14 @@ impl<'a> WaiverGrants<'a> {
             let ranges = ranges.filter(|_| resource != "all");
             grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
         }
-        Self(grants.into_iter().map(|(group, packets)| (group, Grant { check, peer: None, packets })).collect())
+        let (peers, sources) = match sources {
+            Some(blocks) => (GrantedPeers::Named(""), from_sources(blocks)),
+            None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
+            None => (GrantedPeers::Any, PacketSet::all()),
+        };
+        let grant =
+            |packets: &PacketSet| Grant { check, peers: peers.clone(), packets: packets.intersection(&sources) };
+        Self(grants.iter().map(|(group, packets)| (*group, grant(packets))).collect())
     }
 
     /// The grants that name the finding's group.
@@ -148,7 +192,7 @@ impl<'a> BaselineGrants<'a> {
                 let grants = match records.get(fingerprint) {
                     Some(records) => recorded_grants(check, records, &range.remotes),
                     None if item.contains(SENSITIVE) => Vec::new(),
-                    None => vec![Grant { check, peer: None, packets: range_packets(check, &range) }],
+                    None => vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, &range) }],
                 };
                 all.entry(key).or_default().extend(grants.into_iter().map(|grant| (fingerprint.as_str(), grant)));
             }
@@ -169,16 +213,26 @@ impl<'a> BaselineGrants<'a> {
 /// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing.
 fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: &[IpNet]) -> Vec<Grant<'a>> {
     let mut by_peer: BTreeMap<Option<&str>, Vec<RuleTraffic>> = BTreeMap::new();
+    let mut masks_by_ports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (ports, peer) in records.iter().filter_map(|record| record.split_once(" from ")) {
+        if peer.starts_with(SENSITIVE) {
+            masks_by_ports.entry(ports).or_default().insert(peer);
+            continue;
+        }
         let (peer, remotes) = match peer.parse::<IpNet>() {
             Ok(block) => ((block.prefix_len() > 0).then_some(""), vec![block]),
-            Err(_) => ((peer != SENSITIVE).then_some(peer), families.to_vec()),
+            Err(_) => (Some(peer), families.to_vec()),
         };
         let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));
         by_peer.entry(peer).or_default().extend(form);
     }
-    by_peer
-        .into_iter()
-        .map(|(peer, forms)| Grant { check, peer, packets: within_class(check, to_set(&forms)) })
+    let plain = by_peer.into_iter().map(|(peer, forms)| (peer.map_or(GrantedPeers::Any, GrantedPeers::Named), forms));
+    let masked = masks_by_ports.into_iter().filter_map(|(ports, masks)| {
+        let form = with_sources(&RuleTraffic::from_ports_label(ports)?, families.to_vec());
+        Some((GrantedPeers::Masked(masks), vec![form]))
+    });
+    plain
+        .chain(masked)
+        .map(|(peers, forms)| Grant { check, peers, packets: within_class(check, to_set(&forms)) })
         .collect()
 }

@@ -11,7 +11,8 @@ use packets::PacketSet;
 use super::arrival::ArrivalTracer;
 use super::checks::{LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::index::InventoryIndex;
-use super::inventory::{InventoryGroup, SENSITIVE, unidentified_label};
+use super::inventory::{InventoryGroup, unidentified_label};
+use super::masks::{mask_block, mask_name};
 use super::opening::{Opening, find_openings, is_public};
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
 use super::sets::{clip, describe_sources, family, to_rows, to_set, with_sources};
@@ -48,18 +49,21 @@ impl<'a> GroupReview<'a> {
         // Waivers and baselines that were written without the source name the group after its rule.
         labels.extend(places.iter().map(|place| unidentified_label(place)));
         let records = rules.iter().flat_map(|rule| self.baseline_records(rule)).collect();
+        let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
         Finding {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
             because: places.into_iter().map(str::to_owned).collect(),
             location: location.cloned(),
-            traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records })),
+            traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records, sources })),
             ..finding
         }
     }
 
     fn baseline_records(&self, rule: &ParsedRule<'_>) -> Vec<String> {
+        let is_hidden = self.redaction.hides_peers(&rule.form);
         let peers = match &rule.peer {
-            _ if self.redaction.hides_peers(&rule.form) => vec![SENSITIVE.to_owned()],
+            RulePeer::Addresses if is_hidden => rule.form.remotes.iter().map(mask_block).collect(),
+            named if is_hidden => vec![mask_name(named.name())],
             RulePeer::Addresses => rule.form.remotes.iter().map(IpNet::to_string).collect(),
             named => vec![named.name().to_owned()],
         };

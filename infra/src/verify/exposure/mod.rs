@@ -3,7 +3,8 @@
 //! It needs no cluster. `inventory` is the input, which `aws_cli` can read and `index` makes searchable. `rules` parses
 //! rules, `sets` converts them to packet sets and back, `opening` finds the open ports, and `arrival` follows a packet
 //! through routes and network ACLs. `findings` reports the results under the ids in `checks`, and `denied` applies the
-//! rows of a policy. `changes` compares a plan with its prior state, and `coverage` applies waivers and baselines.
+//! rows of a policy. `changes` compares a plan with its prior state, and `coverage` applies waivers and baselines,
+//! in which `masks` stand for sensitive sources.
 
 mod arrival;
 mod aws_cli;
@@ -14,6 +15,7 @@ mod denied;
 mod findings;
 mod index;
 pub mod inventory;
+mod masks;
 mod opening;
 mod rules;
 mod sets;

@@ -1,11 +1,13 @@
 //! Renders a report as text for people, CI systems and code scanning tools. It is pure.
 //!
 //! Each format has its own file; JSON is the serialized document itself. Rendering never changes a finding, and only
-//! `comment`, the Markdown for the changes of a plan, omits what exceeds its size limit.
+//! `comment`, the Markdown for the changes of a plan, omits what exceeds its size limit. `redaction` hides sensitive
+//! values beforehand.
 
 mod comment;
 mod junit;
 mod markdown;
+mod redaction;
 mod sarif;
 mod table;
 #[cfg(test)]
@@ -18,9 +20,10 @@ use super::finding::{
     VerifyVerdict, Witness,
 };
 use crate::resource::Kind;
-use crate::verify::exposure::inventory::SENSITIVE;
 
 pub use junit::render_junit;
+#[doc(hidden)]
+pub use redaction::redact_text;
 pub use sarif::render_sarif;
 pub use table::{ReportHighlight, finding_line, headline, render_table};
 
@@ -100,17 +103,8 @@ impl VerifyDocument {
     /// Replaces these values in all findings, and drops the witness of a finding that had one of them.
     #[doc(hidden)]
     pub fn redact(&mut self, values: &[String]) {
-        for Finding { summary, resource, witness, because, intended, fix, desired, fingerprint, .. } in
-            &mut self.findings
-        {
-            let texts = [summary, intended, fix, fingerprint, &mut resource.id, &mut resource.name];
-            for text in texts.into_iter().chain(because).chain(desired.iter_mut().map(|key| &mut key.role)) {
-                for value in values {
-                    if text.contains(value) {
-                        (*text, *witness) = (text.replace(value, SENSITIVE), None);
-                    }
-                }
-            }
+        for finding in &mut self.findings {
+            redaction::redact_finding(finding, values);
         }
     }
 

@@ -12,8 +12,6 @@ use crate::verify::snapshot::SnapshotSource;
 
 /// The limit on module nesting. Terraform has none, but real configurations stay far below this.
 pub(super) const MAX_DEPTH: usize = 32;
-/// Shorter strings, such as `tcp`, are parts of too many other words to be replaced in a report.
-const MIN_REDACTED_BYTES: usize = 4;
 
 /// A segment of a module path: the module's name, and its key if it has several instances.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,29 +51,10 @@ impl TerraformResource {
     pub(super) fn is_sensitive(&self, path: &[&str]) -> bool {
         self.sensitive.iter().any(|marks| has_mark(path.iter().fold(marks, |marks, step| marks_below(marks, step))))
     }
-
-    pub(super) fn sensitive_strings(&self) -> Vec<String> {
-        let pairs = self
-            .sensitive
-            .iter()
-            .flat_map(|marks| self.values.iter().map(move |(name, one)| (one, marks_below(marks, name))));
-        let (mut pending, mut found): (Vec<(&Value, &Value)>, _) = (pairs.collect(), Vec::new());
-        while let Some((value, marks)) = pending.pop() {
-            match value {
-                Value::String(text) if *marks == true && text.len() >= MIN_REDACTED_BYTES => found.push(text.clone()),
-                Value::Array(all) => {
-                    pending.extend(all.iter().enumerate().map(|(at, one)| (one, marks_below(marks, &at.to_string()))));
-                }
-                Value::Object(all) => pending.extend(all.iter().map(|(name, one)| (one, marks_below(marks, name)))),
-                _ => {}
-            }
-        }
-        found
-    }
 }
 
 /// The marks of an attribute or element. A mark on the whole applies to every part.
-fn marks_below<'v>(marks: &'v Value, step: &str) -> &'v Value {
+pub(super) fn marks_below<'v>(marks: &'v Value, step: &str) -> &'v Value {
     match marks {
         Value::Array(_) => &marks[step.parse().unwrap_or(usize::MAX)],
         Value::Object(_) => &marks[step],

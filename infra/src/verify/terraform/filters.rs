@@ -150,7 +150,7 @@ pub(super) fn normalize_protocol(reported: &str) -> String {
 }
 
 /// Reads a number, which some attributes store as a string.
-fn read_number(values: &Value, name: &str) -> Option<i32> {
+pub(super) fn read_number(values: &Value, name: &str) -> Option<i32> {
     match values.get(name)? {
         Value::Number(number) => i32::try_from(number.as_i64()?).ok(),
         Value::String(text) => text.parse().ok(),

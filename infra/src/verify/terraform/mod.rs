@@ -4,6 +4,7 @@
 //! address stands in for an id that is unknown before the apply. Other unknown values count as unseen, never as absent.
 //! Unsupported resources in the cluster's VPC are listed in the notes. Reading files and running Terraform happen
 //! elsewhere. `formats` recognizes the input, `inventory` reads any security groups, and `source` reads `.tf` files.
+//! `sensitive` lists what reports must hide.
 
 mod alerts;
 mod balancer;
@@ -16,6 +17,7 @@ mod inventory;
 mod reader;
 mod references;
 mod routing;
+mod sensitive;
 mod services;
 mod source;
 #[cfg(test)]
@@ -117,14 +119,14 @@ pub fn read(text: &str, network: &Network) -> Result<TerraformReading, ReadError
     Ok(TerraformReading { snapshot, notes, details })
 }
 
-/// Returns the strings that a plan or state marks as sensitive, longest first.
+/// Returns the texts that would reveal the sensitive values of a plan or state, longest first.
 ///
 /// # Errors
 /// See [`ReadError`].
 #[doc(hidden)]
 pub fn sensitive_strings(text: &str) -> Result<Vec<String>, ReadError> {
     let document = TerraformJson::parse(text)?;
-    let mut all: Vec<String> = document.items.iter().flat_map(TerraformResource::sensitive_strings).collect();
+    let mut all: Vec<String> = document.items.iter().flat_map(sensitive::texts_of).collect();
     all.sort_by(|one, other| (other.len(), one).cmp(&(one.len(), other)));
     all.dedup();
     Ok(all)

@@ -10,6 +10,7 @@ use crate::network::{Network, NetworkSpec};
 use crate::plan::tests::build_desired_resources;
 use crate::plan::{FieldDifference, Plan, PlanStep, StepAction};
 use crate::resource::{DesiredResource, Kind, MANAGED_BY, Reference, Spec};
+use crate::verify::render::{ReportSource, VerifyDocument};
 use crate::verify::snapshot::{AccountVisibility, Snapshot, SnapshotSource};
 
 const PLAN: &str = include_str!("fixtures/plan.json");
@@ -94,6 +95,36 @@ fn reference_state_has_no_drift() {
     assert_eq!(reading.snapshot.source, SnapshotSource::TerraformState);
     assert_eq!(reading.snapshot.account().as_deref(), Some("123456789012"));
     assert_eq!(reading.snapshot.artifact_sha256(), Some("ab".repeat(32)));
+}
+
+#[test]
+fn cluster_report_hides_sensitive_numbers_in_every_form() {
+    let (group_rule, acl_rule) =
+        ("aws_vpc_security_group_ingress_rule.api", r#"aws_network_acl_rule.private["in/400"]"#);
+    for (address, sensitive, secrets) in [
+        (group_rule, json!({"from_port": 47110, "to_port": 47115}), &["4711"][..]),
+        (group_rule, json!({"ip_protocol": "icmp", "from_port": 13, "to_port": -1}), &["type 13", "timestamp", "3328"]),
+        (acl_rule, json!({"to_port": 47110}), &["4711"]),
+    ] {
+        let mut state: Value = serde_json::from_str(STATE).expect("JSON");
+        let resources = state["values"]["root_module"]["resources"].as_array_mut().expect("resources");
+        let rule = resources.iter_mut().find(|one| one["address"] == address).expect("the rule");
+        for (name, value) in sensitive.as_object().expect("an object") {
+            rule["values"][name] = value.clone();
+            rule["sensitive_values"][name] = value.is_number().into();
+        }
+        let (state, topics) = (state.to_string(), crate::verify::checks().map(|check| check.topic).collect());
+        let snapshot = read_terraform_json(&state).snapshot;
+        let report = crate::verify::verify(&network(), &desired_by_terraform(), &snapshot, &topics);
+        let mut document =
+            VerifyDocument::new(report, "dev".to_owned(), ReportSource::TerraformState, String::new(), 0);
+        let plain = json!(document.findings).to_string();
+        document.redact(&super::sensitive_strings(&state).expect("reads"));
+        let redacted = json!(document.findings).to_string();
+        for secret in secrets {
+            assert!(plain.contains(secret) && !redacted.contains(secret), "{secret}: {redacted}");
+        }
+    }
 }
 
 #[test]

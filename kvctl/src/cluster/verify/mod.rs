@@ -53,7 +53,7 @@ pub(super) async fn run(session: &Session, verify: &VerifyOptions, input: Input)
     let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(&subject, &seen)?;
     acceptance::write_baseline(session, verify, &document)?;
     document.redact(&seen.sensitive);
-    notes.iter().for_each(|note| session.ui.note(note));
+    notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &seen.sensitive)));
     output::print_report(session, &document)?;
     Ok(acceptance::findings_exit_code(&document, verify.fail_on))
 }

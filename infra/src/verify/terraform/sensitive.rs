@@ -1,0 +1,55 @@
+//! Lists the texts by which a cluster's report would reveal the values that Terraform marks as sensitive.
+//!
+//! Besides the strings and numbers themselves, these are the forms in which findings show a rule's ports.
+//! `render::redaction` removes them.
+
+use packets::{ICMP, ICMP_V6};
+use serde_json::Value;
+
+use super::document::{TerraformResource, has_mark, marks_below};
+use super::filters::{normalize_protocol, read_number};
+use crate::network::ProtocolPorts;
+use crate::resource::PortRange;
+use crate::verify::layers::groups::RuleTraffic;
+
+pub(super) fn texts_of(item: &TerraformResource) -> Vec<String> {
+    let (values, mut found) = (Value::Object(item.values.clone()), Vec::new());
+    let mut pending: Vec<(&Value, &Value)> = item.sensitive.iter().map(|marks| (&values, marks)).collect();
+    while let Some((value, marks)) = pending.pop() {
+        match value {
+            Value::String(text) if *marks == true && !text.trim().is_empty() => found.push(text.clone()),
+            Value::Number(number) if *marks == true => found.push(number.to_string()),
+            Value::Array(all) => {
+                pending.extend(all.iter().enumerate().map(|(at, one)| (one, marks_below(marks, &at.to_string()))));
+            }
+            Value::Object(all) => {
+                found.extend(port_texts(value, marks).into_iter().flatten());
+                pending.extend(all.iter().map(|(name, one)| (one, marks_below(marks, name))));
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// For a rule with sensitive ports: both ends of its range, the ports beside them, and the name of an ICMP message.
+fn port_texts(rule: &Value, marks: &Value) -> Option<Vec<String>> {
+    let protocol = normalize_protocol(rule.get("ip_protocol").or_else(|| rule.get("protocol"))?.as_str()?);
+    let is_icmp = protocol.starts_with("icmp");
+    let names =
+        if is_icmp && rule.get("icmp_type").is_some() { ["icmp_type", "icmp_code"] } else { ["from_port", "to_port"] };
+    let range = PortRange { from: read_number(rule, names[0])?, to: read_number(rule, names[1])? };
+    if protocol == "-1" || !names.iter().any(|name| has_mark(marks_below(marks, name))) {
+        return None;
+    }
+    let packets = if is_icmp { ProtocolPorts::Icmp(range) } else { ProtocolPorts::Tcp(range) };
+    let traffic = RuleTraffic::of_packets(packets, Vec::new());
+    let (first, last) = (*traffic.ports.start(), *traffic.ports.end());
+    let mut texts =
+        [first.saturating_sub(1), first, last, last.saturating_add(1)].map(|port| port.to_string()).to_vec();
+    if is_icmp {
+        let number = if protocol == "icmp" { ICMP } else { ICMP_V6 };
+        texts.push(RuleTraffic { protocols: number..=number, ..traffic }.to_string());
+    }
+    Some(texts)
+}
