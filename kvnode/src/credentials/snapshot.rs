@@ -3,12 +3,32 @@
 //! Contents are compared instead of timestamps or inodes, so every way of replacing a file is noticed, including a
 //! swapped symbolic link anywhere in its path. A snapshot holds secrets, so it does not implement `Debug`.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
+
 use config::{Authentication, Config};
+use kvnode_api::credentials::{CERTIFICATE, KEYRING, TOKENS};
 
 use super::{CredentialPaths, Error, api_certificate, read_private, read_public};
 
 /// The texts of a group of files, or the reason that one cannot be read.
 pub(crate) type FileGroup<const N: usize> = Result<[String; N], String>;
+
+/// Stays the same while a file is rewritten in place, and changes when it is replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FileIdentity {
+    inode: u64,
+    /// File systems reuse inode numbers.
+    created: Option<SystemTime>,
+}
+
+impl FileIdentity {
+    fn read(path: &Path) -> Option<Self> {
+        std::fs::metadata(path).ok().map(|metadata| Self { inode: metadata.ino(), created: metadata.created().ok() })
+    }
+}
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct CredentialSnapshot {
@@ -19,11 +39,14 @@ pub(crate) struct CredentialSnapshot {
     pub(crate) keyring: FileGroup<1>,
     /// `None` if authentication is off.
     pub(crate) tokens: Option<FileGroup<1>>,
+    /// The files that are lists and stay valid without their end, by the name of their group.
+    pub(crate) lists: BTreeMap<&'static str, FileIdentity>,
 }
 
 impl CredentialSnapshot {
     pub(crate) fn read(config: &Config, paths: &CredentialPaths) -> Self {
         let files = &paths.credentials;
+        let lists = [(CERTIFICATE, &files.ca_file), (KEYRING, &files.gossip_key_file), (TOKENS, &paths.tokens)];
         Self {
             node: read_group(|| {
                 let ca = read_public("the CA certificate", &files.ca_file)?;
@@ -37,6 +60,7 @@ impl CredentialSnapshot {
             keyring: read_group(|| Ok([read_private("the gossip keyring", &files.gossip_key_file)?])),
             tokens: (config.authentication == Authentication::Tokens)
                 .then(|| read_group(|| Ok([read_public("the token file", &paths.tokens)?]))),
+            lists: lists.into_iter().filter_map(|(group, path)| Some((group, FileIdentity::read(path)?))).collect(),
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The node's certificate with its key and CA, the API certificate, the keyring and the tokens are loaded independently,
 //! so that a bad certificate never keeps a revoked token valid. A refused group is reported, and tried at every poll.
+//! A list that loses its end in place waits longer, because a stalled writer looks just like a deliberate removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +20,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{reload_audit, start};
 use crate::api::auth::AccessPolicy;
 use crate::credentials::api_certificate::ApiIdentity;
-use crate::credentials::snapshot::{CredentialSnapshot, FileGroup, describe_with_source};
+use crate::credentials::snapshot::{CredentialSnapshot, FileGroup, FileIdentity, describe_with_source};
 use crate::credentials::{CredentialPaths, LoadedCredentials, renewal};
 use crate::gossip::keyring::Keyring;
 use crate::node::gossip::GossipHandle;
@@ -30,6 +31,8 @@ use crate::runtime::{clock, expiry};
 use config::{Authentication, Config};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a list that has lost its end in place must stay the same before it counts as complete.
+const REWRITE_GRACE: Duration = Duration::from_secs(30);
 /// The interval at which a standalone node checks whether its generated certificate is due.
 const RENEWAL_INTERVAL_MICROS: u64 = 3_600_000_000;
 /// Maximum number of commented-out tokens that a health report names.
@@ -59,6 +62,8 @@ pub(super) struct CredentialReloader {
     /// The valid tokens whose lines an operator seems to have commented out.
     commented: BTreeSet<String>,
     refused: BTreeMap<String, String>,
+    /// The file from which each list was last loaded.
+    lists: BTreeMap<&'static str, FileIdentity>,
 }
 
 impl CredentialReloader {
@@ -76,14 +81,16 @@ impl CredentialReloader {
             token_text: String::new(),
             commented: BTreeSet::new(),
             refused: BTreeMap::new(),
+            lists: BTreeMap::new(),
         };
-        reloader.apply(CredentialSnapshot::read(config, &loaded.files), true);
+        reloader.apply(CredentialSnapshot::read(config, &loaded.files), true, Duration::ZERO);
         reloader
     }
 
     /// Follows the files until it is dropped. `requested` is notified for SIGHUP.
     pub(super) async fn run(mut self, requested: Arc<Notify>) {
         let (mut previous, mut is_applied, mut renewed_at) = (None, false, clock::wall_micros());
+        let mut changed_at = clock::monotonic_now();
         loop {
             let is_requested =
                 clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
@@ -94,9 +101,11 @@ impl CredentialReloader {
             }
             let Some(snapshot) = self.read_files(renews).await else { continue };
             let is_stable = previous.as_ref() == Some(&snapshot);
-            is_applied &= is_stable;
+            if !is_stable {
+                (is_applied, changed_at) = (false, clock::monotonic_now());
+            }
             if is_requested || (is_stable && !is_applied) {
-                self.apply(snapshot.clone(), is_requested);
+                self.apply(snapshot.clone(), is_requested, clock::monotonic_now() - changed_at);
                 is_applied = self.refused.is_empty();
             }
             if is_requested && is_applied {
@@ -121,12 +130,15 @@ impl CredentialReloader {
         snapshot.await.ok()
     }
 
-    fn apply(&mut self, snapshot: CredentialSnapshot, is_requested: bool) {
+    fn apply(&mut self, snapshot: CredentialSnapshot, is_requested: bool, stable_for: Duration) {
+        let [ca_may_grow, keyring_may_grow, tokens_may_grow] = [CERTIFICATE, KEYRING, TOKENS].map(|group| {
+            !is_requested && stable_for < REWRITE_GRACE && snapshot.lists.get(group) == self.lists.get(group)
+        });
         let outcomes = [
-            (CERTIFICATE, self.load_node_certificate(snapshot.node)),
+            (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_grow)),
             (API_CERTIFICATE, snapshot.api.map_or(Ok(()), |files| self.load_api_certificate(files))),
-            (KEYRING, self.load_keyring(snapshot.keyring)),
-            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_requested))),
+            (KEYRING, self.load_keyring(snapshot.keyring, keyring_may_grow)),
+            (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_requested, tokens_may_grow))),
         ];
         let before = std::mem::take(&mut self.refused);
         for (name, reason) in outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
@@ -135,12 +147,13 @@ impl CredentialReloader {
             }
             self.refused.insert(name.to_owned(), reason);
         }
+        self.lists.extend(snapshot.lists.into_iter().filter(|(group, _)| !self.refused.contains_key(*group)));
         let report = self.report();
         expiry::set_certificate_expiry(report.validities.get(CERTIFICATE).map_or(0, |it| it.not_after));
         self.users.node.set_credentials(report);
     }
 
-    fn load_node_certificate(&mut self, files: FileGroup<3>) -> Result<(), String> {
+    fn load_node_certificate(&mut self, files: FileGroup<3>, may_grow: bool) -> Result<(), String> {
         let files = files?;
         if files == self.node {
             return Ok(());
@@ -153,6 +166,9 @@ impl CredentialReloader {
         // A node without peers needs no client certificate.
         if self.users.node.has_connected_peer() {
             certificates::check_client(&pem.authority, &pem.certificate).map_err(|error| refuse(&error))?;
+        }
+        if may_grow && lacks_end(&files[0], &self.node[0]) {
+            return Err(unfinished(&self.paths.credentials.ca_file));
         }
         self.users.peer_tls.reload(&pem).map_err(|error| refuse(&error))?;
         let [ca, certificate, _] = &files;
@@ -187,7 +203,7 @@ impl CredentialReloader {
         Ok(())
     }
 
-    fn load_keyring(&mut self, file: FileGroup<1>) -> Result<(), String> {
+    fn load_keyring(&mut self, file: FileGroup<1>, may_grow: bool) -> Result<(), String> {
         let ([text], path) = (file?, &self.paths.credentials.gossip_key_file);
         if text == self.keyring {
             return Ok(());
@@ -201,6 +217,9 @@ impl CredentialReloader {
                 "it has no key in common with the keyring in force; add the new key first, or restart the node",
             ));
         }
+        if may_grow && in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last)) {
+            return Err(unfinished(path));
+        }
         let ids: Vec<String> = keyring.ids().map(|id| id.to_string()).collect();
         self.users.gossip.set_keyring(keyring.clone());
         self.users.trust.set_keyring(keyring);
@@ -210,7 +229,7 @@ impl CredentialReloader {
         Ok(())
     }
 
-    fn load_tokens(&mut self, file: FileGroup<1>, is_requested: bool) -> Result<(), String> {
+    fn load_tokens(&mut self, file: FileGroup<1>, is_requested: bool, may_grow: bool) -> Result<(), String> {
         let ([text], path) = (file?, &self.paths.tokens);
         let new = Tokens::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
         if new != self.tokens {
@@ -219,6 +238,10 @@ impl CredentialReloader {
                     path,
                     "it has no token or ends in the middle of a line; if that is intended, send SIGHUP",
                 ));
+            }
+            let is_missing = |last: &tokens::Entry| new.entries().iter().all(|entry| entry.owner() != last.owner());
+            if may_grow && self.tokens.entries().last().is_some_and(is_missing) {
+                return Err(unfinished(path));
             }
             reload_audit::log_tokens(self.tokens.entries(), new.entries());
             self.users.access.replace_tokens(new.clone());
@@ -288,6 +311,19 @@ impl CredentialReloader {
 /// Whether `text` is the beginning of `whole`, up to the middle of a line. It may parse, and lack a token's limits.
 fn is_cut_mid_line(text: &str, whole: &str) -> bool {
     !text.ends_with('\n') && whole.strip_prefix(text).is_some_and(|rest| !rest.starts_with(['\r', '\n']))
+}
+
+fn lacks_end(text: &str, whole: &str) -> bool {
+    whole.strip_prefix(text).is_some_and(|rest| !rest.trim().is_empty())
+}
+
+fn unfinished(path: &Path) -> String {
+    format!(
+        "{} has lost its last entry, and its writer may not have finished; it is loaded after {} s without a change, \
+         or on SIGHUP",
+        path.display(),
+        REWRITE_GRACE.as_secs()
+    )
 }
 
 fn to_pem(files: &[String; 3]) -> PeerPemFiles {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvclient::{Client, Config};
 use kvnode::certificates::{self, CertificateAuthority, NodeCertificateRequest};
 use kvnode::runtime::clock;
-use kvnode_api::credentials::fingerprint;
+use kvnode_api::credentials::{fingerprint, token_fingerprint};
 use nix::sys::signal::Signal;
 
 use super::cluster::{WAIT_TIMEOUT, acquire_test_lock, next_address};
@@ -85,6 +85,64 @@ async fn files_behind_a_swapped_link_are_loaded_and_bad_ones_are_reported() {
     link("v2", "..data");
     await_metric(host, &second, &fingerprint(&read(&dir.join("v2/gossip.key")))).await;
     assert!(!await_metric(host, &second, "token_commented_out").await.contains("credentials_refused"));
+}
+
+/// Starts a node whose three lists have two entries, cuts off the second ones in place, and waits until the node has
+/// refused that while it still accepts the second token.
+async fn start_and_cut_lists(dir: &Path, host: &str) -> NodeProcess {
+    for name in ["own", "other"] {
+        let (ca_dir, node) = (dir.join(format!("{name}-ca")), "n1".parse().expect("a name"));
+        kvnode::credentials::make_for_cluster(&ca_dir, &dir.join(name), &node, &[host.to_owned()]).expect("made");
+    }
+    let beginnings = ["ca.pem", "gossip.key", "tokens"].map(|file| {
+        let (path, second) = (dir.join("own").join(file), read(&dir.join("other").join(file)));
+        let first = read(&path);
+        fs::write(&path, first.clone() + &second.replace(" admin ", " second ")).expect("written");
+        (path, first)
+    });
+    let files = [
+        ("ca-file", "own/ca.pem"),
+        ("cert-file", "own/node.pem"),
+        ("key-file", "own/node.key"),
+        ("gossip-key-file", "own/gossip.key"),
+        ("tokens-file", "own/tokens"),
+    ];
+    let (node, second) = (start(dir, host, &files), dir.join("other-ca"));
+    fs::copy(dir.join("own/ca.pem"), second.join("ca.pem")).expect("copied");
+    await_metric(host, &second, "kvnode_credentials_loaded").await;
+    for (path, first) in beginnings {
+        fs::write(path, first).expect("written");
+    }
+    for file in ["certificate", "keyring", "tokens"] {
+        await_metric(host, &second, &format!("kvnode_credentials_refused{{file=\"{file}\"}}")).await;
+    }
+    node
+}
+
+/// The fingerprint that a node reports once it has loaded this token file.
+fn fingerprint_of_tokens(path: &Path) -> String {
+    token_fingerprint(kvnode::credentials::read_tokens(path).expect("valid").entries())
+}
+
+#[tokio::test]
+async fn lists_that_are_cut_in_place_are_held_back_until_a_rename_or_sighup() {
+    let (_turn, temporary) = (acquire_test_lock().await, tempfile::tempdir().expect("a directory"));
+    let (dir, host) = (temporary.path(), &next_address().to_string());
+    let (node, first, tokens) = (start_and_cut_lists(dir, host).await, dir.join("own-ca"), dir.join("own/tokens"));
+    fs::rename(first.join("tokens"), &tokens).expect("renamed");
+    let metrics = await_metric(host, &first, &fingerprint_of_tokens(&tokens)).await;
+    assert!(metrics.contains("kvnode_credentials_refused{file=\"keyring\"}"), "{metrics}");
+    node.signal(Signal::SIGHUP);
+    await_metric(host, &first, &fingerprint(&read(&dir.join("own/gossip.key")))).await;
+}
+
+#[tokio::test]
+#[ignore = "deep: health"]
+async fn a_last_token_that_is_deleted_in_place_is_revoked_without_a_signal() {
+    let (_turn, temporary) = (acquire_test_lock().await, tempfile::tempdir().expect("a directory"));
+    let (dir, host) = (temporary.path(), &next_address().to_string());
+    let _node = start_and_cut_lists(dir, host).await;
+    await_metric(host, &dir.join("own-ca"), &fingerprint_of_tokens(&dir.join("own/tokens"))).await;
 }
 
 #[tokio::test]
