@@ -44,9 +44,14 @@ use crate::settings::{Environment, Settings};
 #[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    // The guard starts while a lock is held, and building the parser would be most of its start-up time.
-    if matches!(arguments.as_slice(), [_, command] if command == "__guard") {
-        return exit_code_of(run_guard());
+    // Building the parser would be most of the start-up time of a job's helper processes.
+    match arguments.as_slice() {
+        [_, command] if command == "__guard" => return exit_code_of(run_guard()),
+        [_, command, job] if command == "__sweep" => {
+            data::job::watchdog::sweep(job);
+            return Exit::Ok.into();
+        }
+        _ => {}
     }
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,

@@ -24,6 +24,7 @@ use super::leftovers;
 use super::messages::{self, GuardReport, GuardRequest, JobOutcome, JobSpec, LeaseDeadlines, MessageReader};
 use super::processes::{self, KILL_TIMEOUT, POLL_INTERVAL, ProcessInfo};
 use super::signals::{FORWARDED_SIGNALS, SignalListeners};
+use super::watchdog::WatchdogPipe;
 
 /// How often the processes that outlive the command are listed.
 const LEFTOVER_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -35,11 +36,20 @@ const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 /// The main function of the guard process.
 pub(crate) async fn serve() -> io::Result<()> {
     let pipes = std::env::var(messages::PIPES_VARIABLE).unwrap_or_default();
-    let (input, output) = pipes.split_once(' ').ok_or_else(|| io::Error::other("it is only for use by kvctl"))?;
+    let mut pipes = pipes.split(' ');
+    let (input, output) =
+        pipes.next().zip(pipes.next()).ok_or_else(|| io::Error::other("it is only for use by kvctl"))?;
+    // Handled rather than blocked or ignored, which the command would inherit.
+    let _discarded = SignalListeners::install_for(&FORWARDED_SIGNALS)?;
     let mut requests = MessageReader::new(reopen(input, OpenOptions::new().read(true))?.into())?;
     let reports = reopen(output, OpenOptions::new().write(true))?;
+    let watchdog =
+        pipes.next().map(|pipe| reopen(pipe, OpenOptions::new().write(true))).transpose()?.map(WatchdogPipe::new);
     let Some(spec) = requests.receive::<JobSpec>().await else { return Ok(()) };
-    let outcome = run_job(&spec, &mut requests, &reports).await?;
+    let outcome = run_job(&spec, &mut requests, &reports, watchdog.as_ref()).await?;
+    if let Some(watchdog) = watchdog {
+        watchdog.disarm();
+    }
     report(&reports, &GuardReport::Ended(outcome));
     // kvctl closes the pipe once it is no longer a subreaper.
     while requests.receive::<GuardRequest>().await.is_some() {}
@@ -60,7 +70,12 @@ fn report(mut reports: &File, message: &GuardReport) {
     drop(messages::send(&mut reports, message));
 }
 
-async fn run_job(spec: &JobSpec, requests: &mut MessageReader, reports: &File) -> io::Result<JobOutcome> {
+async fn run_job(
+    spec: &JobSpec,
+    requests: &mut MessageReader,
+    reports: &File,
+    watchdog: Option<&WatchdogPipe>,
+) -> io::Result<JobOutcome> {
     processes::set_subreaper(true)?;
     let child_exits = unix::signal(SignalKind::child())?;
     let (group, session, lease) = (getpgrp().as_raw(), getsid(None)?.as_raw(), spec.lease);
@@ -72,9 +87,11 @@ async fn run_job(spec: &JobSpec, requests: &mut MessageReader, reports: &File) -
     if lease.is_some_and(LeaseDeadlines::must_terminate) {
         return Ok(JobOutcome::Stopped);
     }
-    // Handled rather than blocked or ignored, which the command would inherit.
-    let _discarded = SignalListeners::install_for(&FORWARDED_SIGNALS)?;
-    let command = match command.spawn() {
+    let spawned = match watchdog {
+        Some(watchdog) => watchdog.spawn(&mut command),
+        None => command.spawn(),
+    };
+    let command = match spawned {
         Ok(child) => child,
         Err(error) => {
             let exit_code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };

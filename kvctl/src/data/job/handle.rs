@@ -16,6 +16,7 @@ use nix::unistd::Pid;
 
 use super::messages::{self, GuardReport, GuardRequest, JobOutcome, JobSpec, LeaseDeadlines, MessageReader};
 use super::processes::{self, KILL_TIMEOUT, POLL_INTERVAL, ProcessInfo};
+use super::watchdog::Watchdog;
 use crate::platform;
 use crate::ui::Ui;
 
@@ -27,24 +28,45 @@ pub(crate) struct JobHandle {
     guard: Child,
     requests: Option<PipeWriter>,
     reports: MessageReader,
+    _watchdog: Option<Watchdog>,
 }
 
 impl JobHandle {
     /// Starts the guard, which waits for [`Self::run`].
     pub(crate) fn spawn_guard() -> io::Result<Self> {
+        // A system without a shell or without `/proc` has no watchdog.
+        let watchdog = Watchdog::start().ok();
         let ((guard_input, requests), (reports, guard_output)) = (io::pipe()?, io::pipe()?);
         let reports = MessageReader::new(reports.into())?;
-        for inherited in [guard_input.as_fd(), guard_output.as_fd()] {
+        let watchdog_input = watchdog.as_ref().map(Watchdog::clone_input).transpose()?;
+        let mut pipes = Vec::new();
+        for inherited in
+            [guard_input.as_fd(), guard_output.as_fd()].into_iter().chain(watchdog_input.as_ref().map(AsFd::as_fd))
+        {
             fcntl(inherited, FcntlArg::F_SETFD(FdFlag::empty()))?;
+            pipes.push(inherited.as_raw_fd().to_string());
         }
         processes::set_subreaper(true)?;
         // This path works even if the binary was replaced while kvctl was running.
         let program = if platform::IS_LINUX { "/proc/self/exe".into() } else { std::env::current_exe()? };
-        let pipes = format!("{} {}", guard_input.as_raw_fd(), guard_output.as_raw_fd());
         // With another name, the guard survives when every kvctl is killed by name.
-        let guard =
-            Command::new(program).arg0("kv-guard").arg("__guard").env(messages::PIPES_VARIABLE, pipes).spawn()?;
-        Ok(Self { guard, requests: Some(requests), reports })
+        let guard = Command::new(program)
+            .arg0("kv-guard")
+            .arg("__guard")
+            .env(messages::PIPES_VARIABLE, pipes.join(" "))
+            .spawn()?;
+        Ok(Self { guard, requests: Some(requests), reports, _watchdog: watchdog })
+    }
+
+    /// Replaces a guard that was killed while it waited for its job.
+    pub(crate) fn respawn_if_dead(mut self) -> io::Result<Self> {
+        if self.guard.try_wait()?.is_none() {
+            return Ok(self);
+        }
+        // The guard's process id is free again, so it must not be signalled.
+        self.requests = None;
+        drop(self);
+        Self::spawn_guard()
     }
 
     pub(crate) fn run(&mut self, spec: &JobSpec) {
@@ -116,7 +138,9 @@ impl Drop for JobHandle {
     fn drop(&mut self) {
         // kvctl would never reap the daemons that a finished job has started.
         drop(processes::set_subreaper(false));
-        self.stop(GRACE_ON_DROP);
+        if self.requests.is_some() {
+            self.stop(GRACE_ON_DROP);
+        }
         self.requests = None;
         drop(self.guard.wait());
     }

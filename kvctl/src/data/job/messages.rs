@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::unix::pipe;
 
-/// The environment variable with the guard's file descriptors for requests and for reports.
+/// The environment variable with the guard's file descriptors for requests, for reports and for any watchdog.
 pub(super) const PIPES_VARIABLE: &str = "KVCTL_GUARD_PIPES";
 
 /// A command for the guard to run.

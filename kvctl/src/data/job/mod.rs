@@ -2,7 +2,7 @@
 //!
 //! `handle` is kvctl's side, and `guard` is the process between kvctl and the command. They exchange `messages`.
 //! `processes` finds descendants, `leftovers` decides what happens to those that outlive the command, and `signals`
-//! receives kvctl's own signals.
+//! receives kvctl's own signals. `watchdog` steps in if kvctl and the guard are both killed.
 
 pub(crate) mod guard;
 pub(super) mod handle;
@@ -10,3 +10,4 @@ mod leftovers;
 pub(super) mod messages;
 mod processes;
 pub(crate) mod signals;
+pub(crate) mod watchdog;

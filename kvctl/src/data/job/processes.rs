@@ -51,6 +51,12 @@ impl ProcessInfo {
         })
     }
 
+    /// Whether it was started with this `NAME=value`. False if its environment is hidden.
+    pub(super) fn has_in_environment(&self, entry: &str) -> bool {
+        let environment = fs::read(format!("/proc/{}/environ", self.pid)).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|one| one == entry.as_bytes())
+    }
+
     /// Whether its standard input is a pipe other than this process's own. True if that input is hidden, as for
     /// `sudo tee`, or already closed.
     pub(super) fn may_read_pipe(&self) -> bool {
@@ -70,20 +76,30 @@ pub(super) fn set_subreaper(_is_on: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the selected children of this process and all their descendants. Parents come first, so that a shell is
-/// signalled before it can react to the death of its child.
+/// Returns the selected children of this process and all their descendants.
 pub(super) fn descendants(select_child: impl Fn(&ProcessInfo) -> bool) -> Vec<ProcessInfo> {
+    let own_pid = getpid().as_raw();
+    subtrees(|process| process.parent == own_pid && select_child(process))
+}
+
+/// Returns the selected processes and all their descendants. Parents come first, so that a shell is signalled before
+/// it can react to the death of its child.
+pub(super) fn subtrees(select_root: impl Fn(&ProcessInfo) -> bool) -> Vec<ProcessInfo> {
     // The `/proc` of another PID namespace has other processes under the same numbers.
     if !fs::read_link("/proc/self").is_ok_and(|link| link.to_string_lossy() == getpid().to_string()) {
         return Vec::new();
     }
     let entries = fs::read_dir("/proc").into_iter().flatten();
     let mut children: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
+    let mut found = Vec::new();
     for process in entries.filter_map(|entry| ProcessInfo::read(entry.ok()?.file_name().to_str()?.parse().ok()?)) {
-        children.entry(process.parent).or_default().push(process);
+        if select_root(&process) {
+            found.push(process);
+        } else {
+            children.entry(process.parent).or_default().push(process);
+        }
     }
-    let mut found = children.remove(&getpid().as_raw()).unwrap_or_default();
-    found.retain(select_child);
+    found.sort_by_key(|process| process.started_at);
     let mut visited = 0;
     while let Some(parent) = found.get(visited).map(|process| process.pid) {
         found.extend(children.remove(&parent).unwrap_or_default());

@@ -29,16 +29,16 @@ pub(crate) struct LockedCommand<'a> {
     pub(crate) arguments: &'a [OsString],
 }
 
-/// Returns how the job ended. A job that exited after the lock was lost counts as stopped.
+/// Returns how the job ended, and its handle. A job that exited after the lock was lost counts as stopped.
 pub(super) async fn supervise(
     session: &Session,
     command: &LockedCommand<'_>,
+    job: JobHandle,
     lock: &mut Lock,
     signals: &mut SignalListeners,
-) -> Result<JobOutcome, CommandError> {
-    let unguarded = |error: io::Error| CommandError::failed("cannot supervise the command").because(&error);
-    let deadlines = |lock: &Lock| LeaseDeadlines::new(command.ttl, || lock.remaining()).map_err(unguarded);
-    let mut job = JobHandle::spawn_guard().map_err(unguarded)?;
+) -> io::Result<(JobOutcome, JobHandle)> {
+    let deadlines = |lock: &Lock| LeaseDeadlines::new(command.ttl, || lock.remaining());
+    let mut job = job.respawn_if_dead()?;
     signals.forget_group_signals();
     job.run(&JobSpec {
         program: command.program.clone(),
@@ -61,7 +61,7 @@ pub(super) async fn supervise(
             signal = signals.next() => job.forward(signal, signals.reached_group(signal)),
         }
     };
-    Ok(if is_lost && matches!(outcome, JobOutcome::Exited(_)) { JobOutcome::Stopped } else { outcome })
+    Ok((if is_lost && matches!(outcome, JobOutcome::Exited(_)) { JobOutcome::Stopped } else { outcome }, job))
 }
 
 /// Returns the exit code of the command, as a shell reports it.

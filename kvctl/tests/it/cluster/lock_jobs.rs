@@ -68,7 +68,8 @@ pub(super) fn is_running(pid: &str) -> bool {
 fn descendants_in_other_groups_and_sessions_are_stopped_before_the_next_holder() {
     let local = LocalTestCluster::started();
     std::fs::write(local.path("work"), "trap '' TERM; echo $$ >> $1.pids; exec sleep 60").expect("written");
-    let script = "echo $PPID > $0.guard; setsid -f sh work $0; timeout 60 sh work $0 & wait";
+    // The first worker is an orphan, and the second one's ancestors have lost the environment.
+    let script = r#"echo $PPID > $0.guard; setsid -f sh work $0; exec env -i sh -c "timeout 60 sh work $0 & wait""#;
     let check = |fault: &str| {
         let mut holder = GroupLeader::lock(&local, fault, script);
         let workers = await_lines(&local, &format!("{fault}.pids"), 2);
@@ -80,6 +81,12 @@ fn descendants_in_other_groups_and_sessions_are_stopped_before_the_next_holder()
             "group-killed" => holder.signal_group(Signal::SIGKILL),
             "suspended" => holder.signal_group(Signal::SIGSTOP),
             "guard-killed" => signal(guard, Signal::SIGKILL),
+            "both-killed" => {
+                // Neither may react to the other's death.
+                signal(guard, Signal::SIGSTOP);
+                signal(holder.0.id(), Signal::SIGKILL);
+                signal(guard, Signal::SIGKILL);
+            }
             "terminated" => signal(holder.0.id(), Signal::SIGTERM),
             _ => {
                 local.succeeds("kv delete deleted");
@@ -91,10 +98,30 @@ fn descendants_in_other_groups_and_sessions_are_stopped_before_the_next_holder()
         assert!(next.status().expect("kvctl runs").success(), "{fault}");
     };
     std::thread::scope(|scope| {
-        for fault in ["killed", "group-killed", "suspended", "guard-killed", "terminated", "deleted"] {
+        for fault in ["killed", "group-killed", "suspended", "guard-killed", "both-killed", "terminated", "deleted"] {
             scope.spawn(move || check(fault));
         }
     });
+}
+
+#[test]
+fn helpers_are_not_named_kvctl_and_a_guard_that_dies_while_waiting_is_replaced() {
+    let local = LocalTestCluster::started();
+    local.succeeds("kv put l held");
+    let mut waiter = GroupLeader::lock(&local, "l", "exit 3");
+    await_lines(&local, "l.log", 1);
+    let read = |pid: &str, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let pids =
+        std::fs::read_dir("/proc").expect("listed").filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let parent = format!("\nPPid:\t{}\n", waiter.0.id());
+    let helpers: Vec<String> = pids.filter(|pid| read(pid, "status").contains(&parent)).collect();
+    assert!(helpers.iter().all(|pid| !(read(pid, "comm") + &read(pid, "cmdline")).contains("kvctl")));
+    let guard = helpers.iter().find(|pid| read(pid, "cmdline").starts_with("kv-guard")).expect("a guard");
+    signal(guard.parse().expect("a pid"), Signal::SIGKILL);
+    eventually("the guard is dead", || !is_running(guard));
+    local.succeeds("kv delete l");
+    assert_eq!(waiter.wait().code(), Some(3));
+    assert!(!helpers.iter().any(|pid| is_running(pid)));
 }
 
 #[test]
