@@ -16,14 +16,14 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
-use kvnode_api::headers::{KV_PRIORITY, KV_TIME};
+use kvnode_api::headers::{KV_PRIORITY, KV_REPLICA, KV_TIME};
 use tracing::field::display;
 
 use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
 use super::{batch, cluster, conditional, events, health, kv, list, load, probes, quorum, repair, ring, scope, ui};
-use crate::admission::{AdmissionRefusal, AdmissionTicket, RequestCost};
+use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
 use crate::api::outbox::OutboxFull;
@@ -41,6 +41,8 @@ use crate::runtime::clock;
 const REFUSAL_DELAY: Duration = Duration::from_millis(25);
 /// The memory reserved for a cluster view, sized for 4096 partitions.
 const VIEW_BYTES: usize = 1 << 20;
+/// The work of a cluster view, which examines every partition even if its response is short.
+const VIEW_WORK: usize = 16 * OPERATION_WORK;
 /// The largest value that is written with the priority of a lease.
 const MAX_LEASE_BYTES: u64 = 16 * 1024;
 
@@ -75,11 +77,15 @@ impl<S: NodeService> Api<S> {
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
         let client = *ids.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
+        let mut replica = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
                 let entry = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
-                (action.operation(), entry.finish(self.dispatch(action, parts, body, started, session).await))
+                (
+                    action.operation(),
+                    entry.finish(self.dispatch(action, parts, body, started, session, &mut replica).await),
+                )
             }
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
@@ -95,6 +101,9 @@ impl<S: NodeService> Api<S> {
         }
         let now = clock::monotonic_now();
         response.headers_mut().insert(KV_TIME, self.shared.time.at(now, || self.node.now_micros()));
+        if let Some(replica) = replica {
+            response.headers_mut().insert(KV_REPLICA, replica);
+        }
         let took = now.saturating_duration_since(started);
         self.shared.metrics.answered(operation, response.status().as_u16(), took);
         self.shared.slow.observe(operation, response.status(), started, took, &ids);
@@ -112,9 +121,11 @@ impl<S: NodeService> Api<S> {
         body: RequestBody<'_>,
         started: Instant,
         session: &ConnectionSession,
+        replica: &mut Option<HeaderValue>,
     ) -> Result<HttpResponse, ApiError> {
         let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
+        *replica = super::locate::replica_header(&self.node, action, &parts);
         let _in_flight = action.is_on_keys().then(|| self.shared.requests.enter(1));
         match action {
             ApiAction::List if events::is_watch_request(&parts) => {
@@ -223,6 +234,7 @@ impl<S: NodeService> Api<S> {
         if !is_exempt {
             let now = clock::monotonic_now();
             self.shared.reserve(&mut ticket, VIEW_BYTES, now + DEFAULT_TIMEOUT).await?;
+            ticket.add_work(VIEW_WORK);
             self.shared.start_operation(&mut ticket, RequestCost::Bulk, now, now + DEFAULT_TIMEOUT).await?;
         }
         let response = match action {
