@@ -16,6 +16,7 @@ mod preview;
 mod progress;
 mod unlock;
 mod up;
+mod validation_record;
 mod variables;
 
 use std::path::Path;
@@ -107,6 +108,8 @@ pub(crate) async fn run_subcommand(session: &Session, options: &TerraformOptions
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
             down(session, target, &TerraformRunOptions { delete_data, dry_run, timeout, ..base }).await
         }
-        TerraformStep::Unlock { ref id } => unlock::run(session, target, &base, id).await,
+        TerraformStep::Unlock { ref id } => {
+            share::with_lock(session, target, Box::pin(unlock::run(session, target, &base, id))).await
+        }
     }
 }
