@@ -4,7 +4,7 @@ use crate::harness::{AwsTestBed, DOWN, UP};
 use crate::network::reference_lines;
 use crate::proxy::{FaultEffect, FaultRule, RecordedCall, Trigger};
 
-/// Call limit for a first `up`, which makes about 310 calls for 109 steps.
+/// Call limit for a first `up`, which makes about 370 calls.
 const MAX_UP_CALLS: usize = 600;
 /// Call limit for an `up` with nothing to do, and for `verify`.
 const MAX_NO_OP_UP_CALLS: usize = 100;
