@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use protocol::id::{EpochNumber, NodeId};
 use protocol::register::{ReplicaRefusal, ReplicaRequest};
-use protocol::watch::feed::{FeedPage, FeedStart};
+use protocol::watch::feed::FeedStart;
+use protocol::watch::filter::KeyFilter;
 
 use super::coordinator::{dispatch, updates};
 use super::groups::Groups;
@@ -49,15 +50,9 @@ impl PeerService for Node {
             PeerRequest::WriteMany { epoch, records } => fence::write_many(replica, epoch, records, respond),
             PeerRequest::Scan(request) => self.scan(ScanKind::Records, request, deadline, respond),
             PeerRequest::ScanVotes(request) => self.scan(ScanKind::Votes, request, deadline, respond),
-            PeerRequest::Changes { since, wait_millis } => {
-                self.handle_feed_poll(since, wait_millis, move |page| respond(PeerReply::Changes(page)));
-            }
-            PeerRequest::ConfirmedChanges { since, wait_millis } => {
-                let replica = Arc::clone(replica);
-                self.handle_feed_poll(since, wait_millis, move |page| {
-                    let confirmed = confirmation::confirm(&replica, &page);
-                    respond(PeerReply::ConfirmedChanges(page, confirmed));
-                });
+            PeerRequest::Changes { since, wait_millis } => self.handle_feed_poll(since, wait_millis, None, respond),
+            PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {
+                self.handle_feed_poll(since, wait_millis, Some((from.id, filter)), respond);
             }
             PeerRequest::Digests { epoch, roots } => {
                 anti_entropy::handle_digest_request(repair, epoch, roots, deadline, respond);
@@ -106,12 +101,23 @@ impl Node {
         shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
     }
 
-    fn handle_feed_poll(&self, since: FeedStart, wait_millis: u32, respond: impl FnOnce(FeedPage) + Send + 'static) {
+    fn handle_feed_poll(
+        &self,
+        since: FeedStart,
+        wait_millis: u32,
+        filter: Option<(NodeId, KeyFilter)>,
+        respond: Responder,
+    ) {
         let (members, replica) = (Arc::clone(&self.groups.members), Arc::clone(&self.groups.replica));
         let until = clock::monotonic_now() + Duration::from_millis(u64::from(wait_millis)).min(MAX_POLL_WAIT);
         self.groups.parts.tasks.spawn("changes", async move {
             let is_stopping = || members.is_draining();
-            respond(replica.feed.next(since, replica.epoch_number(), until, is_stopping).await);
+            respond(match filter {
+                Some((follower, filter)) => PeerReply::ConfirmedChanges(
+                    confirmation::next_confirmed_page(&replica, (follower, &filter), since, until).await,
+                ),
+                None => PeerReply::Changes(replica.feed.next(since, replica.epoch_number(), until, is_stopping).await),
+            });
         });
     }
 

@@ -32,8 +32,9 @@ use protocol::quorum::Consistency;
 use protocol::record::{Record, Version};
 use protocol::register;
 use protocol::stamp::Stamp;
-use protocol::watch::confirmation::Confirmed;
+use protocol::watch::confirmation::ConfirmedPage;
 use protocol::watch::feed::{FeedPage, FeedStart};
+use protocol::watch::filter::KeyFilter;
 
 /// The priority of a request. Under load, later classes wait and are refused first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,9 +92,9 @@ pub enum PeerRequest {
         /// How long to wait for a first key.
         wait_millis: u32,
     },
-    /// Like `Changes`, but the node also confirms the entries that are still current. Requires wire version 5.
+    /// Like `Changes`, but with a filter, and the node confirms the current entries. Requires wire version 5.
     #[doc(hidden)]
-    ConfirmedChanges { since: FeedStart, wait_millis: u32 },
+    ConfirmedChanges { since: FeedStart, wait_millis: u32, filter: KeyFilter },
     /// The segment hashes of the partitions whose root hash differs from the caller's. Requires wire version 3.
     Digests {
         /// Epoch of the caller.
@@ -214,7 +215,7 @@ pub enum PeerReply {
     Changes(FeedPage),
     /// A page of the change feed and its confirmations, in reply to `ConfirmedChanges`.
     #[doc(hidden)]
-    ConfirmedChanges(FeedPage, Confirmed),
+    ConfirmedChanges(ConfirmedPage),
     /// Partition digests, in reply to `Digests`.
     Digests(Vec<(PartitionId, PartitionDigest)>),
     /// To `Pace`: the pause, as a multiple of the time that a page took.

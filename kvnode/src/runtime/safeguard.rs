@@ -130,6 +130,8 @@ pub enum Safeguard {
     ReportedByQuorum,
     /// Version reports count only if they were requested after the key's watchers had caught up.
     FreshReports,
+    /// A watcher of one key reads it after a new epoch, and when a replica's feed starts, fails or has a gap.
+    ReadAfterFeedGap,
 }
 
 impl Safeguard {

@@ -5,10 +5,27 @@
 //! watcher may have received a newer value meanwhile. So polls are numbered, and only those count that were sent after
 //! the key's watchers last got values from anywhere else.
 
+use super::feed::FeedPage;
 use crate::id::{EpochNumber, NodeId};
 use crate::key::Key;
 use crate::quorum::Consistency;
+use crate::record::Record;
 use crate::ring::epoch::RingEpoch;
+
+/// The reply to a poll.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConfirmedPage {
+    pub page: FeedPage,
+    pub confirmed: Confirmed,
+    /// Records of confirmed entries, by their index in the page, for a follower that is not a replica of their keys.
+    pub records: Vec<(u8, Record)>,
+}
+
+impl From<FeedPage> for ConfirmedPage {
+    fn from(page: FeedPage) -> Self {
+        Self { page, confirmed: Confirmed::NONE, records: Vec::new() }
+    }
+}
 
 /// The entries of a page that its replica confirms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +47,8 @@ impl Confirmed {
         Self { epoch, entries: page.iter().rev().fold(0, |bits, entry| bits << 1 | u64::from(is_current(entry))) }
     }
 
-    pub(super) fn contains(self, index: usize) -> bool {
+    #[must_use]
+    pub fn contains(self, index: usize) -> bool {
         index < u64::BITS as usize && self.entries >> index & 1 == 1
     }
 }
@@ -44,14 +62,15 @@ pub(super) struct Confirmation {
     pub(super) poll: u64,
 }
 
-/// The conditions under which a node may deliver its local record.
+/// The conditions under which a node may deliver a record without a read.
 #[derive(Debug, Clone, Copy)]
 pub struct Required {
-    /// The delivering node. It must have confirmed the stamp itself, so that a slow local disk is never awaited.
-    pub local: NodeId,
+    /// The node whose record is delivered: this one, or a replica that sent it with a page. It must have confirmed the
+    /// stamp itself, so that its slow disk is never awaited.
+    pub supplier: NodeId,
     /// The last poll that was sent before a watcher of the key joined, or finished a read of its own.
     pub after_poll: u64,
-    /// False only in tests, which show that the local confirmation alone is not enough.
+    /// False only in tests, which show that the supplier's confirmation alone is not enough.
     pub needs_quorum: bool,
 }
 
@@ -63,6 +82,6 @@ impl Required {
         let partition = ring.partition_of(key);
         let copies = ring.copies_among(partition, |node| has_confirmed(node.id));
         let is_quorum = copies >= Consistency::Quorum.required(ring.replica_count());
-        has_confirmed(self.local) && ring.move_of(partition).is_none() && (is_quorum || !self.needs_quorum)
+        has_confirmed(self.supplier) && ring.move_of(partition).is_none() && (is_quorum || !self.needs_quorum)
     }
 }

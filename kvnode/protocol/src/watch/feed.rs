@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::filter::KeyFilter;
 use super::{FeedEntry, FeedPosition};
 use crate::id::EpochNumber;
 use crate::key::Key;
@@ -57,13 +58,16 @@ pub struct FeedPage {
     pub hints: Vec<FeedEntry>,
     /// False if there is a gap between the requested position and the first entry.
     pub continues: bool,
+    /// The number of entries in the run that the poll's filter left out.
+    #[doc(hidden)]
+    pub skipped: u16,
 }
 
 impl FeedPage {
     /// Returns the start of the next page.
     #[must_use]
     pub fn next(&self) -> FeedPosition {
-        FeedPosition { number: self.first.number + self.hints.len() as u64, ..self.first }
+        FeedPosition { number: self.first.number + self.hints.len() as u64 + u64::from(self.skipped), ..self.first }
     }
 }
 
@@ -142,6 +146,13 @@ impl ChangeFeed {
     /// gap.
     #[must_use]
     pub fn page(&self, since: FeedStart) -> FeedPage {
+        self.filtered_page(since, None)
+    }
+
+    /// Like [`ChangeFeed::page`], but with only the entries that pass the filter.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
         let end = self.end();
         let after = self.previous_tail.as_ref().map_or(0, |before| before.first.process);
         let from = match since {
@@ -150,9 +161,9 @@ impl ChangeFeed {
             FeedStart::Position(at) => {
                 match self.previous_tail.as_ref().filter(|before| before.first.process == at.process) {
                     Some(before) if (before.first.number..before.end()).contains(&at.number) => {
-                        let skipped = usize::try_from(at.number - before.first.number).unwrap_or(usize::MAX);
-                        let hints = before.hints.iter().skip(skipped).take(MAX_PAGE_ENTRIES).cloned().collect();
-                        return FeedPage { after, first: at, hints, continues: true };
+                        let offset = usize::try_from(at.number - before.first.number).unwrap_or(usize::MAX);
+                        let (hints, skipped) = select_entries(before.hints.iter().skip(offset), filter);
+                        return FeedPage { after, first: at, hints, continues: true, skipped };
                     }
                     before => before.filter(|before| before.end() == at.number).map(|_| 0),
                 }
@@ -161,10 +172,10 @@ impl ChangeFeed {
         };
         let reached = from.filter(|from| (self.first..=end).contains(from));
         let from = reached.unwrap_or(end);
-        let skipped = usize::try_from(from - self.first).unwrap_or(usize::MAX);
-        let hints = self.hints.iter().skip(skipped).take(MAX_PAGE_ENTRIES).cloned().collect();
+        let offset = usize::try_from(from - self.first).unwrap_or(usize::MAX);
+        let (hints, skipped) = select_entries(self.hints.iter().skip(offset), filter);
         let first = FeedPosition { process: self.process, number: from };
-        FeedPage { after, first, hints, continues: reached.is_some() }
+        FeedPage { after, first, hints, continues: reached.is_some(), skipped }
     }
 
     /// Returns the sequence number at which the first epoch after `epoch` was adopted, if that is known for certain.
@@ -173,6 +184,22 @@ impl ChangeFeed {
         // An older entry must be retained too; otherwise the first adoption after `epoch` may have been evicted.
         (next > 0).then(|| self.epochs[next].1)
     }
+}
+
+/// Returns the entries of one page that pass the filter, and the number of the others.
+fn select_entries<'a>(
+    entries: impl Iterator<Item = &'a FeedEntry>,
+    filter: Option<&KeyFilter>,
+) -> (Vec<FeedEntry>, u16) {
+    let (mut selected, mut skipped) = (Vec::new(), 0);
+    for entry in entries.take(MAX_PAGE_ENTRIES) {
+        if filter.is_none_or(|filter| filter.matches(&entry.key)) {
+            selected.push(entry.clone());
+        } else {
+            skipped += 1;
+        }
+    }
+    (selected, skipped)
 }
 
 fn entry_bytes(key: &Key) -> usize {

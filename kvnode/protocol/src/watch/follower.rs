@@ -1,4 +1,4 @@
-//! Follows the feeds of all nodes for this node's watchers, and decides which keys to read and which results are new.
+//! Follows the feeds that this node's watchers need, and decides which keys to read and which results are new.
 //!
 //! The caller polls the feeds, reads the keys and supplies the time. If a write may have been missed, the follower
 //! reports that, and watchers get a reset followed by all current values.
@@ -10,6 +10,8 @@ use std::time::Duration;
 use super::confirmation::{Confirmation, Confirmed, Required};
 use super::feed::{FeedPage, FeedStart};
 use super::keys::{KeyRead, KeyReadQueue};
+use super::polls::{OpenPolls, Poll};
+use super::scopes::{WatchScope, WatchScopes};
 use super::sources::FeedSources;
 use super::{FeedPosition, ObservedVersion, WatchCursor};
 use crate::id::{EpochNumber, NodeId};
@@ -26,25 +28,89 @@ pub const MAX_TRACKED_EXPIRIES: usize = 256 * 1024;
 /// The safety margin subtracted from a cursor's expiry time, for read latency and clock skew.
 const CURSOR_EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
-/// A request for the next page of a node's feed.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-pub struct Poll {
-    pub node: NodeId,
-    pub since: FeedStart,
-    number: u64,
-}
-
-/// This node's state for following all change feeds.
+/// This node's state for following change feeds.
 #[derive(Debug, Default)]
 pub struct FeedFollower {
     /// The position and health of each node's feed.
     pub sources: FeedSources,
+    scopes: WatchScopes,
+    polls: OpenPolls,
     keys: KeyReadQueue,
     /// Pending expiries, in Unix microseconds.
     expiries: BTreeSet<(u64, Key)>,
     /// Whether an expiry was dropped for lack of room.
     dropped_expiries: bool,
+}
+
+/// The choice of feeds and filters.
+#[doc(hidden)]
+impl FeedFollower {
+    /// Adds a watcher's scope, which no later page skips. Returns true if it is new, so that other polls may be due.
+    pub fn add_scope(&mut self, scope: &WatchScope) -> bool {
+        let is_new = self.scopes.add(scope, self.sources.ring().map(Arc::as_ref));
+        if is_new {
+            self.polls.cancel_filtered(|poll, filter| self.scopes.is_hidden_by(scope, poll.node, filter));
+        }
+        is_new
+    }
+
+    pub fn remove_scope(&mut self, scope: &WatchScope) {
+        self.scopes.remove(scope, self.sources.ring().map(Arc::as_ref));
+    }
+
+    #[must_use]
+    pub fn has_prefixes(&self) -> bool {
+        self.scopes.has_prefixes()
+    }
+
+    /// Returns the individually watched keys that a node holds.
+    pub fn keys_on(&self, node: NodeId) -> impl Iterator<Item = &Key> {
+        self.scopes.keys_on(node)
+    }
+
+    /// Follows `all_members` and the whole ring, or without them only the holders of the watched keys. Returns whether
+    /// the epoch is new.
+    pub fn follow(&mut self, all_members: Option<Vec<NodeId>>, ring: &Arc<RingEpoch>, now: MonotonicTime) -> bool {
+        let is_new = self.sources.ring().is_none_or(|known| known.number() != ring.number());
+        if is_new {
+            self.scopes.reassign(ring);
+            self.polls.cancel_filtered(|poll, filter| !self.scopes.keys_on(poll.node).all(|key| filter.matches(key)));
+        }
+        match all_members {
+            Some(members) => self.sources.follow(members.into_iter(), ring, now),
+            None => self.sources.follow_only(self.scopes.holders().collect(), ring, now),
+        }
+        self.polls.retain_nodes(|node| self.sources.is_followed(node));
+        is_new
+    }
+
+    /// Returns the followed nodes without a poll in flight.
+    pub fn unpolled(&self) -> impl Iterator<Item = NodeId> {
+        self.sources.nodes().filter(|node| !self.polls.is_in_flight(*node))
+    }
+
+    /// Returns the next poll of a node; `None` if it is not followed, or while too many keys wait to be read.
+    pub fn begin_poll(&mut self, node: NodeId, can_filter: bool) -> Option<Poll> {
+        let since = self.since(node).filter(|_| self.sources.is_followed(node))?;
+        // A node that has returned counts as missing until it replies, so it must not wait for a change.
+        let may_wait = self.sources.is_heard(node) && !self.polls.is_lagging(node);
+        let filter = (may_wait && can_filter).then(|| self.scopes.filter_for(node));
+        self.keys.polls += 1;
+        let poll = Poll { node, since, may_wait, filter, number: self.keys.polls };
+        self.polls.begin(&poll);
+        Some(poll)
+    }
+
+    /// Records that a poll has ended. Returns false if it was cancelled, so that its result must be ignored.
+    pub fn end_poll(&mut self, poll: &Poll) -> bool {
+        self.polls.end(poll)
+    }
+
+    /// Whether each cancelled poll up to this number was repeated.
+    #[must_use]
+    pub fn has_caught_up(&self, last_poll: u64) -> bool {
+        self.polls.has_caught_up(last_poll)
+    }
 }
 
 impl FeedFollower {
@@ -62,15 +128,8 @@ impl FeedFollower {
         is_watched: impl Fn(&Key) -> bool,
         now: MonotonicTime,
     ) {
-        self.confirmed_page(Poll { node, since: requested, number: 0 }, (page, Confirmed::NONE), is_watched, now);
-    }
-
-    /// Returns the next poll of a node; `None` while too many keys wait to be read.
-    #[doc(hidden)]
-    pub fn begin_poll(&mut self, node: NodeId) -> Option<Poll> {
-        let since = self.since(node)?;
-        self.keys.polls += 1;
-        Some(Poll { node, since, number: self.keys.polls })
+        let poll = Poll { node, since: requested, may_wait: false, filter: None, number: 0 };
+        self.confirmed_page(&poll, (page, Confirmed::NONE), is_watched, now);
     }
 
     /// Returns the number of the last started poll.
@@ -84,7 +143,7 @@ impl FeedFollower {
     #[doc(hidden)]
     pub fn confirmed_page(
         &mut self,
-        Poll { node, since: requested, number }: Poll,
+        &Poll { node, since: requested, number, .. }: &Poll,
         (page, confirmed): (&FeedPage, Confirmed),
         is_watched: impl Fn(&Key) -> bool,
         now: MonotonicTime,
@@ -118,7 +177,7 @@ impl FeedFollower {
         self.keys.next(now)
     }
 
-    /// Returns the stamp with which an unexpired local record is a valid result of a read that has just started.
+    /// Returns the stamp with which the supplier's unexpired record is a valid result of a read that just started.
     #[doc(hidden)]
     #[must_use]
     pub fn confirmed_stamp(&self, read: &KeyRead, required: Required) -> Option<Stamp> {
@@ -148,6 +207,13 @@ impl FeedFollower {
             self.sources.distrust(node);
         }
         settled.is_news
+    }
+
+    /// Whether a read of the key is scheduled or in flight.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_pending(&self, key: &Key) -> bool {
+        self.keys.is_pending(key)
     }
 
     /// Whether a read of the key is in flight. Its result may be older than that of a concurrent read.
@@ -202,6 +268,7 @@ impl FeedFollower {
             self.keys.forget_reported();
         }
         nodes.iter().for_each(|(node, since)| self.sources.missed(*node, *since, now));
+        self.polls.cancel_filtered(|poll, _| poll.since != self.sources.since(poll.node));
     }
 
     /// Returns the nodes whose feeds are not being received.

@@ -202,6 +202,10 @@ impl KeyReadQueue {
         Some(KeyRead { number: self.begun, of_all: open.tries > 0 && open.tries % 2 == 0, key })
     }
 
+    pub(super) fn is_pending(&self, key: &Key) -> bool {
+        self.open.contains_key(key)
+    }
+
     /// Whether a key is being read at this moment.
     #[must_use]
     pub fn is_reading(&self, key: &Key) -> bool {

@@ -1,10 +1,13 @@
 //! The watch protocol: learns from replicas which keys changed, and delivers each key's latest value to watchers.
 //!
-//! Every node keeps a [`feed`] of the keys whose records became durable on it. A node with watchers follows all feeds.
+//! Every node keeps a [`feed`] of the keys whose records became durable on it. A watch of a prefix follows all feeds.
 //! An acknowledged write is on a quorum, so it is reported even if one feed is lost. [`sources`] decides whether gaps
 //! in feeds could hide a write, [`keys`] schedules the reads, and [`follower`] combines the two. A [`viewer`] orders
 //! the events and resets of one watcher, and [`resume`] continues from a cursor on any node. `confirmation`
 //! decides when the reports make a read unnecessary.
+//!
+//! `scopes` holds the watched keys and prefixes, `filter` describes them to the replicas, and `polls` cancels a poll
+//! whose filter is outdated. A watch of one key follows only its replicas, by the rules in `single_key`.
 //!
 //! A watcher receives the latest value of each key at least once, and never an older value after a newer one. The
 //! module does no I/O and treats values as opaque.
@@ -12,9 +15,17 @@
 #[doc(hidden)]
 pub mod confirmation;
 pub mod feed;
+#[doc(hidden)]
+pub mod filter;
 pub mod follower;
 pub mod keys;
+#[doc(hidden)]
+pub mod polls;
 pub mod resume;
+#[doc(hidden)]
+pub mod scopes;
+#[doc(hidden)]
+pub mod single_key;
 pub mod sources;
 pub mod viewer;
 
@@ -70,6 +81,13 @@ impl WatchCursor {
     /// The cursor that always causes a reset. A watcher holds it from its start or a reset until the listing is
     /// complete, because its state is partial until then.
     pub const NOWHERE: Self = Self { epoch: EpochNumber(0), ended_by: 0, positions: Vec::new() };
+
+    /// False for [`WatchCursor::NOWHERE`], and for the cursor of a watch of one key, which holds a version instead.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_feed_positions(&self) -> bool {
+        self.epoch != EpochNumber(0)
+    }
 }
 
 // Names of release 0.3.0.

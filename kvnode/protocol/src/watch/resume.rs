@@ -132,7 +132,7 @@ mod tests {
         let id = |number: u32| NodeId::from_bits(u128::from(number));
         let page = |number: u32, continues| {
             let first = FeedPosition { process: u64::from(number), number: 0 };
-            FeedPage { after: 0, first, hints: Vec::new(), continues }
+            FeedPage { after: 0, first, hints: Vec::new(), continues, skipped: 0 }
         };
         let ring = Arc::new(epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]));
         let mut sources = FeedSources::default();

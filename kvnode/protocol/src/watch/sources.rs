@@ -5,7 +5,7 @@
 //! the other feeds are received. Writes stay in flight for some time, so a gap counts for another
 //! [`MAX_WRITE_IN_FLIGHT`].
 //!
-//! If a write may be hidden, the caller resets all watchers.
+//! If a write may be hidden, the caller resets all watchers of prefixes.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -36,6 +36,8 @@ struct FeedSource {
     previous_process: u64,
     /// Pages with unread keys: the start of each, and its number of unread keys.
     pending_pages: VecDeque<(FeedPosition, usize)>,
+    /// The number of this feed's last transition.
+    last_transition: u64,
 }
 
 impl FeedSource {
@@ -59,12 +61,23 @@ pub struct FeedSources {
     previous_ring: Option<(Arc<RingEpoch>, MonotonicTime)>,
     /// Whether watchers depend on the feeds yet. Earlier gaps do not matter.
     relied_on: bool,
+    /// Counts the times that a feed started, failed, returned or had a gap.
+    transitions: u64,
 }
 
 impl FeedSources {
     /// Follows `nodes` and the nodes of `ring`, and drops all others.
     pub fn follow(&mut self, nodes: impl Iterator<Item = NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
-        let nodes: HashSet<NodeId> = nodes.chain(ring.nodes().iter().map(|node| node.id)).collect();
+        self.set_nodes(nodes.chain(ring.nodes().iter().map(|node| node.id)).collect(), ring, now);
+    }
+
+    /// Follows only `nodes`, so that no watcher of a prefix can rely on the feeds.
+    pub(super) fn follow_only(&mut self, nodes: HashSet<NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
+        self.relied_on = false;
+        self.set_nodes(nodes, ring, now);
+    }
+
+    fn set_nodes(&mut self, nodes: HashSet<NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
         self.nodes.retain(|id, _| nodes.contains(id));
         for id in nodes {
             self.nodes.entry(id).or_default();
@@ -77,6 +90,17 @@ impl FeedSources {
 
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied()
+    }
+
+    pub(super) fn is_followed(&self, node: NodeId) -> bool {
+        self.nodes.contains_key(&node)
+    }
+
+    /// Returns a number that grows whenever the node's feed starts, fails, returns or has a gap.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_transition_of(&self, node: NodeId) -> u64 {
+        self.nodes.get(&node).map_or(0, |source| source.last_transition)
     }
 
     #[must_use]
@@ -99,6 +123,10 @@ impl FeedSources {
     pub fn heard(&mut self, node: NodeId, page: &FeedPage, open: usize, now: MonotonicTime) {
         let matters = self.relied_on && self.rings().any(|ring| ring.node(node).is_some());
         let Some(source) = self.nodes.get_mut(&node) else { return };
+        if !source.is_heard() || !page.continues {
+            self.transitions += 1;
+            source.last_transition = self.transitions;
+        }
         if source.next.is_none() || !page.continues {
             source.pending_pages.clear();
             if matters {
@@ -145,7 +173,12 @@ impl FeedSources {
     #[doc(hidden)]
     #[must_use]
     pub fn awaits_first_poll(&self) -> bool {
-        self.nodes.values().any(|source| source.next.is_none() && source.silent_since.is_none())
+        self.nodes().any(|node| self.is_untried(node))
+    }
+
+    /// Whether the node's first poll has neither succeeded nor failed.
+    pub(super) fn is_untried(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_none_or(|source| source.next.is_none() && source.silent_since.is_none())
     }
 
     /// Records that one key of the page that starts at `page` was read.
@@ -161,8 +194,9 @@ impl FeedSources {
 
     /// Records a failed poll.
     pub fn lost(&mut self, node: NodeId, now: MonotonicTime) {
-        if let Some(source) = self.nodes.get_mut(&node) {
-            source.silent_since.get_or_insert(now);
+        if let Some(source) = self.nodes.get_mut(&node).filter(|source| source.silent_since.is_none()) {
+            self.transitions += 1;
+            (source.silent_since, source.last_transition) = (Some(now), self.transitions);
         }
     }
 
@@ -249,10 +283,18 @@ impl FeedSources {
 
 /// Returns a partition, if any, in which a write quorum could avoid all `reported` replicas.
 pub fn uncovered_partition(ring: &RingEpoch, reported: impl Fn(&RingNode) -> bool) -> Option<PartitionId> {
-    let replica_count = ring.replica_count();
-    let needed = replica_count + 1 - Consistency::Quorum.required(replica_count);
-    let mut partitions = (0..ring.partitioner().count()).map(PartitionId);
-    partitions.find(|partition| ring.copies_among(*partition, &reported) < needed)
+    (0..ring.partitioner().count())
+        .map(PartitionId)
+        .find(|partition| !is_partition_covered(ring, *partition, &reported))
+}
+
+/// Whether every write quorum of the partition includes a `reported` replica.
+pub(super) fn is_partition_covered(
+    ring: &RingEpoch,
+    partition: PartitionId,
+    reported: impl Fn(&RingNode) -> bool,
+) -> bool {
+    ring.copies_among(partition, reported) + Consistency::Quorum.required(ring.replica_count()) > ring.replica_count()
 }
 
 // Names of release 0.3.0.
@@ -265,7 +307,7 @@ mod tests {
     use crate::ring::samples::{epoch, node};
 
     fn page(process: u64, continues: bool) -> FeedPage {
-        FeedPage { after: 0, first: FeedPosition { process, number: 0 }, hints: Vec::new(), continues }
+        FeedPage { after: 0, first: FeedPosition { process, number: 0 }, hints: Vec::new(), continues, skipped: 0 }
     }
 
     /// Whether a write could be hidden if two of three nodes lose their feeds, `between` apart.

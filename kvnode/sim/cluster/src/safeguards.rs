@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 62] = [
+const ALL_SAFEGUARDS: [Safeguard; 63] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -70,6 +70,7 @@ const ALL_SAFEGUARDS: [Safeguard; 62] = [
     Safeguard::SavedResults,
     Safeguard::ReportedByQuorum,
     Safeguard::FreshReports,
+    Safeguard::ReadAfterFeedGap,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

@@ -1,6 +1,6 @@
 //! Encodes event ids, from which a watcher can resume. They are opaque to clients and valid on every node.
 //!
-//! Every event carries one, so integers are written as protobuf varints: seven bits per byte, lowest first.
+//! Most events carry one, so integers are written as protobuf varints: seven bits per byte, lowest first.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -60,6 +60,18 @@ fn read_varint(rest: &mut &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// nginx accepts 8 KiB in a request line or a header, which is half of a node's own limit.
+    #[test]
+    fn cursor_of_a_large_cluster_fits_in_a_request() {
+        // A year of 100 000 writes per second on every node.
+        let position = FeedPosition { process: u64::MAX, number: 100_000 * 365 * 86_400 };
+        for (nodes, length) in [(99, 1859), (300, 5611)] {
+            let cursor = WatchCursor { epoch: EpochNumber(9999), ended_by: 1 << 32, positions: vec![position; nodes] };
+            let text = encode(&cursor);
+            assert_eq!((text.len(), parse(&text)), (length, Some(cursor)));
+        }
+    }
 
     #[test]
     fn cursors_round_trip_and_are_short() {

@@ -4,21 +4,59 @@
 //! read, but never wait for the disk: without an immediate result, the watcher's node reads from a quorum instead.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use protocol::id::EpochNumber;
+use protocol::id::{EpochNumber, NodeId};
 use protocol::key::Key;
 use protocol::record::{Record, Version};
 use protocol::register::{ReplicaReply, ReplicaRequest};
+use protocol::ring::epoch::RingEpoch;
 use protocol::stamp::Stamp;
-use protocol::watch::confirmation::Confirmed;
-use protocol::watch::feed::FeedPage;
+use protocol::watch::confirmation::{Confirmed, ConfirmedPage};
+use protocol::watch::feed::{FeedPage, FeedStart};
+use protocol::watch::filter::KeyFilter;
 
 use super::fence;
 use super::state::Replica;
 use crate::node::membership::clocks;
 use crate::storage::WriteOrigin;
 
-pub(in crate::node) fn confirm(replica: &Arc<Replica>, page: &FeedPage) -> Confirmed {
+/// Maximum bytes of values in one page. The follower reads the other keys.
+const MAX_SUPPLIED_BYTES: usize = 16 << 10;
+
+/// Serves a follower's filtered long poll.
+pub(in crate::node) async fn next_confirmed_page(
+    replica: &Arc<Replica>,
+    (follower, filter): (NodeId, &KeyFilter),
+    since: FeedStart,
+    deadline: Instant,
+) -> ConfirmedPage {
+    let is_stopping = || replica.members.is_draining();
+    let page =
+        replica.feed.next_filtered((follower, filter), since, replica.epoch_number(), deadline, is_stopping).await;
+    let (confirmed, ring) = (confirm(replica, &page), replica.ring());
+    let is_supplier = |key| ring.as_ref().and_then(|ring| supplier_for(ring, follower, key)) == Some(replica.id);
+    let mut bytes = 0;
+    let records = (0..=u8::MAX)
+        .zip(&page.hints)
+        .filter(|(index, hint)| confirmed.contains(usize::from(*index)) && is_supplier(&hint.key))
+        .filter_map(|(index, hint)| Some((index, read_confirmed_record(replica, &hint.key, hint.stamp)?)))
+        .take_while(|(_, record)| {
+            bytes += record.value_bytes();
+            bytes <= MAX_SUPPLIED_BYTES
+        })
+        .collect();
+    ConfirmedPage { page, confirmed, records }
+}
+
+/// Returns the replica that sends a key's record to a follower without one. The record never leaves its zone.
+fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId> {
+    let partition = ring.partition_of(key);
+    let zone = &ring.node(follower).filter(|_| !ring.is_replica(partition, follower))?.zone;
+    ring.replicas(partition).find(|node| node.zone == *zone).map(|node| node.id)
+}
+
+fn confirm(replica: &Arc<Replica>, page: &FeedPage) -> Confirmed {
     let Some(ring) = replica.ring() else { return Confirmed::NONE };
     Confirmed::check(ring.number(), &page.hints, |hint| {
         let request = ReplicaRequest::ReadVersion { partition: ring.partition_of(&hint.key), key: hint.key.clone() };
@@ -36,7 +74,7 @@ pub(in crate::node) fn read_confirmed_record(replica: &Arc<Replica>, key: &Key, 
 }
 
 /// An expired value never counts, because only a quorum read settles a renewal that may be pending.
-fn is_current(replica: &Replica, version: Version, stamp: Stamp) -> bool {
+pub(in crate::node) fn is_current(replica: &Replica, version: Version, stamp: Stamp) -> bool {
     version.stamp == stamp && (!version.is_value || clocks::is_live(&replica.members, version))
 }
 
@@ -50,7 +88,6 @@ fn immediate_reply(replica: &Arc<Replica>, epoch: EpochNumber, request: ReplicaR
 mod tests {
     use protocol::record::{Content, Value};
     use protocol::ring::samples::{epoch, node};
-    use protocol::watch::feed::FeedStart;
 
     use super::*;
 

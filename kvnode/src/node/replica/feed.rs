@@ -4,16 +4,18 @@
 //! a write costs one flag check. `protocol::watch::feed` decides what a page reports about positions that the feed no
 //! longer covers.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-use protocol::id::EpochNumber;
+use parking_lot::{Mutex, MutexGuard};
+use protocol::id::{EpochNumber, NodeId};
 use protocol::key::Key;
 use protocol::stamp::Stamp;
 use protocol::watch::feed::{ChangeFeed, FeedPage, FeedStart, FeedTail};
-use tokio::sync::Notify;
+use protocol::watch::filter::KeyFilter;
+use tokio::sync::{Notify, oneshot};
 
 use crate::runtime::clock;
 
@@ -21,6 +23,8 @@ use crate::runtime::clock;
 const MAX_BYTES: usize = 16 << 20;
 /// Maximum number of changes saved for the next process. Followers lag by less at a clean shutdown.
 const MAX_SAVED_CHANGES: usize = 500;
+/// A filtered poll returns after skipping this many entries, so that followers stay within [`MAX_SAVED_CHANGES`].
+const MAX_SKIPPED_CHANGES: u16 = 256;
 /// How long the feed is recorded after the last poll.
 const IDLE_RETENTION: Duration = Duration::from_secs(600);
 /// The long-poll limit of a stopping node, so that followers get all replies before it exits.
@@ -36,6 +40,15 @@ pub(in crate::node) struct FeedRecorder {
 struct RecorderState {
     feed: ChangeFeed,
     last_polled: Instant,
+    /// The filtered poll of each follower. A new one ends the one that the follower has cancelled.
+    waiting: BTreeMap<NodeId, WaitingPoll>,
+}
+
+struct WaitingPoll {
+    filter: KeyFilter,
+    skipped: u16,
+    /// Dropping it wakes the poll.
+    _waker: oneshot::Sender<()>,
 }
 
 impl FeedRecorder {
@@ -43,7 +56,7 @@ impl FeedRecorder {
     pub(super) fn new(process: u64, before: Option<FeedTail>) -> Self {
         let is_on = AtomicBool::new(before.is_some());
         let feed = before.into_iter().fold(ChangeFeed::new(process, MAX_BYTES), ChangeFeed::after);
-        let state = RecorderState { feed, last_polled: clock::monotonic_now() };
+        let state = RecorderState { feed, last_polled: clock::monotonic_now(), waiting: BTreeMap::new() };
         Self { is_on, state: Mutex::new(state), grown: Notify::new() }
     }
 
@@ -55,7 +68,13 @@ impl FeedRecorder {
     /// Records a durable write. Call it before the write is acknowledged.
     pub(in crate::node) fn record_write(&self, key: &Key, stamp: Stamp) {
         if self.is_on.load(Ordering::SeqCst) {
-            self.state.lock().feed.add(key, stamp);
+            let mut state = self.state.lock();
+            state.feed.add(key, stamp);
+            state.waiting.retain(|_, poll| {
+                poll.skipped += 1;
+                poll.skipped < MAX_SKIPPED_CHANGES && !poll.filter.matches(key)
+            });
+            drop(state);
             self.grown.notify_waiters();
         }
     }
@@ -69,17 +88,23 @@ impl FeedRecorder {
 
     /// Wakes all long polls, because this node is about to stop.
     pub(in crate::node) fn wake(&self) {
+        self.state.lock().waiting.clear();
         self.grown.notify_waiters();
     }
 
-    /// Returns a page without waiting. The first call starts the recording.
+    /// Returns a page without waiting.
     pub(super) fn page(&self, since: FeedStart, epoch: EpochNumber) -> FeedPage {
+        self.lock_for_poll(epoch).feed.page(since)
+    }
+
+    /// The first call starts the recording.
+    fn lock_for_poll(&self, epoch: EpochNumber) -> MutexGuard<'_, RecorderState> {
         let mut state = self.state.lock();
         state.last_polled = clock::monotonic_now();
         if !self.is_on.swap(true, Ordering::SeqCst) {
             state.feed.adopted(epoch);
         }
-        state.feed.page(since)
+        state
     }
 
     /// Waits for a page with changes, or returns an empty one at the deadline.
@@ -94,13 +119,37 @@ impl FeedRecorder {
             let mut grown = pin!(self.grown.notified());
             grown.as_mut().enable();
             let page = self.page(since, epoch);
-            let until =
-                if is_stopping() { deadline.min(clock::monotonic_now() + SHUTDOWN_POLL_TIMEOUT) } else { deadline };
+            let until = poll_deadline(deadline, is_stopping());
             let has_news = !page.hints.is_empty() || !page.continues || since == FeedStart::Now;
             if has_news || clock::until(until, grown).await.is_none() {
                 return page;
             }
         }
+    }
+
+    /// Like [`FeedRecorder::next`], for the changes that pass a follower's filter. Other writes do not wake it.
+    pub(in crate::node) async fn next_filtered(
+        &self,
+        (follower, filter): (NodeId, &KeyFilter),
+        since: FeedStart,
+        epoch: EpochNumber,
+        deadline: Instant,
+        is_stopping: impl Fn() -> bool,
+    ) -> FeedPage {
+        let woken = {
+            let mut state = self.lock_for_poll(epoch);
+            let page = state.feed.filtered_page(since, Some(filter));
+            // A page of the previous process's tail may be followed by another.
+            let is_at_end = page.skipped < MAX_SKIPPED_CHANGES && page.first.process != page.after;
+            if !page.hints.is_empty() || !page.continues || !is_at_end || since == FeedStart::Now {
+                return page;
+            }
+            let (_waker, woken) = oneshot::channel();
+            state.waiting.insert(follower, WaitingPoll { filter: filter.clone(), skipped: page.skipped, _waker });
+            woken
+        };
+        clock::until(poll_deadline(deadline, is_stopping()), woken).await;
+        self.state.lock().feed.filtered_page(since, Some(filter))
     }
 
     /// Stops recording and clears the feed if it was not polled for [`IDLE_RETENTION`].
@@ -109,12 +158,19 @@ impl FeedRecorder {
         let is_idle = clock::monotonic_now().saturating_duration_since(state.last_polled) >= IDLE_RETENTION;
         if is_idle && self.is_on.swap(false, Ordering::SeqCst) {
             state.feed.forget();
+            state.waiting.clear();
         }
     }
 }
 
+fn poll_deadline(requested: Instant, is_stopping: bool) -> Instant {
+    if is_stopping { requested.min(clock::monotonic_now() + SHUTDOWN_POLL_TIMEOUT) } else { requested }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     fn key() -> Key {
@@ -132,6 +188,31 @@ mod tests {
         let waits = recorder.next(FeedStart::Position(first.next()), epoch, deadline, || false);
         let (page, ()) = tokio::join!(waits, async { recorder.record_write(&key(), Stamp::ZERO) });
         assert_eq!((page.hints.len(), page.continues), (1, true));
+    }
+
+    #[tokio::test]
+    async fn filtered_poll_ends_with_a_watched_write_many_other_writes_or_its_replacement() {
+        let (recorder, filter, epoch) = (FeedRecorder::new(7, None), KeyFilter::new([&key()], []), EpochNumber(1));
+        let (other, deadline) = (Key::parse("other").expect("a key"), clock::monotonic_now() + IDLE_RETENTION);
+        let end = || recorder.page(FeedStart::Now, epoch).next();
+        let start_poll = || {
+            let (follower, since) = ((NodeId::from_bits(1), &filter), FeedStart::Position(end()));
+            let mut poll = Box::pin(recorder.next_filtered(follower, since, epoch, deadline, || false));
+            assert_eq!(poll.as_mut().now_or_never(), None);
+            poll
+        };
+        for (last, entries) in [(&key(), 1), (&other, 0)] {
+            let mut poll = start_poll();
+            (1..MAX_SKIPPED_CHANGES).for_each(|_| recorder.record_write(&other, Stamp::ZERO));
+            assert_eq!(poll.as_mut().now_or_never(), None);
+            recorder.record_write(last, Stamp::ZERO);
+            let page = poll.now_or_never().expect("woken");
+            assert_eq!((page.hints.len(), page.next()), (entries, end()));
+        }
+        let (cancelled, replacement) = (start_poll(), start_poll());
+        assert!(cancelled.now_or_never().is_some());
+        recorder.wake();
+        assert!(replacement.now_or_never().is_some());
     }
 
     #[tokio::test]

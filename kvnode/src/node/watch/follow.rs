@@ -1,4 +1,4 @@
-//! Polls the change feeds of all nodes while there are watchers, and reads the keys that the feeds list.
+//! Polls the change feeds that this node's watchers need, and reads the keys that the feeds list.
 //!
 //! One long poll per node serves all watchers. `protocol::watch::follower` decides which keys to read and when, and
 //! which results are new.
@@ -19,14 +19,17 @@ use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Value, version_of};
 use protocol::stamp::CLOCK_BOUND;
 use protocol::watch::ObservedVersion;
-use protocol::watch::confirmation::{Confirmed, Required};
+use protocol::watch::confirmation::{ConfirmedPage, Required};
 use protocol::watch::feed::{FeedPage, FeedStart};
-use protocol::watch::follower::Poll;
+use protocol::watch::follower::FeedFollower;
 use protocol::watch::keys::KeyRead;
+use protocol::watch::polls::Poll;
+use protocol::watch::single_key::COVERAGE_TIMEOUT;
 
 use super::notice::WatchedChange;
 use super::pace::PollPacer;
 use super::state::WatchHub;
+use super::subscriptions::Subscription;
 use crate::node::coordinator::dispatch;
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions};
@@ -44,22 +47,22 @@ const POLL_REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Maximum number of concurrent reads.
 const MAX_READS: usize = 64;
+/// Maximum number of records from pages that wait for their confirmations.
+const MAX_SUPPLIED_RECORDS: usize = 128;
 /// How long a read may take.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a watcher waits for a node whose reply is useful, but not required.
 pub(super) const STRAGGLER_WAIT: Duration = Duration::from_millis(40);
 /// How long the first watcher waits for the last feeds. A feed that replies later is missing from its cursors for 45 s.
-const FIRST_POLL_WAIT: Duration = Duration::from_millis(250);
+pub(super) const FIRST_POLL_WAIT: Duration = Duration::from_millis(250);
 /// How often the ring, members and expiries are checked.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
-/// How long feeds are followed after the last watcher leaves, because clients often reconnect.
+/// How long all feeds are followed after the last watcher of a prefix leaves, because clients often reconnect.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long too few feeds may be reachable before watchers are sent to other nodes.
-const COVERAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to check whether this node's own feed is idle.
 const FEED_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-type FinishedPoll = (Poll, Option<(FeedPage, Confirmed)>);
+type FinishedPoll = (Poll, Option<ConfirmedPage>);
 type FinishedRead = (KeyRead, Option<Option<Record>>);
 
 /// Follows the feeds whenever there are watchers, until shutdown.
@@ -78,23 +81,63 @@ pub(in crate::node) async fn run(hub: Arc<WatchHub>) {
 struct FollowSession {
     hub: Arc<WatchHub>,
     polls: FuturesUnordered<Pin<Box<dyn Future<Output = FinishedPoll> + Send>>>,
-    /// The time of each node's next poll. While a poll is in flight, it is past that poll's timeout.
+    /// The time of the next poll of each node that has none in flight.
     next_poll: HashMap<NodeId, Instant>,
     paces: HashMap<NodeId, PollPacer>,
     reads: FuturesUnordered<Pin<Box<dyn Future<Output = FinishedRead> + Send>>>,
+    /// The records that came with the reports of pending keys, and their senders.
+    supplied: HashMap<Key, (NodeId, Record)>,
     refresh_at: Instant,
+    /// The last time that there was a watcher.
+    needed: Instant,
+    /// `None` while only the replicas of single keys are followed.
+    all_feeds: Option<AllFeedsPeriod>,
+    was_draining: bool,
+}
+
+/// A period in which all feeds are followed, for the watchers of prefixes.
+struct AllFeedsPeriod {
     /// Until this time the hub opens only if all first polls have ended, because a feed that joins later is a gap.
     awaits_all_until: Instant,
-    /// The last time that there was a watcher. `heard` is the last time that the feeds covered all writes.
+    /// The last time that there was such a watcher. `heard` is the last time that the feeds covered all writes.
     needed: Instant,
     heard: Instant,
-    was_draining: bool,
+}
+
+impl AllFeedsPeriod {
+    /// Opens the hub once the feeds cover all writes. Resets or closes the watches of prefixes if they no longer do.
+    fn check_coverage(&mut self, hub: &WatchHub, follower: &mut FeedFollower, began: Instant) {
+        let (now, was_open) = (hub.now(), *hub.is_open.borrow());
+        let awaits_more = began < self.awaits_all_until && follower.sources.awaits_first_poll();
+        let is_covered = !awaits_more && follower.sources.is_covered();
+        if is_covered && !was_open {
+            if let Some(cursor) = hub.waiting_cursor.lock().take() {
+                follower.sources.assume_positions(&cursor, now);
+            }
+            follower.sources.rely();
+            hub.publish_cursor(follower);
+        }
+        if follower.sources.is_doubtful(now) {
+            follower.sources.rely();
+            tracing::info!("changes may have been missed: watchers receive all current values again");
+            hub.subscriptions.reset(Subscription::follows_all_feeds);
+        }
+        if is_covered {
+            self.heard = began;
+        }
+        let lost_coverage = began.saturating_duration_since(self.heard) >= COVERAGE_TIMEOUT;
+        if lost_coverage {
+            hub.subscriptions.close(Subscription::follows_all_feeds);
+        }
+        let is_open = !lost_coverage && (is_covered || was_open);
+        if is_open != was_open {
+            hub.is_open.send_replace(is_open);
+        }
+    }
 }
 
 impl FollowSession {
     fn new(hub: Arc<WatchHub>) -> Self {
-        *hub.follower.lock() = Default::default();
-        hub.awaited_read.store(0, Ordering::Relaxed);
         let began = clock::monotonic_now();
         Self {
             hub,
@@ -102,22 +145,23 @@ impl FollowSession {
             next_poll: HashMap::new(),
             paces: HashMap::new(),
             reads: FuturesUnordered::new(),
+            supplied: HashMap::new(),
             refresh_at: began,
-            awaits_all_until: began + FIRST_POLL_WAIT,
             needed: began,
-            heard: began,
+            all_feeds: None,
             was_draining: false,
         }
     }
 
     /// Follows the feeds until there has been no watcher for [`IDLE_TIMEOUT`].
     async fn run(&mut self) {
+        let hub = Arc::clone(&self.hub);
         loop {
             let began = clock::monotonic_now();
             if began >= self.refresh_at {
                 self.refresh(began);
-                self.refresh_at =
-                    if began < self.awaits_all_until { self.awaits_all_until } else { began + REFRESH_INTERVAL };
+                let opens_at = self.all_feeds.as_ref().map(|period| period.awaits_all_until).filter(|at| began < *at);
+                self.refresh_at = opens_at.unwrap_or(began + REFRESH_INTERVAL);
             }
             if began.saturating_duration_since(self.needed) >= IDLE_TIMEOUT && self.try_close() {
                 return;
@@ -125,118 +169,129 @@ impl FollowSession {
             self.start_polls(began);
             let next = self.read_keys();
             tokio::select! {
-                Some((poll, page)) = self.polls.next() => self.on_page(poll, page),
+                Some((poll, page)) = self.polls.next() => self.on_poll_end(&poll, page),
                 Some((read, found)) = self.reads.next() => self.on_read(&read, found),
+                () = hub.polls_due.notified() => self.refresh_at = began,
                 () = clock::sleep_until(next) => {}
             }
         }
     }
 
-    /// Closes the hub to new watchers. Returns false, and undoes that, if one has just subscribed.
-    fn try_close(&mut self) -> bool {
+    /// Closes the hub and clears the follower. Returns false instead if a watcher has just subscribed.
+    fn try_close(&self) -> bool {
         let hub = &self.hub;
-        let was_open = hub.is_open.send_replace(false);
-        // A watcher subscribes before it checks `is_open`, so this cannot miss one.
-        if hub.watchers() == 0 {
-            return true;
+        let mut follower = hub.follower.lock();
+        // A watcher subscribes before it adds its scope under this lock, so this cannot miss one.
+        let is_idle = hub.watchers() == 0;
+        if is_idle {
+            *follower = FeedFollower::default();
+            hub.awaited_read.store(0, Ordering::Relaxed);
+            hub.is_open.send_replace(false);
         }
-        hub.is_open.send_replace(was_open);
-        false
+        is_idle
     }
 
-    /// Handles ring and membership changes, expiries and draining.
+    /// Handles new scopes, ring and membership changes, expiries and draining.
     fn refresh(&mut self, began: Instant) {
         let hub = &self.hub;
         if hub.watchers() > 0 {
             self.needed = began;
         }
         let Some(ring) = hub.replica.ring() else { return };
-        let members = hub.members.gossip.members();
-        let present = members.iter().filter(|record| record.state.is_present()).map(|record| record.member.id);
-        let now = hub.now();
         let mut follower = hub.follower.lock();
-        follower.sources.follow(present, &ring, now);
-        for node in follower.sources.nodes() {
+        if follower.has_prefixes() {
+            let new = AllFeedsPeriod { awaits_all_until: began + FIRST_POLL_WAIT, needed: began, heard: began };
+            self.all_feeds.get_or_insert(new).needed = began;
+        } else if self.all_feeds.take_if(|period| period.needed + IDLE_TIMEOUT <= began).is_some() {
+            // A watcher adds its scope under the lock before it checks `is_open`.
+            hub.is_open.send_replace(false);
+        }
+        if follower.follow(self.all_feeds.is_some().then(|| present_members(hub)), &ring, hub.now()) {
+            hub.subscriptions.wake_all();
+            hub.feeds_changed.notify_waiters();
+            self.paces.clear();
+        }
+        for node in follower.unpolled() {
             self.next_poll.entry(node).or_insert(began);
         }
-        let dropped_expiries = follower.queue_expired(clocks::now_micros(&hub.members), now);
-        let awaits_more = began < self.awaits_all_until && follower.sources.awaits_first_poll();
-        let is_covered = follower.sources.is_covered() && !awaits_more;
-        if is_covered && !*hub.is_open.borrow() {
-            if let Some(cursor) = hub.waiting_cursor.lock().take() {
-                follower.sources.assume_positions(&cursor, now);
-                hub.publish_cursor(&follower);
-            }
-            follower.sources.rely();
+        if follower.queue_expired(clocks::now_micros(&hub.members), hub.now()) {
+            tracing::info!("expiries may have been missed: watchers receive all current values again");
+            hub.subscriptions.reset(|_| true);
         }
-        let is_doubtful = follower.sources.is_doubtful(now);
-        if is_doubtful {
-            follower.sources.rely();
+        if let Some(period) = &mut self.all_feeds {
+            period.check_coverage(hub, &mut follower, began);
         }
         drop(follower);
-        if is_covered {
-            self.heard = began;
-        }
-        if is_doubtful || dropped_expiries {
-            tracing::info!(is_doubtful, "changes may have been missed: watchers receive all current values again");
-            hub.subscriptions.reset_all();
-        }
-        let lost_coverage = began.saturating_duration_since(self.heard) >= COVERAGE_TIMEOUT;
         let is_draining = hub.members.is_draining();
-        if lost_coverage || (is_draining && !self.was_draining) {
-            hub.subscriptions.close_all(!lost_coverage);
+        if is_draining && !self.was_draining {
+            hub.subscriptions.close(|subscription| !subscription.joined_during_drain);
         }
         self.was_draining = is_draining;
-        let is_open = !lost_coverage && (is_covered || *hub.is_open.borrow());
-        if is_open != *hub.is_open.borrow() {
-            hub.is_open.send_replace(is_open);
-        }
     }
 
     fn start_polls(&mut self, began: Instant) {
         let due: Vec<NodeId> = self.next_poll.iter().filter(|(_, at)| **at <= began).map(|(node, _)| *node).collect();
-        let mut follower = self.hub.follower.lock();
         for node in due {
-            let is_followed = follower.sources.nodes().any(|followed| followed == node);
-            let Some(poll) = follower.begin_poll(node).filter(|_| is_followed) else {
-                // The node is no longer followed, or too many keys wait to be read.
-                self.next_poll.remove(&node);
-                self.paces.remove(&node);
-                continue;
-            };
-            // Prevents a second poll while this one is in flight.
-            self.next_poll.insert(node, began + POLL_WAIT + POLL_REPLY_TIMEOUT + REFRESH_INTERVAL);
-            // A node that has returned counts as missing until it replies, so it must not wait for a change.
-            let wait = if follower.sources.is_heard(node) { POLL_WAIT } else { Duration::ZERO };
+            self.next_poll.remove(&node);
             let hub = Arc::clone(&self.hub);
-            self.polls.push(Box::pin(async move { (poll, poll_feed(&hub, node, poll.since, wait).await) }));
+            let can_filter = node == hub.id || hub.members.supports_wire_version(node, LEADERLESS);
+            // Without a poll, the next refresh tries again.
+            let Some(poll) = hub.follower.lock().begin_poll(node, can_filter) else { continue };
+            self.polls.push(Box::pin(async move {
+                let page = send_poll(&hub, &poll).await;
+                (poll, page)
+            }));
         }
     }
 
-    fn on_page(&mut self, poll: Poll, page: Option<(FeedPage, Confirmed)>) {
-        let (hub, node) = (&self.hub, poll.node);
-        let now = hub.now();
+    fn on_poll_end(&mut self, poll: &Poll, page: Option<ConfirmedPage>) {
+        let (hub, node) = (Arc::clone(&self.hub), poll.node);
+        let mut follower = hub.follower.lock();
+        if !follower.end_poll(poll) {
+            return;
+        }
+        let last_transition = follower.sources.last_transition_of(node);
         let pause = match page {
+            Some(page) => self.on_page(&mut follower, poll, page),
             None => {
-                hub.follower.lock().sources.lost(node, now);
+                follower.sources.lost(node, hub.now());
                 POLL_RETRY_DELAY
             }
-            Some((page, confirmed)) => {
-                let unwatched = Cell::new(0);
-                let is_watched = |key: &Key| {
-                    let is_watched = hub.subscriptions.is_watched(key);
-                    unwatched.set(unwatched.get() + usize::from(!is_watched));
-                    is_watched
-                };
-                hub.follower.lock().confirmed_page(poll, (&page, confirmed), is_watched, now);
-                self.publish();
-                self.paces.entry(node).or_default().pause_after(page.hints.len(), unwatched.get(), now.since_start())
-            }
         };
+        if follower.sources.last_transition_of(node) != last_transition {
+            hub.subscriptions.wake(follower.keys_on(node));
+        }
+        drop(follower);
+        if !poll.may_wait {
+            hub.feeds_changed.notify_waiters();
+        }
         self.next_poll.insert(node, clock::monotonic_now() + pause);
-        if !*hub.is_open.borrow() {
+        if self.all_feeds.is_some() && !*hub.is_open.borrow() {
             self.refresh_at = clock::monotonic_now();
         }
+    }
+
+    /// Passes a page to the follower, and returns the pause before the next poll.
+    fn on_page(&mut self, follower: &mut FeedFollower, poll: &Poll, reply: ConfirmedPage) -> Duration {
+        let ConfirmedPage { page, confirmed, records } = reply;
+        let (now, unwatched) = (self.hub.now(), Cell::new(0));
+        let is_watched = |key: &Key| {
+            let is_watched = self.hub.subscriptions.is_watched(key);
+            unwatched.set(unwatched.get() + usize::from(!is_watched));
+            is_watched
+        };
+        follower.confirmed_page(poll, (&page, confirmed), is_watched, now);
+        self.publish(follower);
+        for (index, record) in records.into_iter().take(MAX_SUPPLIED_RECORDS - self.supplied.len()) {
+            if let Some(hint) = page.hints.get(usize::from(index)).filter(|hint| follower.is_pending(&hint.key)) {
+                self.supplied.insert(hint.key.clone(), (poll.node, record));
+            }
+        }
+        if !poll.may_wait {
+            // This page is a backlog, which says nothing about the load.
+            return Duration::ZERO;
+        }
+        self.paces.entry(poll.node).or_default().pause_after(page.hints.len(), unwatched.get(), now.since_start())
     }
 
     /// Starts the reads that are due, and returns the time of the next wake-up.
@@ -246,15 +301,19 @@ impl FollowSession {
             && let Some(read) = follower.next_read(self.hub.now())
         {
             let hub = Arc::clone(&self.hub);
+            let (supplier, supplied) = self.supplied.remove(&read.key).unzip();
             // Decided under the lock, so that no watcher joins or finishes a read of its own in between.
-            let stamp = follower.confirmed_stamp(&read, required_confirmations(&hub, &read.key));
+            let stamp = follower.confirmed_stamp(&read, required_confirmations(&hub, &read.key, supplier));
             self.reads.push(Box::pin(async move {
-                let found =
-                    match stamp.and_then(|stamp| confirmation::read_confirmed_record(&hub.replica, &read.key, stamp)) {
-                        Some(record) => Some(Some(record)),
-                        None if read.of_all => read_all_replicas(&hub, &read).await,
-                        None => look_up(&hub, &read.key, Consistency::Quorum).await.ok(),
-                    };
+                let confirmed = stamp.and_then(|stamp| match supplied {
+                    Some(record) => confirmation::is_current(&hub.replica, record.version(), stamp).then_some(record),
+                    None => confirmation::read_confirmed_record(&hub.replica, &read.key, stamp),
+                });
+                let found = match confirmed {
+                    Some(record) => Some(Some(record)),
+                    None if read.of_all => read_all_replicas(&hub, &read).await,
+                    None => look_up(&hub, &read.key, Consistency::Quorum).await.ok(),
+                };
                 (read, found)
             }));
         }
@@ -276,19 +335,28 @@ impl FollowSession {
         if let Some(change) = change.filter(|_| is_news) {
             hub.subscriptions.offer(&change, read.number);
         }
-        drop(follower);
-        self.publish();
+        if !follower.is_pending(&read.key) {
+            self.supplied.remove(&read.key);
+        }
+        self.publish(&follower);
     }
 
     /// Publishes the cursor for watchers that have been offered all changes so far.
-    fn publish(&self) {
-        self.hub.publish_cursor(&self.hub.follower.lock());
+    fn publish(&self, follower: &FeedFollower) {
+        if self.all_feeds.is_some() {
+            self.hub.publish_cursor(follower);
+        }
     }
 }
 
-fn required_confirmations(hub: &WatchHub, key: &Key) -> Required {
+fn present_members(hub: &WatchHub) -> Vec<NodeId> {
+    let members = hub.members.gossip.members();
+    members.iter().filter(|record| record.state.is_present()).map(|record| record.member.id).collect()
+}
+
+fn required_confirmations(hub: &WatchHub, key: &Key, supplier: Option<NodeId>) -> Required {
     let after_poll = if Safeguard::FreshReports.is_on() { hub.subscriptions.caught_up_at_poll(key) } else { 0 };
-    Required { local: hub.id, after_poll, needs_quorum: Safeguard::ReportedByQuorum.is_on() }
+    Required { supplier: supplier.unwrap_or(hub.id), after_poll, needs_quorum: Safeguard::ReportedByQuorum.is_on() }
 }
 
 /// Reads a key from all replicas; `None` on failure. One of them may be slow, so the read is abandoned as soon as it
@@ -305,37 +373,42 @@ async fn read_all_replicas(hub: &Arc<WatchHub>, read: &KeyRead) -> Option<Option
     }
 }
 
-/// Polls one page of a node's feed; `None` on failure.
-pub(super) async fn poll_feed(
-    hub: &Arc<WatchHub>,
-    node: NodeId,
-    since: FeedStart,
-    wait: Duration,
-) -> Option<(FeedPage, Confirmed)> {
-    // Polls that do not wait catch up on older entries, whose keys are read anyway.
-    let wants_confirmations = !wait.is_zero();
-    let began = clock::monotonic_now();
+/// Executes one of the follower's polls; `None` on failure.
+async fn send_poll(hub: &WatchHub, poll: &Poll) -> Option<ConfirmedPage> {
+    let (node, since, wait) = (poll.node, poll.since, if poll.may_wait { POLL_WAIT } else { Duration::ZERO });
+    let Some(filter) = poll.filter.clone() else { return poll_feed(hub, node, since, wait).await.map(Into::into) };
     if node == hub.id {
-        let is_stopping = || hub.members.is_draining();
-        let page = hub.replica.feed.next(since, hub.replica.epoch_number(), began + wait, is_stopping).await;
-        let confirmed = if wants_confirmations { confirmation::confirm(&hub.replica, &page) } else { Confirmed::NONE };
-        return Some((page, confirmed));
+        let deadline = clock::monotonic_now() + wait;
+        return Some(confirmation::next_confirmed_page(&hub.replica, (node, &filter), since, deadline).await);
     }
+    let request = |wait_millis| PeerRequest::ConfirmedChanges { since, wait_millis, filter };
+    let PeerReply::ConfirmedChanges(page) = poll_peer(hub, node, wait, request).await? else { return None };
+    Some(page)
+}
+
+/// Polls one page of a node's feed, without a filter or confirmations; `None` on failure.
+pub(super) async fn poll_feed(hub: &WatchHub, node: NodeId, since: FeedStart, wait: Duration) -> Option<FeedPage> {
+    if node == hub.id {
+        let (deadline, is_stopping) = (clock::monotonic_now() + wait, || hub.members.is_draining());
+        return Some(hub.replica.feed.next(since, hub.replica.epoch_number(), deadline, is_stopping).await);
+    }
+    let request = |wait_millis| PeerRequest::Changes { since, wait_millis };
+    let PeerReply::Changes(page) = poll_peer(hub, node, wait, request).await? else { return None };
+    Some(page)
+}
+
+async fn poll_peer(
+    hub: &WatchHub,
+    node: NodeId,
+    wait: Duration,
+    request: impl FnOnce(u32) -> PeerRequest,
+) -> Option<PeerReply> {
     if !hub.members.is_usable(node) || !hub.members.supports_wire_version(node, CHANGE_FEED_VERSION) {
         return None;
     }
-    let wait_millis = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-    let request = if wants_confirmations && hub.members.supports_wire_version(node, LEADERLESS) {
-        PeerRequest::ConfirmedChanges { since, wait_millis }
-    } else {
-        PeerRequest::Changes { since, wait_millis }
-    };
-    let deadline = began + wait + POLL_REPLY_TIMEOUT;
-    match hub.peers.request(node, &request, TrafficClass::Repair, deadline).await {
-        Ok(PeerReply::Changes(page)) => Some((page, Confirmed::NONE)),
-        Ok(PeerReply::ConfirmedChanges(page, confirmed)) => Some((page, confirmed)),
-        _ => None,
-    }
+    let request = request(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
+    let deadline = clock::monotonic_now() + wait + POLL_REPLY_TIMEOUT;
+    hub.peers.request(node, &request, TrafficClass::Repair, deadline).await.ok()
 }
 
 /// Reads a key here or through one of its replicas.

@@ -1,15 +1,18 @@
-//! Serves watches: streams the changes under a key prefix to clients.
+//! Serves watches: streams the changes of one key, or under a key prefix, to clients.
 //!
-//! While there are watchers, `follow` polls the change feeds of all nodes (`replica::feed`) and reads the keys they
+//! `scope` chooses the change feeds (`replica::feed`) that a watch needs. `follow` polls them and reads the keys they
 //! list; `pace` slows the polls under load.
 //! `subscriptions` fans the results out, and `watcher` is one client's stream. `initial_values` reads the current
-//! values and `resume` catches up from a cursor. `protocol::watch` makes the decisions.
+//! values, `resume` catches up from a cursor, and `cursors` limits how often a long one is sent. `protocol::watch`
+//! makes the decisions.
 
+mod cursors;
 pub(super) mod follow;
 mod initial_values;
 mod notice;
 mod pace;
 mod resume;
+mod scope;
 pub(super) mod state;
 mod subscriptions;
 pub(super) mod watcher;

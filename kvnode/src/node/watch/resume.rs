@@ -35,7 +35,7 @@ pub(super) async fn keys_changed_since(
             pages.next().await
         };
         let Some((node, page)) = next else { break };
-        if let Some(since) = page.and_then(|(page, _)| resume.page(node, &page, |key| subscription.watches(key))) {
+        if let Some(since) = page.and_then(|page| resume.page(node, &page, |key| subscription.watches(key))) {
             pages.push(ask((node, since)));
         }
     }
@@ -44,5 +44,8 @@ pub(super) async fn keys_changed_since(
     follower.missed(&missed.nodes, hub.now());
     // The published cursor may be past feed entries that this watcher has not received.
     hub.publish_cursor(&follower);
+    if !missed.nodes.is_empty() {
+        hub.polls_due.notify_one();
+    }
     Some(missed.keys)
 }

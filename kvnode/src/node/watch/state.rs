@@ -12,6 +12,7 @@ use protocol::id::NodeId;
 use protocol::membership::MonotonicTime;
 use protocol::watch::WatchCursor;
 use protocol::watch::follower::FeedFollower;
+use tokio::sync::Notify;
 
 use super::subscriptions::Subscriptions;
 use crate::node::coordinator::state::Coordinator;
@@ -35,9 +36,13 @@ pub(in crate::node) struct WatchHub {
     pub(super) follower: Mutex<FeedFollower>,
     /// The number of the follower's last read that a joining watcher has to wait for.
     pub(super) awaited_read: AtomicU64,
-    /// Whether enough feeds are followed to see every write.
+    /// Wakes the follower after a watcher has added a scope or cancelled polls.
+    pub(super) polls_due: Notify,
+    /// Wakes joining watchers when a feed may have started, failed or caught up.
+    pub(super) feeds_changed: Notify,
+    /// Whether enough feeds are followed to see every write, as watchers of prefixes need.
     pub(super) is_open: tokio::sync::watch::Sender<bool>,
-    /// Where a watcher that has received every change so far can resume.
+    /// Where a watcher of a prefix that has received every change so far can resume.
     pub(super) cursor: ArcSwap<WatchCursor>,
     /// The cursor of a watcher that waits for the hub to open. Feeds that reply late start from its positions.
     pub(super) waiting_cursor: Mutex<Option<WatchCursor>>,
@@ -60,6 +65,8 @@ impl WatchHub {
             subscriptions: Subscriptions::default(),
             follower: Mutex::default(),
             awaited_read: AtomicU64::new(0),
+            polls_due: Notify::new(),
+            feeds_changed: Notify::new(),
             is_open: tokio::sync::watch::Sender::new(false),
             cursor: ArcSwap::from_pointee(WatchCursor::NOWHERE),
             waiting_cursor: Mutex::default(),

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use protocol::key::Key;
+use protocol::watch::scopes::WatchScope;
 use protocol::watch::viewer::{Viewer, ViewerChange};
 use tokio::sync::Notify;
 
@@ -28,6 +29,9 @@ pub(super) struct Subscription {
     prefix: Bytes,
     /// The first key that is not watched; empty for no such bound.
     pub(super) end: Bytes,
+    pub(super) scope: WatchScope,
+    /// Set under the follower's lock once the feeds are current. Earlier reports may be older than the watch.
+    pub(super) has_joined: AtomicBool,
     /// The memory reservation for the viewer's keys.
     keys: Mutex<AdmissionTicket>,
     /// The follower's last poll when this watcher joined or last read for itself. Accessed under the follower's lock.
@@ -36,10 +40,14 @@ pub(super) struct Subscription {
     /// Set to end the stream, so that the client reconnects to another node.
     pub(super) is_closed: AtomicBool,
     /// The client connected while this node was draining, so it presumably knows no other node.
-    joined_during_drain: bool,
+    pub(super) joined_during_drain: bool,
 }
 
 impl Subscription {
+    pub(super) fn follows_all_feeds(&self) -> bool {
+        matches!(self.scope, WatchScope::Prefix(_))
+    }
+
     pub(super) fn watches(&self, key: &Key) -> bool {
         key.as_bytes().starts_with(&self.prefix) && (self.end.is_empty() || key.as_bytes() < &self.end[..])
     }
@@ -86,7 +94,7 @@ impl Subscriptions {
     pub(super) fn subscribe(
         &self,
         viewer: Viewer<Arc<WatchedChange>>,
-        end: Bytes,
+        (scope, end): (WatchScope, Bytes),
         account: Arc<TokenAccount>,
         joined_during_drain: bool,
     ) -> Option<(Arc<Subscription>, SlotHandle)> {
@@ -98,6 +106,8 @@ impl Subscriptions {
             viewer,
             prefix: prefix.clone(),
             end,
+            scope,
+            has_joined: AtomicBool::new(false),
             keys,
             caught_up_at_poll: AtomicU64::new(0),
             woken,
@@ -140,7 +150,20 @@ impl Subscriptions {
     }
 
     pub(super) fn is_watched(&self, key: &Key) -> bool {
-        prefixes_of(&self.by_prefix.read(), key.as_bytes()).flatten().any(|subscription| subscription.watches(key))
+        prefixes_of(&self.by_prefix.read(), key.as_bytes())
+            .flatten()
+            .any(|subscription| subscription.watches(key) && subscription.has_joined.load(Ordering::Relaxed))
+    }
+
+    /// Wakes the watchers of these keys, so that they check their feeds.
+    pub(super) fn wake<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+        let by_prefix = self.by_prefix.read();
+        let watching = keys.filter_map(|key| by_prefix.get(key.as_bytes())).flatten();
+        watching.for_each(|subscription| subscription.woken.notify_one());
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.for_each(|_| true, |_| {});
     }
 
     /// Returns the last poll that may report an older version of `key` than one of its watchers got elsewhere.
@@ -169,22 +192,17 @@ impl Subscriptions {
         }
     }
 
-    /// Resets all watchers.
-    pub(super) fn reset_all(&self) {
-        self.for_each(|subscription| subscription.update(Viewer::overrun));
+    pub(super) fn reset(&self, is_selected: impl Fn(&Subscription) -> bool) {
+        self.for_each(is_selected, |subscription| subscription.update(Viewer::overrun));
     }
 
-    /// Ends all watches, optionally except those that started during the drain.
-    pub(super) fn close_all(&self, keep_late_joiners: bool) {
-        self.for_each(|subscription| {
-            if !(keep_late_joiners && subscription.joined_during_drain) {
-                subscription.is_closed.store(true, Ordering::Relaxed);
-            }
-        });
+    /// Ends the selected watches.
+    pub(super) fn close(&self, is_selected: impl Fn(&Subscription) -> bool) {
+        self.for_each(is_selected, |subscription| subscription.is_closed.store(true, Ordering::Relaxed));
     }
 
-    fn for_each(&self, act: impl Fn(&Subscription)) {
-        for subscription in self.by_prefix.read().values().flatten() {
+    fn for_each(&self, is_selected: impl Fn(&Subscription) -> bool, act: impl Fn(&Subscription)) {
+        for subscription in self.by_prefix.read().values().flatten().filter(|it| is_selected(it)) {
             act(subscription);
             subscription.woken.notify_one();
         }

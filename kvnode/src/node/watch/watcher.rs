@@ -12,13 +12,17 @@ use std::time::{Duration, Instant};
 use futures_util::stream;
 use protocol::key::Key;
 use protocol::ring::epoch::RingEpoch;
+use protocol::watch::WatchCursor;
+use protocol::watch::scopes::WatchScope;
+use protocol::watch::single_key::{KeyFeeds, KeyFeedsVerdict, KeyState, KeyView};
 use protocol::watch::viewer::{Viewer, ViewerStep};
 
+use super::cursors::CursorPacer;
 use super::initial_values::{self, ListingRange};
 use super::notice::{HEARTBEAT, NoticeStream, WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange};
-use super::resume;
 use super::state::WatchHub;
 use super::subscriptions::{Subscription, to_viewer_change};
+use super::{resume, scope};
 use crate::admission::{AdmissionTicket, RequestCost, SlotHandle, TokenAccount};
 use crate::node::membership::clocks;
 use crate::peer::wire::CHANGE_FEED_VERSION;
@@ -57,14 +61,20 @@ struct Watcher {
     seat: SlotHandle,
     /// Expiries from this wall time on, in microseconds, are reported.
     expired_since: u64,
-    /// A read step that failed and must be retried.
+    /// A step that precedes the viewer's next one: a failed read, or one that `key_feeds` requested.
     retry_step: Option<ViewerStep<Arc<WatchedChange>>>,
     /// Whether the client's last cursor is older than the changes that it has received.
     owes_cursor: bool,
+    cursors: CursorPacer,
+    /// Set for a watch of one key.
+    key_view: Option<KeyView>,
+    /// Set if such a watch follows only the key's replicas.
+    key_feeds: Option<KeyFeeds>,
 }
 
 impl Drop for Watcher {
     fn drop(&mut self) {
+        self.hub.follower.lock().remove_scope(&self.subscription.scope);
         self.hub.subscriptions.unsubscribe(&self.subscription, self.seat);
     }
 }
@@ -77,33 +87,42 @@ pub(in crate::node) async fn watch(
 ) -> Result<NoticeStream, WatchError> {
     let ring = hub.replica.ring().ok_or(WatchError::NoRing)?;
     refuse_old_nodes(hub, &ring)?;
+    let is_listing = matches!(query.start, WatchStart::Present);
+    let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, is_listing));
+    let scope = scope::choose(hub, &query);
     let WatchQuery { prefix, end, start } = query;
+    let reads_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
     // This precedes the subscription, which starts the follower.
     if let WatchStart::Cursor(cursor) = &start
-        && !cursor.positions.is_empty()
+        && reads_feeds
         && !*hub.is_open.borrow()
     {
         *hub.waiting_cursor.lock() = Some(cursor.clone());
     }
-    let viewer = Viewer::new(prefix, !matches!(start, WatchStart::Present));
-    let taken = hub.subscriptions.subscribe(viewer, end, account, hub.members.is_draining());
+    let viewer = Viewer::new(prefix, !is_listing);
+    let taken = hub.subscriptions.subscribe(viewer, (scope, end), account, hub.members.is_draining());
     let (subscription, seat) = taken.ok_or(WatchError::TooMany)?;
+    if hub.follower.lock().add_scope(&subscription.scope) {
+        hub.polls_due.notify_one();
+    }
     let expired_since = match &start {
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
         _ => clocks::now_micros(&hub.members),
     };
-    let (hub, retry_step) = (Arc::clone(hub), None);
-    let watcher = Watcher { hub, subscription, seat, expired_since, retry_step, owes_cursor: true };
-    let hub = &watcher.hub;
-    let mut is_open = hub.is_open.subscribe();
+    let (hub, (retry_step, cursors, key_feeds)) = (Arc::clone(hub), Default::default());
+    let mut watcher =
+        Watcher { hub, subscription, seat, expired_since, retry_step, owes_cursor: true, cursors, key_view, key_feeds };
     let deadline = clock::monotonic_now() + OPEN_TIMEOUT;
-    if clock::until(deadline, is_open.wait_for(|open| *open)).await.is_none_or(|opened| opened.is_err()) {
+    if !scope::wait_for_feeds(&watcher.hub, &watcher.subscription.scope, deadline).await {
         return Err(WatchError::Unreachable);
     }
-    let bytes = if matches!(start, WatchStart::Cursor(_)) { RESUME_BYTES } else { 0 };
+    let bytes = if reads_feeds { RESUME_BYTES } else { 0 };
     let ticket = watcher.admit(bytes, deadline).await.ok_or(WatchError::TooMany)?;
-    watcher.begin(start).await;
+    watcher.begin(&start).await;
     drop(ticket);
+    if watcher.key_feeds.is_some() && matches!(start, WatchStart::Now) {
+        clock::until(deadline, watcher.read_baseline()).await.ok_or(WatchError::Unreachable)?;
+    }
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
 }
 
@@ -116,26 +135,48 @@ fn refuse_old_nodes(hub: &WatchHub, ring: &RingEpoch) -> Result<(), WatchError> 
 
 impl Watcher {
     /// Positions the watcher at `start`.
-    async fn begin(&self, start: WatchStart) {
+    async fn begin(&mut self, start: &WatchStart) {
         let hub = &self.hub;
         // Reads in flight may be older than what the client has seen, possibly on another node, so wait for them.
         let (joined, reading) = self.rejoin();
         while !hub.follower.lock().has_ended(joined) {
             clock::sleep(JOIN_POLL_INTERVAL).await;
         }
+        let is_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members));
+        if let (WatchScope::Key(key), Some(view)) = (&self.subscription.scope, &mut self.key_view) {
+            // The viewer's first step reads the key, which finds every change since the cursor.
+            self.key_feeds = Some(KeyFeeds::new(key.clone(), &hub.follower.lock().sources, hub.now()));
+            if let WatchStart::Cursor(cursor) = start
+                && !(is_recent && view.resume(cursor))
+            {
+                self.subscription.update(Viewer::overrun);
+            }
+            return;
+        }
         let reading = reading.into_iter().filter(|key| self.subscription.watches(key));
         let changed = match start {
             WatchStart::Present => return,
             WatchStart::Now => Some(BTreeSet::new()),
-            WatchStart::Cursor(_) if !are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members)) => {
-                None
-            }
-            WatchStart::Cursor(cursor) => resume::keys_changed_since(&self.hub, &cursor, &self.subscription).await,
+            WatchStart::Cursor(cursor) if !is_recent || !cursor.has_feed_positions() => None,
+            WatchStart::Cursor(cursor) => resume::keys_changed_since(hub, cursor, &self.subscription).await,
         };
         self.subscription.update(|viewer| match changed {
             Some(keys) => viewer.catch_up(keys.into_iter().chain(reading)),
             None => viewer.overrun(),
         });
+    }
+
+    /// Reads the version after which the key's changes are sent. The response must not start before that, because the
+    /// client may write as soon as it has started.
+    async fn read_baseline(&mut self) {
+        match self.subscription.update(Viewer::step) {
+            step @ ViewerStep::List { .. } => {
+                while !self.read(&step).await {
+                    clock::sleep(READ_RETRY_DELAY).await;
+                }
+            }
+            step => self.retry_step = Some(step),
+        }
     }
 
     /// Waits for `bytes` of memory and a turn in the token's account; `None` on timeout.
@@ -146,11 +187,12 @@ impl Watcher {
         Some(ticket)
     }
 
-    /// Joins the follower again, now that its feeds cover all writes.
+    /// Joins the follower again, now that its feeds cover all watched writes.
     fn rejoin(&self) -> (u64, Vec<Key>) {
         let follower = self.hub.follower.lock();
         let (joined, reading) = follower.join();
         self.subscription.viewer.lock().join(joined);
+        self.subscription.has_joined.store(true, Ordering::Relaxed);
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
         self.hub.awaited_read.store(joined, Ordering::Relaxed);
         (joined, reading)
@@ -158,34 +200,46 @@ impl Watcher {
 
     /// Returns the next notice; `None` if the client must switch to another node.
     async fn next(&mut self) -> Option<WatchNotice> {
+        let heartbeat_at = clock::monotonic_now() + HEARTBEAT;
         loop {
+            // Load the cursor first, so that the step accounts for every change that the cursor covers.
+            let feed_cursor = self.hub.cursor.load_full();
             if self.subscription.is_closed.load(Ordering::Relaxed) {
-                return None;
+                return self.cursors.flush().map(|cursor| WatchNotice::Quiet(Some(cursor)));
             }
-            // Load the cursor before the step, so that the step accounts for every change that the cursor covers.
-            let cursor = self.hub.cursor.load_full();
             let step = self.retry_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
             match step {
-                ViewerStep::Reset => return Some(WatchNotice::Reset),
+                ViewerStep::Reset => {
+                    self.cursors = CursorPacer::default();
+                    self.key_view.iter_mut().for_each(KeyView::reset);
+                    return Some(WatchNotice::Reset);
+                }
                 ViewerStep::Complete => {
                     self.owes_cursor = true;
+                    self.key_view.iter_mut().for_each(KeyView::complete);
                     return Some(WatchNotice::Complete);
                 }
                 ViewerStep::Tell { what, is_all } => {
-                    self.owes_cursor = !is_all;
-                    return Some(WatchNotice::Changed { change: what, cursor: is_all.then_some(cursor) });
-                }
-                ViewerStep::Wait if std::mem::take(&mut self.owes_cursor) => {
-                    return Some(WatchNotice::Quiet(Some(cursor)));
+                    if self.advance_key_view(&what) {
+                        let cursor = self.next_cursor(is_all.then_some(feed_cursor));
+                        return Some(WatchNotice::Changed { change: what, cursor });
+                    }
                 }
                 ViewerStep::Wait => {
-                    let woken = pin!(self.subscription.woken.notified());
-                    // The next turn sends the heartbeat, with a cursor that has not aged during the wait.
-                    self.owes_cursor = clock::until(clock::monotonic_now() + HEARTBEAT, woken).await.is_none();
+                    let is_due = self.owes_cursor || clock::monotonic_now() >= heartbeat_at;
+                    if is_due && let Some(cursor) = self.next_cursor(Some(feed_cursor)) {
+                        return Some(WatchNotice::Quiet(Some(cursor)));
+                    }
+                    self.check_key_feeds()?;
+                    if self.retry_step.is_none() {
+                        let woken = pin!(self.subscription.woken.notified());
+                        clock::until(self.cursors.due_at().unwrap_or(heartbeat_at), woken).await;
+                    }
                 }
                 ViewerStep::List { .. } | ViewerStep::Read(_) => {
                     if !self.read(&step).await {
                         self.retry_step = Some(step);
+                        self.check_key_feeds()?;
                         clock::sleep(READ_RETRY_DELAY).await;
                         return Some(WatchNotice::Quiet(None));
                     }
@@ -194,11 +248,46 @@ impl Watcher {
         }
     }
 
+    /// Records a change of a single key. Returns false if the client already has it.
+    fn advance_key_view(&mut self, change: &WatchedChange) -> bool {
+        let Some(view) = &mut self.key_view else { return true };
+        let state = KeyState { stamp: change.seen.stamp, has_value: change.value.is_some() };
+        if self.key_feeds.is_some() {
+            return view.advance(state);
+        }
+        // After an upgrade the client gets the key's cursor, so that its next connection follows only the replicas.
+        if view.is_known() || scope::do_all_nodes_resume_keys(&self.hub) {
+            view.advance(state);
+        }
+        true
+    }
+
+    /// Returns the cursor to send now, if any. `feed_cursor` is set if the client has all changes before it.
+    fn next_cursor(&mut self, feed_cursor: Option<Arc<WatchCursor>>) -> Option<Arc<WatchCursor>> {
+        let key_cursor = self.key_view.as_ref().and_then(|view| view.cursor(clocks::now_micros(&self.hub.members)));
+        let cursor = key_cursor.map(Arc::new).or(feed_cursor.filter(|_| self.key_feeds.is_none()));
+        let cursor = cursor.and_then(|cursor| self.cursors.admit(cursor, clock::monotonic_now()));
+        self.owes_cursor = cursor.is_none();
+        cursor
+    }
+
+    /// Schedules a read of a single key if its feeds may have left a write out; `None` if too few are reachable.
+    fn check_key_feeds(&mut self) -> Option<()> {
+        let (WatchScope::Key(key), Some(feeds)) = (&self.subscription.scope, &mut self.key_feeds) else {
+            return Some(());
+        };
+        let verdict = feeds.check(&self.hub.follower.lock().sources, self.hub.now());
+        if verdict == KeyFeedsVerdict::Read && Safeguard::ReadAfterFeedGap.is_on() {
+            self.retry_step.get_or_insert_with(|| ViewerStep::Read(key.clone()));
+        }
+        (verdict != KeyFeedsVerdict::Unreachable).then_some(())
+    }
+
     /// Runs a read step. Returns false if too few nodes reply, or if no memory is available before the next heartbeat.
     async fn read(&self, step: &ViewerStep<Arc<WatchedChange>>) -> bool {
         let Some(mut ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
-        let found = match step {
-            ViewerStep::List { start, is_quiet } => {
+        let found = match (step, &self.subscription.scope) {
+            (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
                 let expired_since = is_quiet.then_some(self.expired_since);
                 initial_values::read_page(
                     &self.hub,
@@ -206,7 +295,9 @@ impl Watcher {
                 )
                 .await
             }
-            ViewerStep::Read(key) => initial_values::look_up(&self.hub, key).await.map(|change| (vec![change], None)),
+            (ViewerStep::Read(key), _) | (_, WatchScope::Key(key)) => {
+                initial_values::look_up(&self.hub, key).await.map(|change| (vec![change], None))
+            }
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
@@ -232,7 +323,6 @@ mod tests {
     use bytes::Bytes;
     use futures_util::StreamExt as _;
     use protocol::ring::samples::{epoch, node};
-    use protocol::watch::WatchCursor;
 
     use super::*;
 

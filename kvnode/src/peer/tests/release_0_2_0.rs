@@ -100,8 +100,13 @@ pub(super) fn requests() -> Vec<(&'static str, PeerRequest)> {
 pub(super) fn replies() -> Vec<(String, PeerReply)> {
     let newest = Version { stamp: STAMP, is_value: true, expires_at: None };
     let accepted = Some(Box::new(AcceptedProposal { ballot: BALLOT, proposal: proposal() }));
-    let page =
-        FeedPage { after: 9, first: POSITION, hints: vec![FeedEntry { key: key(), stamp: STAMP }], continues: true };
+    let page = FeedPage {
+        after: 9,
+        first: POSITION,
+        hints: vec![FeedEntry { key: key(), stamp: STAMP }],
+        continues: true,
+        skipped: 0,
+    };
     let failure = OperationFailure { kind: FailureKind::OldReplica, may_be_applied: true, required: 2, received: 1 };
     let digests = format!("1300010002{}", "00000000000000ab".repeat(64));
     let replies = [

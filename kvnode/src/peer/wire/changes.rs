@@ -4,12 +4,15 @@
 
 use bytes::{BufMut as _, BytesMut};
 use protocol::id::EpochNumber;
-use protocol::watch::confirmation::Confirmed;
+use protocol::watch::confirmation::{Confirmed, ConfirmedPage};
 use protocol::watch::feed::{FeedPage, FeedStart, MAX_PAGE_ENTRIES};
+use protocol::watch::filter::KeyFilter;
 use protocol::watch::{FeedEntry, FeedPosition};
 
-use super::record::{MIN_KEY_BYTES, decode_key, decode_stamp, put_key, put_stamp};
-use super::{Malformed, Reader, TooLarge};
+use super::record::{
+    MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_record, decode_stamp, put_key, put_record, put_stamp,
+};
+use super::{Malformed, Reader, TooLarge, put_u16_length};
 
 const NOW: u8 = 0;
 const POSITION: u8 = 1;
@@ -69,17 +72,41 @@ pub(super) fn decode_page(reader: &mut Reader) -> Result<FeedPage, Malformed> {
     let hints = reader.items(count, STAMP_BYTES + MIN_KEY_BYTES, what, |reader| {
         Ok(FeedEntry { stamp: decode_stamp(reader)?, key: decode_key(reader)? })
     })?;
-    Ok(FeedPage { after, first, hints, continues })
+    Ok(FeedPage { after, first, hints, continues, skipped: 0 })
 }
 
-pub(super) fn put_confirmed(out: &mut BytesMut, confirmed: Confirmed) {
-    out.put_u64(confirmed.epoch.0);
-    out.put_u64(confirmed.entries);
+pub(super) fn put_filter(out: &mut BytesMut, filter: &KeyFilter) -> Result<(), TooLarge> {
+    let (prefix_lengths, bits) = filter.parts();
+    out.put_u64(prefix_lengths);
+    put_u16_length(out, bits, "feed filter")
 }
 
-pub(super) fn decode_confirmed(reader: &mut Reader) -> Result<Confirmed, Malformed> {
+pub(super) fn decode_filter(reader: &mut Reader) -> Result<KeyFilter, Malformed> {
+    let what = "feed filter";
+    KeyFilter::from_parts(reader.u64(what)?, &reader.u16_bytes(what)?).ok_or(Malformed { what })
+}
+
+pub(super) fn put_confirmed_page(out: &mut BytesMut, reply: &ConfirmedPage) -> Result<(), TooLarge> {
+    put_page(out, &reply.page)?;
+    out.put_u16(reply.page.skipped);
+    out.put_u64(reply.confirmed.epoch.0);
+    out.put_u64(reply.confirmed.entries);
+    out.put_u8(u8::try_from(reply.records.len()).map_err(|_| TooLarge { what: "feed page" })?);
+    reply.records.iter().try_for_each(|(index, record)| {
+        out.put_u8(*index);
+        put_record(out, record)
+    })
+}
+
+pub(super) fn decode_confirmed_page(reader: &mut Reader) -> Result<ConfirmedPage, Malformed> {
     let what = "feed confirmations";
-    Ok(Confirmed { epoch: EpochNumber(reader.u64(what)?), entries: reader.u64(what)? })
+    let mut page = decode_page(reader)?;
+    page.skipped = reader.u16(what)?;
+    let confirmed = Confirmed { epoch: EpochNumber(reader.u64(what)?), entries: reader.u64(what)? };
+    let count = usize::from(reader.u8(what)?);
+    let records =
+        reader.items(count, 1 + MIN_RECORD_BYTES, what, |reader| Ok((reader.u8(what)?, decode_record(reader)?)))?;
+    Ok(ConfirmedPage { page, confirmed, records })
 }
 
 #[cfg(test)]
@@ -87,6 +114,7 @@ mod tests {
 
     use bytes::Bytes;
     use protocol::key::Key;
+    use protocol::record::{Content, Record};
     use protocol::stamp::Stamp;
 
     use super::super::{decode_reply, decode_request, encode_reply, encode_request};
@@ -111,22 +139,31 @@ mod tests {
 
     #[test]
     fn golden_confirmed_changes_of_version_5() {
-        let request = PeerRequest::ConfirmedChanges { since: FeedStart::Position(PLACE), wait_millis: 1000 };
+        let filter = KeyFilter::new([&Key::parse("k").expect("a key")], [&b"p/"[..]]);
+        let request = PeerRequest::ConfirmedChanges { since: FeedStart::Position(PLACE), wait_millis: 1000, filter };
         let mut out = BytesMut::new();
         encode_request(&mut out, &request).expect("small");
-        assert_eq!(hex::encode(&out), "1701000000000000000a000000000000000b000003e8");
+        assert_eq!(
+            hex::encode(&out),
+            "1701000000000000000a000000000000000b000003e8000000000000000400080000800102300008"
+        );
+        let without_bits = [&out[..out.len() - 10], &[0, 0]].concat();
+        assert_eq!(decode_request(without_bits.into()), Err(Malformed { what: "feed filter" }));
         assert_eq!(decode_request(out.split().freeze()), Ok(request));
 
         let hint =
             |time| FeedEntry { key: Key::parse("k").expect("a key"), stamp: Stamp { time, writer: 0xb2, rmw: 0xc3 } };
-        let page = FeedPage { after: 9, first: PLACE, hints: vec![hint(0xa1), hint(0xa2)], continues: true };
+        let page =
+            FeedPage { after: 9, first: PLACE, hints: vec![hint(0xa1), hint(0xa2)], continues: true, skipped: 5 };
         let confirmed = Confirmed::check(EpochNumber(7), &page.hints, |hint| hint.stamp.time == 0xa2);
-        let reply = PeerReply::ConfirmedChanges(page, confirmed);
+        let records = vec![(1, Record { stamp: page.hints[1].stamp, content: Content::Tombstone })];
+        let reply = PeerReply::ConfirmedChanges(ConfirmedPage { page, confirmed, records });
         encode_reply(&mut out, &reply).expect("small");
         let expected = concat!(
             "170000000000000009000000000000000a000000000000000b010002",
             "00000000000000a100000000000000b2000000c300016b00000000000000a200000000000000b2000000c300016b",
-            "00000000000000070000000000000002",
+            "000500000000000000070000000000000002",
+            "010100000000000000a200000000000000b2000000c300",
         );
         assert_eq!(hex::encode(&out), expected);
         assert_eq!(decode_reply(out.freeze()), Ok(reply));
@@ -141,6 +178,7 @@ mod tests {
             first: PLACE,
             hints: vec![FeedEntry { key, stamp }],
             continues: true,
+            skipped: 0,
         });
         let mut out = BytesMut::new();
         encode_reply(&mut out, &page).expect("small");

@@ -9,7 +9,7 @@ use protocol::record::Record;
 use protocol::register::{ReplicaRefusal, ReplicaReply};
 use protocol::stamp::Stamp;
 
-use super::changes::{decode_confirmed, decode_page, put_confirmed, put_page};
+use super::changes::{decode_confirmed_page, decode_page, put_confirmed_page, put_page};
 use super::digests::{decode_digests, put_digests};
 use super::proposal::{decode_accepted, decode_ballot, put_accepted, put_ballot};
 use super::record::{
@@ -90,10 +90,9 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
             out.put_u8(CHANGES);
             return put_page(out, page);
         }
-        PeerReply::ConfirmedChanges(page, confirmed) => {
+        PeerReply::ConfirmedChanges(page) => {
             out.put_u8(CONFIRMED_CHANGES);
-            put_page(out, page)?;
-            put_confirmed(out, *confirmed);
+            return put_confirmed_page(out, page);
         }
         PeerReply::Digests(digests) => {
             out.put_u8(DIGESTS);
@@ -125,7 +124,7 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         WRITTEN_MANY => Ok(PeerReply::WrittenMany),
         SCANNED => decode_scan_reply(reader),
         CHANGES => decode_page(reader).map(PeerReply::Changes),
-        CONFIRMED_CHANGES => Ok(PeerReply::ConfirmedChanges(decode_page(reader)?, decode_confirmed(reader)?)),
+        CONFIRMED_CHANGES => decode_confirmed_page(reader).map(PeerReply::ConfirmedChanges),
         DIGESTS => decode_digests(reader).map(PeerReply::Digests),
         PACE => reader.u8("rest").map(PeerReply::Pace),
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),

@@ -9,7 +9,7 @@ use protocol::quorum::Consistency;
 use protocol::record::Record;
 use protocol::register::ReplicaRequest;
 
-use super::changes::{decode_feed_start, put_feed_start};
+use super::changes::{decode_feed_start, decode_filter, put_feed_start, put_filter};
 use super::digests::{decode_roots, put_roots};
 use super::proposal::{decode_ballot, decode_change, decode_proposal, put_ballot, put_change, put_proposal};
 use super::record::{
@@ -62,8 +62,14 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
         PeerRequest::WriteMany { epoch, records } => put_write_many(out, *epoch, records),
         PeerRequest::Scan(scan) => put_scan(out, SCAN, scan),
         PeerRequest::ScanVotes(scan) => put_scan(out, SCAN_VOTES, scan),
-        PeerRequest::Changes { since, wait_millis } | PeerRequest::ConfirmedChanges { since, wait_millis } => {
-            out.put_u8(if matches!(request, PeerRequest::Changes { .. }) { CHANGES } else { CONFIRMED_CHANGES });
+        PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {
+            out.put_u8(CONFIRMED_CHANGES);
+            put_feed_start(out, *since);
+            out.put_u32(*wait_millis);
+            put_filter(out, filter)
+        }
+        PeerRequest::Changes { since, wait_millis } => {
+            out.put_u8(CHANGES);
             put_feed_start(out, *since);
             out.put_u32(*wait_millis);
             Ok(())
@@ -120,7 +126,8 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         SCAN_VOTES => decode_scan(reader).map(PeerRequest::ScanVotes),
         CHANGES => Ok(PeerRequest::Changes { since: decode_feed_start(reader)?, wait_millis: reader.u32("wait")? }),
         CONFIRMED_CHANGES => {
-            Ok(PeerRequest::ConfirmedChanges { since: decode_feed_start(reader)?, wait_millis: reader.u32("wait")? })
+            let (since, wait_millis) = (decode_feed_start(reader)?, reader.u32("wait")?);
+            Ok(PeerRequest::ConfirmedChanges { since, wait_millis, filter: decode_filter(reader)? })
         }
         DIGESTS => Ok(PeerRequest::Digests { epoch: decode_epoch(reader)?, roots: decode_roots(reader)? }),
         PACE => Ok(PeerRequest::Pace),

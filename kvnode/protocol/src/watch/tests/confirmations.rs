@@ -30,15 +30,16 @@ fn follower() -> FeedFollower {
 
 fn report(follower: &mut FeedFollower, node: u128, time: u64, confirmed: Confirmed) {
     let hints = vec![FeedEntry { key: Key::parse("k").expect("a key"), stamp: Stamp { time, writer: 1, rmw: 0 } }];
-    let page = FeedPage { after: 0, first: FeedPosition { process: 1, number: time }, hints, continues: true };
-    let poll = follower.begin_poll(NodeId::from_bits(node)).expect("few keys wait");
-    follower.confirmed_page(poll, (&page, confirmed), |_| true, at(0));
+    let page =
+        FeedPage { after: 0, first: FeedPosition { process: 1, number: time }, hints, continues: true, skipped: 0 };
+    let poll = follower.begin_poll(NodeId::from_bits(node), true).expect("few keys wait");
+    follower.confirmed_page(&poll, (&page, confirmed), |_| true, at(0));
 }
 
 /// Runs the next read on node 1, and returns the time of the stamp that needed no quorum read.
 fn deliver(follower: &mut FeedFollower, after_poll: u64) -> Option<u64> {
     let read = follower.next_read(at(1)).expect("a read is due");
-    let required = Required { local: NodeId::from_bits(1), after_poll, needs_quorum: true };
+    let required = Required { supplier: NodeId::from_bits(1), after_poll, needs_quorum: true };
     let stamp = follower.confirmed_stamp(&read, required)?;
     assert!(follower.read(&read, Some(ObservedVersion { stamp, ended: false }), at(1)));
     Some(stamp.time)

@@ -1,0 +1,168 @@
+//! The rules for a watch of one key, which follows only the feeds of that key's holders.
+//!
+//! One read shows everything that such a watcher can have missed, so it needs neither feed positions nor resets.
+//! [`KeyFeeds`] asks for a read whenever the feeds may have left a write out. [`KeyView`] drops a result that the client
+//! already has, and its cursor is the version that the client has.
+
+use std::time::Duration;
+
+use super::filter::stable_hash;
+use super::scopes::holders;
+use super::sources::{FeedSources, is_partition_covered};
+use super::{FeedPosition, MAX_WRITE_IN_FLIGHT, WatchCursor};
+use crate::id::EpochNumber;
+use crate::key::Key;
+use crate::membership::MonotonicTime;
+use crate::stamp::Stamp;
+
+/// How long too few feeds may be reachable before watchers are sent to other nodes.
+pub const COVERAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether the received feeds intersect every write quorum of the key.
+#[must_use]
+pub fn is_covered(sources: &FeedSources, key: &Key) -> bool {
+    let ring = sources.ring();
+    ring.is_some_and(|ring| is_partition_covered(ring, ring.partition_of(key), |node| sources.is_heard(node.id)))
+}
+
+/// Whether the first poll of one of the key's holders has neither succeeded nor failed.
+#[must_use]
+pub fn awaits_first_poll(sources: &FeedSources, key: &Key) -> bool {
+    sources.ring().is_some_and(|ring| holders(ring, key).any(|node| sources.is_untried(node)))
+}
+
+/// The result of [`KeyFeeds::check`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyFeedsVerdict {
+    /// The watcher can wait for reports.
+    Complete,
+    /// The watcher must read the key, and retry until that succeeds.
+    Read,
+    /// Too few holders were reachable for [`COVERAGE_TIMEOUT`].
+    Unreachable,
+}
+
+/// Decides when a watcher must read its key although no feed has reported it.
+///
+/// Consider the holder that completes a write's quorum. If its feed is received then, it reports the write, or the feed
+/// fails or has a gap first. If not, the feed may start later. The key is read after each such *transition*, and after
+/// each new epoch. A holder that stays unreachable has no further transition, but its quorum includes a received feed.
+/// That feed reports the write, unless the write began before the last transition. One more read,
+/// [`MAX_WRITE_IN_FLIGHT`] later, finds such a write.
+#[derive(Debug)]
+pub struct KeyFeeds {
+    key: Key,
+    /// The epoch and the holders' last transition when a read was last requested.
+    read_after: (EpochNumber, u64),
+    /// The time by which the writes from before that read have ended.
+    settles_at: Option<MonotonicTime>,
+    uncovered_since: Option<MonotonicTime>,
+}
+
+impl KeyFeeds {
+    /// Starts checking. The watcher's first read must begin after this call.
+    #[must_use]
+    pub fn new(key: Key, sources: &FeedSources, now: MonotonicTime) -> Self {
+        let (read_after, settles_at) = (last_transition(sources, &key), Some(now + MAX_WRITE_IN_FLIGHT));
+        Self { key, read_after, settles_at, uncovered_since: None }
+    }
+
+    /// Call this before the watcher waits, and again after a transition, a new epoch or a few seconds.
+    pub fn check(&mut self, sources: &FeedSources, now: MonotonicTime) -> KeyFeedsVerdict {
+        self.uncovered_since = self.uncovered_since.or(Some(now)).filter(|_| !is_covered(sources, &self.key));
+        if self.uncovered_since.is_some_and(|since| now.since(since) >= COVERAGE_TIMEOUT) {
+            return KeyFeedsVerdict::Unreachable;
+        }
+        let last = last_transition(sources, &self.key);
+        if last != self.read_after {
+            (self.read_after, self.settles_at) = (last, Some(now + MAX_WRITE_IN_FLIGHT));
+            return KeyFeedsVerdict::Read;
+        }
+        let has_settled = self.settles_at.take_if(|at| *at <= now).is_some();
+        let lacks_feed = || sources.ring().is_some_and(|ring| holders(ring, &self.key).any(|it| !sources.is_heard(it)));
+        if has_settled && lacks_feed() { KeyFeedsVerdict::Read } else { KeyFeedsVerdict::Complete }
+    }
+}
+
+fn last_transition(sources: &FeedSources, key: &Key) -> (EpochNumber, u64) {
+    let Some(ring) = sources.ring() else { return (EpochNumber(0), 0) };
+    (ring.number(), holders(ring, key).map(|node| sources.last_transition_of(node)).max().unwrap_or(0))
+}
+
+/// A state of a key, as far as a client can tell states apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyState {
+    pub stamp: Stamp,
+    /// False if the key is deleted, has expired or was never written.
+    pub has_value: bool,
+}
+
+/// The state of the key that the client has.
+#[derive(Debug)]
+pub struct KeyView {
+    /// Keeps a cursor from being used for another key.
+    key_hash: u64,
+    known: Option<KeyState>,
+    /// Whether the client waits for the current value and `complete`.
+    is_listing: bool,
+}
+
+impl KeyView {
+    /// Creates the view of a new client. Unless `is_listing`, the first state is only the baseline for changes.
+    #[must_use]
+    pub fn new(key: &Key, is_listing: bool) -> Self {
+        Self { key_hash: stable_hash(key.as_bytes()) >> 32, known: None, is_listing }
+    }
+
+    /// Takes the client's state from its cursor. Returns false if that is not a cursor of this key.
+    pub fn resume(&mut self, cursor: &WatchCursor) -> bool {
+        self.known = match cursor.positions[..] {
+            [first, second] if !cursor.has_feed_positions() && second.number >> 1 == self.key_hash => {
+                let stamp = |rmw| Stamp { time: first.process, writer: !second.process, rmw };
+                let has_value = second.number & 1 == 1;
+                u32::try_from(first.number).ok().map(|rmw| KeyState { stamp: stamp(rmw), has_value })
+            }
+            _ => None,
+        };
+        self.known.is_some()
+    }
+
+    /// Returns the cursor; `None` while the client's state is unknown or partial.
+    ///
+    /// The state is written as two positions in epoch 0, so that release 0.3.0 responds with a reset and not with an
+    /// error. The writer is inverted because it is also the id of a real feed.
+    #[must_use]
+    pub fn cursor(&self, wall_micros: u64) -> Option<WatchCursor> {
+        let KeyState { stamp, has_value } = self.known.filter(|_| !self.is_listing)?;
+        let positions = vec![
+            FeedPosition { process: stamp.time, number: stamp.rmw.into() },
+            FeedPosition { process: !stamp.writer, number: self.key_hash << 1 | u64::from(has_value) },
+        ];
+        Some(WatchCursor { epoch: EpochNumber(0), ended_by: wall_micros / 1_000_000, positions })
+    }
+
+    /// Records the next state that the viewer delivers. Returns whether it is news to the client.
+    pub fn advance(&mut self, state: KeyState) -> bool {
+        match self.known.replace(state) {
+            None => self.is_listing && state.has_value,
+            // Tombstone GC lowers the stamp of an absent key, which is not a change.
+            Some(known) if !known.has_value && !state.has_value => state.stamp > known.stamp,
+            Some(known) => state != known,
+        }
+    }
+
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.known.is_some()
+    }
+
+    /// Records that the client gets `reset`.
+    pub fn reset(&mut self) {
+        (self.known, self.is_listing) = (None, true);
+    }
+
+    /// Records that the client gets `complete`.
+    pub fn complete(&mut self) {
+        self.is_listing = false;
+    }
+}

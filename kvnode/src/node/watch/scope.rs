@@ -1,0 +1,81 @@
+//! Chooses the feeds that a new watch follows, and waits until they are received.
+//!
+//! A watch of one key follows only that key's replicas, and its cursor is a version. Release 0.3.0 can resume only from
+//! a position in every feed. So while the ring has such a node, and for a client that brings such a cursor, the key is
+//! followed like a prefix.
+
+use std::pin::pin;
+use std::time::Instant;
+
+use protocol::id::NodeId;
+use protocol::key::Key;
+use protocol::watch::follower::FeedFollower;
+use protocol::watch::scopes::WatchScope;
+use protocol::watch::single_key;
+
+use super::follow::{FIRST_POLL_WAIT, STRAGGLER_WAIT};
+use super::notice::{WatchQuery, WatchStart};
+use super::state::WatchHub;
+use crate::peer::wire::LEADERLESS;
+use crate::runtime::clock;
+
+/// Returns the key of a watch of one key.
+pub(super) fn watched_key(query: &WatchQuery) -> Option<Key> {
+    let is_single = query.end.strip_suffix(&[0]) == Some(&query.prefix[..]);
+    Key::parse(query.prefix.clone()).ok().filter(|_| is_single)
+}
+
+pub(super) fn choose(hub: &WatchHub, query: &WatchQuery) -> WatchScope {
+    let needs_all_feeds = || match &query.start {
+        WatchStart::Cursor(cursor) if !cursor.positions.is_empty() => cursor.has_feed_positions(),
+        _ => !do_all_nodes_resume_keys(hub),
+    };
+    let key = watched_key(query).filter(|_| !needs_all_feeds());
+    key.map_or_else(|| WatchScope::Prefix(query.prefix.clone()), WatchScope::Key)
+}
+
+/// Whether every node of the ring can resume a watch from the version of its key.
+pub(super) fn do_all_nodes_resume_keys(hub: &WatchHub) -> bool {
+    let Some(ring) = hub.replica.ring() else { return false };
+    let mut never_connected: Vec<NodeId> = Vec::new();
+    for node in ring.nodes().iter().filter(|node| node.id != hub.id) {
+        match hub.members.local.wire_version(node.id) {
+            Some(version) if version < LEADERLESS => return false,
+            Some(_) => {}
+            None => never_connected.push(node.id),
+        }
+    }
+    never_connected.is_empty()
+        || hub.members.gossip.members().iter().all(|record| {
+            record.member.release.as_str() == env!("CARGO_PKG_VERSION") || !never_connected.contains(&record.member.id)
+        })
+}
+
+/// Waits until the feeds report every future write in a scope that was just added. Returns false at the deadline.
+pub(super) async fn wait_for_feeds(hub: &WatchHub, scope: &WatchScope, deadline: Instant) -> bool {
+    if let WatchScope::Key(key) = scope {
+        let is_covered = wait_until(hub, deadline, |follower| single_key::is_covered(&follower.sources, key)).await;
+        // A feed that starts after the first read causes a second one.
+        let soon = clock::monotonic_now() + STRAGGLER_WAIT;
+        wait_until(hub, soon, |follower| !single_key::awaits_first_poll(&follower.sources, key)).await;
+        return is_covered;
+    }
+    // A lagging feed would report writes from before the watch began.
+    let last_poll = hub.follower.lock().last_poll();
+    wait_until(hub, clock::monotonic_now() + FIRST_POLL_WAIT, |follower| follower.has_caught_up(last_poll)).await;
+    let mut is_open = hub.is_open.subscribe();
+    clock::until(deadline, is_open.wait_for(|open| *open)).await.is_some_and(|opened| opened.is_ok())
+}
+
+async fn wait_until(hub: &WatchHub, deadline: Instant, is_ready: impl Fn(&FeedFollower) -> bool) -> bool {
+    loop {
+        let mut changed = pin!(hub.feeds_changed.notified());
+        changed.as_mut().enable();
+        if is_ready(&hub.follower.lock()) {
+            return true;
+        }
+        if clock::until(deadline, changed).await.is_none() {
+            return false;
+        }
+    }
+}
