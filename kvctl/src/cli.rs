@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::commands::{
-    aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, inventory,
-    kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
+    aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, helm_hook,
+    inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
 };
 use crate::exit_code;
 pub use crate::settings::GlobalArgs;
@@ -136,6 +136,9 @@ pub enum Command {
     /// Runs a command and stops it in time; used by `lock` and `kv watch`
     #[command(name = "__guard", hide = true)]
     Guard,
+    /// Prepares or rolls out a revision; used by the Helm chart
+    #[command(name = "__helm-hook", hide = true)]
+    HelmHook(helm_hook::HelmHookArgs),
 }
 
 /// The daemon to execute in place of this process.

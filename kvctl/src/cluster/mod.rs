@@ -2,7 +2,8 @@
 //!
 //! `dispatch` is the only place that chooses between `local`, `hosts` and `aws`. Those three never import each other.
 //! They share the modules below them, such as `layout`, `lifecycle`, `ring` and `health`. `verify` and `compare` build
-//! on them. `credentials` and `monitoring` work with any provider through `dispatch::ClusterHandle`.
+//! on them. `credentials` and `monitoring` work with any provider through `dispatch::ClusterHandle`. `kubernetes` is
+//! no provider: it holds the Jobs of the Helm chart.
 //!
 //! Progress, prompts and provider-specific reports are written through the session.
 
@@ -15,6 +16,7 @@ pub(crate) mod credentials;
 pub(crate) mod dispatch;
 pub(crate) mod health;
 mod hosts;
+pub(crate) mod kubernetes;
 pub(crate) mod layout;
 pub(crate) mod lifecycle;
 mod local;

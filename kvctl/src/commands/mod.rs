@@ -14,6 +14,8 @@ pub mod dashboard;
 pub mod doctor;
 pub mod drill;
 pub mod explain;
+#[doc(hidden)]
+pub mod helm_hook;
 pub mod inventory;
 
 pub mod kv;
@@ -88,6 +90,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Completions(completions) => completions::run(session, completions),
         Command::Man(man) => man::run(session, man),
         Command::Complete(words) => completions::complete(session, words).await,
+        Command::HelmHook(args) => helm_hook::run(session, args).await,
         Command::Detach(command) => Err(detach(command)),
     }
 }

@@ -260,7 +260,7 @@ fn ensure_keyring(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
 }
 
 /// Returns a random key as a line of a keyring.
-pub(super) fn new_gossip_key() -> Result<String, Error> {
+pub(crate) fn new_gossip_key() -> Result<String, Error> {
     Ok(format!("{}\n", STANDARD.encode(random_bytes()?)))
 }
 
@@ -329,7 +329,7 @@ pub fn new_token(role: Role) -> Result<Token, Error> {
     Ok(Token::from_random(role, random_bytes()?))
 }
 
-fn random_bytes() -> Result<[u8; 32], Error> {
+pub(crate) fn random_bytes() -> Result<[u8; 32], Error> {
     let mut bytes = [0; 32];
     SysRng.try_fill_bytes(&mut bytes).map_err(|source| Error::Random { source })?;
     Ok(bytes)

@@ -53,6 +53,12 @@ pub(crate) async fn fetch_metrics<'a>(clients: impl Iterator<Item = (&'a NodeNam
     join_all(requests).await.into_iter().collect()
 }
 
+/// Returns the fingerprint of a credential file from a node's `/metrics`.
+pub(crate) fn loaded_fingerprint<'a>(metrics: &'a str, file: &str) -> Option<&'a str> {
+    let start = format!("kvnode_credentials_loaded{{file=\"{file}\",fingerprint=\"");
+    metrics.lines().find_map(|line| line.strip_prefix(&start)?.split('"').next())
+}
+
 impl ExpectedCredentials<'_> {
     /// Polls until all nodes confirm or the time is up, and returns those that did not.
     pub(crate) async fn wait<E>(
@@ -85,8 +91,7 @@ impl ExpectedCredentials<'_> {
         let Some(outdated) = outdated else { return Some(Unconfirmed::OldRelease) };
         // A node without authentication reports no tokens.
         let is_stale = |file: &&str| {
-            let start = format!("kvnode_credentials_loaded{{file=\"{file}\",fingerprint=\"");
-            let loaded = metrics.lines().find_map(|line| line.strip_prefix(&start)?.split('"').next());
+            let loaded = loaded_fingerprint(metrics, file);
             loaded.is_some() && loaded != self.fingerprint_of(file, node).as_deref()
         };
         let is_reconnecting = self.is_rotation && !outdated.starts_with('0');

@@ -1,0 +1,143 @@
+//! Calls the Kubernetes API from inside a pod, with the pod's service account.
+//!
+//! The Jobs need a few plain requests within one namespace, and no watches. A failure that may pass has
+//! `Exit::Error`, which the Jobs retry.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::{Method, StatusCode};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::{Value, json};
+
+use super::release::Release;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+
+const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const MAX_FILE_BYTES: u64 = 1 << 20;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct KubernetesApi<'a> {
+    http: reqwest::Client,
+    server: String,
+    pub(super) release: &'a Release,
+}
+
+/// The decoded contents of a Secret.
+pub(super) struct Secret {
+    name: String,
+    data: BTreeMap<String, String>,
+}
+
+impl Secret {
+    pub(super) fn text(&self, key: &str) -> Result<&str, CommandError> {
+        let missing = || CommandError::usage(format!("the Secret {} needs text under the key {key}", self.name));
+        self.data.get(key).map(String::as_str).filter(|text| !text.is_empty()).ok_or_else(missing)
+    }
+}
+
+impl<'a> KubernetesApi<'a> {
+    pub(super) fn from_pod(release: &'a Release) -> Result<Self, CommandError> {
+        let server = server_address().ok_or_else(|| {
+            CommandError::usage("this command runs only in the Jobs of the Helm chart")
+                .hint("see docs/operations/containers.md")
+        })?;
+        let unusable =
+            |error: &dyn std::error::Error| CommandError::failed("cannot set up TLS to Kubernetes").because(error);
+        let mut roots = rustls::RootCertStore::empty();
+        let pem = read_account_file("ca.crt")?;
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
+        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| unusable(&error))?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(REQUEST_TIMEOUT);
+        Ok(Self { http: http.build().map_err(|error| unusable(&error))?, server, release })
+    }
+
+    /// Lists the release's `pods` or `statefulsets`.
+    pub(super) async fn list(&self, resource: &str) -> Result<Vec<Value>, CommandError> {
+        let path = format!("{resource}?labelSelector={}", self.release.selector.replace('=', "%3D"));
+        let list = self.send(Method::GET, &path, None).await?.unwrap_or_default();
+        Ok(list["items"].as_array().cloned().unwrap_or_default())
+    }
+
+    pub(super) async fn find_secret(&self, name: &str) -> Result<Option<Secret>, CommandError> {
+        let Some(secret) = self.send(Method::GET, &format!("secrets/{name}"), None).await? else { return Ok(None) };
+        let decode = |(key, value): (&String, &Value)| {
+            Some((key.clone(), String::from_utf8(STANDARD.decode(value.as_str()?).ok()?).ok()?))
+        };
+        let data = secret["data"].as_object().into_iter().flatten().filter_map(decode).collect();
+        Ok(Some(Secret { name: name.to_owned(), data }))
+    }
+
+    /// Reads a Secret. Its absence is retried, because cert-manager or another controller may still create it.
+    pub(super) async fn secret(&self, name: &str) -> Result<Secret, CommandError> {
+        self.find_secret(name).await?.ok_or_else(|| CommandError::failed(format!("the Secret {name} does not exist")))
+    }
+
+    /// Creates an object from its `content`. It fails if the object exists, so only one of two Jobs succeeds.
+    pub(super) async fn create(&self, resource: &str, name: &str, mut content: Value) -> Result<(), CommandError> {
+        content["metadata"] = json!({"name": name, "labels": self.release.labels});
+        self.send(Method::POST, resource, Some(&content)).await.map(drop)
+    }
+
+    /// Merges `content` into an object, or creates it.
+    pub(super) async fn merge(&self, resource: &str, name: &str, content: Value) -> Result<(), CommandError> {
+        let merged = self.send(Method::PATCH, &format!("{resource}/{name}"), Some(&content)).await?;
+        if merged.is_some() { Ok(()) } else { self.create(resource, name, content).await }
+    }
+
+    /// Sends a request for a path within the namespace. Returns `None` if the object does not exist.
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Option<Value>, CommandError> {
+        let group = if path.starts_with("statefulsets") { "apis/apps/v1" } else { "api/v1" };
+        let url = format!("https://{}/{group}/namespaces/{}/{path}", self.server, self.release.namespace);
+        // The kubelet replaces the token while a long Job runs.
+        let mut request = self.http.request(method.clone(), url).bearer_auth(read_account_file("token")?.trim());
+        if let Some(body) = body {
+            let format = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+            request = request.header(http::header::CONTENT_TYPE, format).body(body.to_string());
+        }
+        let failed = |error: reqwest::Error| {
+            CommandError::failed(format!("the Kubernetes API at {} does not respond", self.server)).because(&error)
+        };
+        let response = request.send().await.map_err(failed)?;
+        let status = response.status();
+        let document: Value = response.json().await.map_err(failed)?;
+        let exit = match status {
+            _ if status.is_success() => return Ok(Some(document)),
+            StatusCode::NOT_FOUND => return Ok(None),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::Credentials,
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Exit::Usage,
+            _ => Exit::Error,
+        };
+        let reason = document["message"].as_str().unwrap_or(status.as_str());
+        Err(CommandError::new(exit, format!("Kubernetes refused {method} {path}: {reason}")))
+    }
+}
+
+fn server_address() -> Option<String> {
+    let host = std::env::var("KUBERNETES_SERVICE_HOST").ok()?;
+    let port: u16 = std::env::var("KUBERNETES_SERVICE_PORT").ok()?.parse().ok()?;
+    Some(host.parse::<IpAddr>().map_or_else(|_| format!("{host}:{port}"), |ip| SocketAddr::new(ip, port).to_string()))
+}
+
+fn read_account_file(name: &str) -> Result<String, CommandError> {
+    let path = Path::new(SERVICE_ACCOUNT_DIR).join(name);
+    text_file::read(&path, MAX_FILE_BYTES).map_err(|error| {
+        CommandError::new(Exit::Credentials, format!("cannot read {}", path.display())).because(&error)
+    })
+}

@@ -1,0 +1,122 @@
+//! Creates the Secrets of a release, so that no secret passes through Helm's templates or history.
+//!
+//! The CA, the gossip key and each token are created once and never overwritten. The nodes' certificate and the token
+//! file are derived from them, and are rewritten when their inputs change.
+
+use certificates::lifetime::CertificateFacts;
+use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest};
+use kvnode_api::credentials::fingerprint;
+use kvnode_api::tokens::{self, Entry, Role, Terms, Token, TokenHash, Tokens};
+use kvnode_runtime::clock;
+use serde_json::json;
+
+use super::api::{KubernetesApi, Secret};
+use super::release::{Release, TokenSpec};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::state::secrets;
+
+/// Nodes store a fast hash of each token, which does not protect a short one.
+const MIN_TOKEN_LENGTH: usize = 32;
+
+/// Creates what is missing and renews what is due. `formed` means that a cluster already depends on the Secrets.
+pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), CommandError> {
+    let gossip = &api.release.gossip;
+    if gossip.generate && api.find_secret(&gossip.secret).await?.is_none() {
+        refuse_replacement(api.release, &gossip.secret, formed)?;
+        api.create("secrets", &gossip.secret, json!({"stringData": {"keyring": secrets::new_gossip_key()?}})).await?;
+    }
+    api.secret(&gossip.secret).await?.text("keyring")?;
+    if api.release.tls.generate {
+        ensure_certificate(api, formed).await?;
+    }
+    ensure_tokens(api).await
+}
+
+/// A node that restarted with a new CA or gossip key would be cut off from the others.
+fn refuse_replacement(release: &Release, secret: &str, formed: bool) -> Result<(), CommandError> {
+    if !formed {
+        return Ok(());
+    }
+    Err(CommandError::new(Exit::Refused, format!("the cluster exists, but its Secret {secret} is missing")).hint(format!(
+        "restore the Secret; if it is lost, uninstall the release, delete the ConfigMap {} and install it again, which \
+         keeps the data",
+        release.record
+    )))
+}
+
+async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(), CommandError> {
+    let Release { ca_secret, hosts, tls, .. } = api.release;
+    let unusable = |error: certificates::Error| {
+        CommandError::usage(format!("cannot issue a certificate from the Secret {ca_secret}")).because(&error)
+    };
+    if api.find_secret(ca_secret).await?.is_none() {
+        refuse_replacement(api.release, ca_secret, formed)?;
+        let ca = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY).map_err(unusable)?;
+        let data = json!({"tls.crt": ca.issued().certificate_pem, "tls.key": ca.issued().key_pem});
+        api.create("secrets", ca_secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await?;
+    }
+    let ca = api.secret(ca_secret).await?;
+    let (bundle, key) = (ca.text("tls.crt")?, ca.text("tls.key")?);
+    let inputs = fingerprint(&format!("{bundle}{key}{}", hosts.join(",")));
+    if api.find_secret(&tls.secret).await?.is_some_and(|secret| is_current(&secret, &inputs)) {
+        return Ok(());
+    }
+    let issuer = CertificateAuthority::from_pem(bundle, key).map_err(unusable)?;
+    if issuer.facts().matches_key(key) != Some(true) {
+        return Err(CommandError::usage(format!(
+            "in the Secret {ca_secret}, tls.key matches no certificate of tls.crt"
+        )));
+    }
+    let request = NodeCertificateRequest::new("kvnode".parse().expect("invariant: a valid name"), hosts.clone());
+    let issued = issuer.issue(&request).map_err(unusable)?;
+    let data =
+        json!({"ca.crt": bundle, "tls.crt": issued.certificate_pem, "tls.key": issued.key_pem, "inputs": inputs});
+    api.merge("secrets", &tls.secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await
+}
+
+fn is_current(tls: &Secret, inputs: &str) -> bool {
+    let now = (clock::wall_micros() / 1_000_000).cast_signed();
+    let facts = tls.text("tls.crt").ok().and_then(CertificateFacts::first);
+    tls.text("inputs").ok() == Some(inputs) && facts.is_some_and(|facts| !facts.is_due(now))
+}
+
+async fn ensure_tokens(api: &KubernetesApi<'_>) -> Result<(), CommandError> {
+    let mut entries = Vec::new();
+    for (name, spec) in &api.release.tokens {
+        let secret = &spec.source.secret;
+        if spec.source.generate && api.find_secret(secret).await?.is_none() {
+            let token = Token::from_random(parse_role(name, spec)?, secrets::random_bytes()?);
+            api.create("secrets", secret, json!({"stringData": {"token": token.secret_text()}})).await?;
+        }
+        let entry = token_entry(name, spec, api.secret(secret).await?.text("token")?)?;
+        if let Some(other) = entries.iter().find(|other: &&Entry| other.hash == entry.hash) {
+            let message = format!("tokens.{name} and tokens.{} are the same token", other.owner());
+            return Err(CommandError::usage(message).hint("give each its own Secret"));
+        }
+        entries.push(entry);
+    }
+    let text = tokens::text(&entries);
+    Tokens::parse(&text).map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
+    api.merge("secrets", &api.release.token_file_secret, json!({"stringData": {"tokens": text}})).await
+}
+
+fn parse_role(name: &str, spec: &TokenSpec) -> Result<Role, CommandError> {
+    let unknown = || CommandError::usage(format!("tokens.{name}.role: {}", tokens::LineError::Role));
+    Role::from_name(&spec.role).ok_or_else(unknown)
+}
+
+pub(super) fn token_entry(name: &str, spec: &TokenSpec, token: &str) -> Result<Entry, CommandError> {
+    let token = token.trim();
+    if token.len() < MIN_TOKEN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(CommandError::usage(format!(
+            "the token in the Secret {} needs at least {MIN_TOKEN_LENGTH} ASCII characters and no spaces",
+            spec.source.secret
+        )));
+    }
+    // A date that has passed must not block later upgrades, so it is not compared with today's.
+    let expiry = tokens::parse_expiry(spec.expires.as_deref().unwrap_or("never"), 0)
+        .map_err(|_| CommandError::usage(format!("tokens.{name}.expires: expected a date such as 2030-01-31")))?;
+    let entry = Entry::limited(parse_role(name, spec)?, name, spec.prefix.as_bytes(), TokenHash::of(token.as_bytes()));
+    Ok(entry.with_terms(Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true))))
+}

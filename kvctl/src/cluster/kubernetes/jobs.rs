@@ -1,0 +1,207 @@
+//! Runs the chart's Jobs: observes the release, executes the step that `steps` chooses, and repeats.
+//!
+//! Failures that may pass are retried. A Job gives up when nothing has advanced for the release's progress deadline.
+
+use std::time::{Duration, Instant};
+
+use http::Method;
+use kvnode_api::types::{BootstrapRequest, RingChangeRequest};
+use kvnode_runtime::clock;
+use serde_json::json;
+
+use super::api::KubernetesApi;
+use super::observe::{self, NodeConnector, ObservedPod, ObservedRelease};
+use super::release::Release;
+use super::steps::{self, Step};
+use super::{credentials, record};
+use crate::cluster::ring::change::describe_change;
+use crate::cluster::ring::receivers;
+use crate::cluster::ring::resize::RING_CHANGE_TIMEOUT;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The result of one iteration, with a line for the log.
+enum Outcome {
+    Advanced(String),
+    Waiting(String),
+    Done,
+}
+
+/// Checks the values, creates the Secrets, and removes the nodes that the revision omits from the ring.
+pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), CommandError> {
+    let api = KubernetesApi::from_pod(release)?;
+    repeat(session, release, async || {
+        let ring = record::load(&api).await?.ring;
+        let afresh =
+            format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
+        ring.iter().try_for_each(|ring| steps::check_values(release, ring)).map_err(|error| error.hint(afresh))?;
+        credentials::ensure(&api, ring.is_some()).await?;
+        record::save_desired(&api).await.map(|()| Outcome::Done)
+    })
+    .await?;
+    let mut executor = StepExecutor::new(&api);
+    repeat(session, release, async || {
+        // cert-manager issues a certificate only after this Job, which needs it only to remove nodes.
+        let keeps_nodes = record::load(&api).await?.ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes));
+        if keeps_nodes && api.find_secret(&release.tls.secret).await?.is_none() {
+            return Ok(Outcome::Done);
+        }
+        let nodes = NodeConnector::load(&api).await?;
+        let observed = observe::observe(&api, &nodes).await?;
+        executor.execute(steps::next_shrink_step(release, &observed)?, &nodes, &observed).await
+    })
+    .await
+}
+
+/// Forms or grows the ring, replaces the outdated pods, and waits until all nodes serve with the current Secrets.
+pub(crate) async fn roll_out(session: &Session, release: &Release) -> Result<(), CommandError> {
+    let api = KubernetesApi::from_pod(release)?;
+    let mut executor = StepExecutor::new(&api);
+    repeat(session, release, async || {
+        let nodes = NodeConnector::load(&api).await?;
+        let observed = observe::observe(&api, &nodes).await?;
+        match steps::next_rollout_step(release, &observed)? {
+            Step::Done => {
+                let stale = observe::find_stale_credentials(&api, &nodes, &observed.pods).await?;
+                Ok(stale.map_or(Outcome::Done, Outcome::Waiting))
+            }
+            step => executor.execute(step, &nodes, &observed).await,
+        }
+    })
+    .await
+}
+
+async fn repeat(
+    session: &Session,
+    release: &Release,
+    mut iterate: impl AsyncFnMut() -> Result<Outcome, CommandError>,
+) -> Result<(), CommandError> {
+    let (mut advanced_at, mut logged) = (clock::monotonic_now(), String::new());
+    loop {
+        let line = match iterate().await {
+            Ok(Outcome::Done) => return Ok(()),
+            Ok(Outcome::Advanced(line)) => {
+                advanced_at = clock::monotonic_now();
+                line
+            }
+            Ok(Outcome::Waiting(reason)) => format!("waiting: {reason}"),
+            Err(error) if error.exit() == Exit::Error => {
+                format!("waiting: {}", error.render().trim_start_matches("error: ").trim_end())
+            }
+            Err(error) => return Err(error),
+        };
+        let limit = release.progress_deadline_seconds;
+        if advanced_at.elapsed().as_secs() >= limit {
+            return Err(CommandError::new(Exit::TimedOut, format!("no progress for {limit} s; still {line}"))
+                .hint("correct the cause and repeat helm upgrade, or run helm rollback"));
+        }
+        if line != logged {
+            session.ui.note(&line);
+            logged = line;
+        }
+        clock::sleep(POLL_INTERVAL).await;
+    }
+}
+
+struct StepExecutor<'a> {
+    api: &'a KubernetesApi<'a>,
+    /// Since when an eviction has been safe without interruption.
+    safe_since: Option<Instant>,
+    has_changed_ring: bool,
+}
+
+impl<'a> StepExecutor<'a> {
+    fn new(api: &'a KubernetesApi<'a>) -> Self {
+        Self { api, safe_since: None, has_changed_ring: false }
+    }
+
+    async fn execute(
+        &mut self,
+        step: Step<'_>,
+        nodes: &NodeConnector,
+        observed: &ObservedRelease,
+    ) -> Result<Outcome, CommandError> {
+        let release = self.api.release;
+        self.safe_since = self.safe_since.filter(|_| matches!(step, Step::Evict(_)));
+        let line = match step {
+            Step::Done => return Ok(Outcome::Done),
+            Step::Wait(reason) => return Ok(Outcome::Waiting(reason)),
+            Step::Evict(pod) => return self.evict(pod).await,
+            Step::AwaitTransfer => "the nodes are copying data".to_owned(),
+            Step::Bootstrap(pod) => {
+                let names = release.nodes.iter().cloned().collect();
+                let request =
+                    BootstrapRequest { nodes: names, replicas: release.replicas, partitions: release.partitions };
+                let formed = nodes.client(pod, RING_CHANGE_TIMEOUT)?.bootstrap(&request).await;
+                format!("formed cluster {}", formed.map_err(|error| retryable(&error))?.cluster)
+            }
+            Step::Record(ring) => {
+                record::save_ring(self.api, &ring).await?;
+                format!("the ring has {} nodes", ring.nodes.len())
+            }
+            Step::ChangeRing { add, remove } => {
+                let accept_risk = release.accept_zone_outage;
+                let request = RingChangeRequest { add, remove, accept_risk, ..RingChangeRequest::default() };
+                self.change_ring(request, nodes, observed).await?
+            }
+            Step::Delete(pod) => {
+                self.api.send(Method::DELETE, &format!("pods/{}", pod.name), Some(&if_unchanged(pod))).await?;
+                format!("deleted {}, which served no replica", pod.name)
+            }
+        };
+        Ok(Outcome::Advanced(line))
+    }
+
+    async fn evict(&mut self, pod: &ObservedPod) -> Result<Outcome, CommandError> {
+        let soak = self.api.release.soak_seconds;
+        if self.safe_since.get_or_insert_with(clock::monotonic_now).elapsed().as_secs() < soak {
+            return Ok(Outcome::Waiting(format!("the peers of {} must stay healthy for {soak} s", pod.name)));
+        }
+        let eviction = json!({
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod.name},
+            // An eviction changes the pod before it deletes it, so the resource version cannot be a precondition.
+            "deleteOptions": {"preconditions": {"uid": pod.uid}},
+        });
+        self.api.send(Method::POST, &format!("pods/{}/eviction", pod.name), Some(&eviction)).await?;
+        Ok(Outcome::Advanced(format!("evicted {}", pod.name)))
+    }
+
+    async fn change_ring(
+        &mut self,
+        request: RingChangeRequest,
+        nodes: &NodeConnector,
+        observed: &ObservedRelease,
+    ) -> Result<String, CommandError> {
+        let (pod, ring) = observed.newest_ring().ok_or_else(|| CommandError::failed("no node reports the ring"))?;
+        if self.has_changed_ring && ring.change.is_some() {
+            return Err(CommandError::new(Exit::Refused, "an operator aborted the rebalance")
+                .hint("repeat helm upgrade to resume it, or run helm rollback"));
+        }
+        let client = nodes.client(pod, RING_CHANGE_TIMEOUT)?;
+        let request = RingChangeRequest { epoch: Some(ring.epoch), ..request };
+        let preview = client.change_ring(&RingChangeRequest { dry_run: true, ..request.clone() }).await;
+        let preview = preview.map_err(|error| retryable(&error))?;
+        let obstacles = receivers::find_obstacles(&preview, &client.health().await.map_err(|error| retryable(&error))?);
+        if !obstacles.is_empty() {
+            return Err(CommandError::failed(receivers::describe(&obstacles)));
+        }
+        let begun = client.change_ring(&request).await.map_err(|error| retryable(&error))?;
+        self.has_changed_ring = true;
+        Ok(describe_change(&begun, &[]))
+    }
+}
+
+/// Returns delete options that fail if the pod has changed since it was observed, for example by becoming ready.
+fn if_unchanged(pod: &ObservedPod) -> serde_json::Value {
+    json!({"preconditions": {"uid": pod.uid, "resourceVersion": pod.resource_version}})
+}
+
+/// Nodes refuse requests while they discover each other or load a new token, so no refusal ends a Job at once.
+fn retryable(error: &kvclient::Error) -> CommandError {
+    CommandError::failed(error.to_string())
+}

@@ -1,0 +1,160 @@
+//! Reads the state of a release: its pods from Kubernetes, and their rings and health from the nodes.
+//!
+//! Nodes are reached at their pods' addresses, because the Service omits unready pods and DNS lags. The credentials are
+//! read each time, so a rotation does not lock a running Job out.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvclient::{Client, Config};
+use kvnode_api::credentials::{CA, CERTIFICATE, KEYRING, TOKENS, fingerprint, token_fingerprint};
+use kvnode_api::tokens::Tokens;
+use kvnode_api::types::{Condition, RingDocument};
+use serde_json::Value;
+
+use super::api::KubernetesApi;
+use super::record::{self, ReleaseRecord};
+use crate::error::CommandError;
+use crate::provider::nodes::credentials::loaded_fingerprint;
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct ObservedRelease {
+    pub(super) record: ReleaseRecord,
+    pub(super) pods: Vec<ObservedPod>,
+    /// Whether the StatefulSet controller has seen the latest specifications. Until then no pod looks outdated.
+    pub(super) is_reconciled: bool,
+    /// The cluster's health conditions; `None` if no node reported them.
+    pub(super) conditions: Option<Vec<Condition>>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct ObservedPod {
+    pub(super) name: String,
+    pub(super) uid: String,
+    pub(super) resource_version: String,
+    pub(super) ip: Option<IpAddr>,
+    pub(super) is_running: bool,
+    pub(super) is_ready: bool,
+    pub(super) is_terminating: bool,
+    /// Whether its StatefulSet has a newer template.
+    pub(super) is_outdated: bool,
+    /// The node's ring, of epoch 0 if it has none; `None` if the node did not respond.
+    pub(super) ring: Option<RingDocument>,
+    /// The reason that the pod does not run or the node does not respond.
+    pub(super) problem: Option<String>,
+}
+
+impl ObservedRelease {
+    /// Returns the newest ring and a pod that has it, preferring a ready one. A volume left over from earlier may be
+    /// the first to respond, so only the recorded ring and its successors count.
+    pub(super) fn newest_ring(&self) -> Option<(&ObservedPod, &RingDocument)> {
+        let counts = |ring: &RingDocument| match &self.record.ring {
+            Some(recorded) => ring.cluster == recorded.cluster && ring.epoch >= recorded.epoch,
+            None => ring.epoch > 0,
+        };
+        let rings = self.pods.iter().filter_map(|pod| Some((pod, pod.ring.as_ref()?)));
+        rings.filter(|(_, ring)| counts(ring)).max_by_key(|(pod, ring)| (ring.epoch, pod.is_ready))
+    }
+}
+
+/// Builds clients of single nodes.
+pub(super) struct NodeConnector {
+    config: Config,
+    port: u16,
+}
+
+impl NodeConnector {
+    pub(super) async fn load(api: &KubernetesApi<'_>) -> Result<Self, CommandError> {
+        let ca = api.secret(&api.release.tls.secret).await?.text("ca.crt")?.into();
+        let token = api.secret(&api.release.admin_secret).await?.text("token")?.trim().to_owned();
+        Ok(Self { config: Config::new(Vec::new(), ca, Some(token)), port: api.release.api_port })
+    }
+
+    pub(super) fn client(&self, pod: &ObservedPod, timeout: Duration) -> Result<Client, CommandError> {
+        let ip = pod.ip.ok_or_else(|| CommandError::failed(format!("{} has no address", pod.name)))?;
+        let host = format!("{}.{}", pod.name, certificates::NODE_DOMAIN);
+        let endpoints = vec![format!("https://{host}:{}", self.port)];
+        let client = Client::new(&Config { endpoints, timeout, names: vec![(host, ip)], ..self.config.clone() })
+            .map_err(|error| CommandError::usage("cannot use ca.crt or the admin token").because(&error))?;
+        Ok(client.each_endpoint().pop().unwrap_or(client))
+    }
+
+    async fn fetch_ring(&self, pod: &mut ObservedPod) -> Result<(), CommandError> {
+        match self.client(pod, QUERY_TIMEOUT)?.ring().await {
+            Ok(ring) => pod.ring = Some(ring),
+            Err(error) => pod.problem = Some(error.to_string()),
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> Result<ObservedRelease, CommandError> {
+    let sets = api.list("statefulsets").await?;
+    let is_reconciled = sets.iter().all(|set| set["status"]["observedGeneration"] == set["metadata"]["generation"]);
+    let mut pods: Vec<_> = api.list("pods").await?.iter().map(|pod| parse_pod(pod, &sets)).collect();
+    let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
+    join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
+    let mut observed = ObservedRelease { record: record::load(api).await?, pods, is_reconciled, conditions: None };
+    if let Some((pod, _)) = observed.newest_ring() {
+        observed.conditions = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok().map(|health| health.conditions);
+    }
+    Ok(observed)
+}
+
+fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {
+    list.as_array().into_iter().flatten().find(|item| item[key] == value).unwrap_or(&Value::Null)
+}
+
+fn parse_pod(pod: &Value, sets: &[Value]) -> ObservedPod {
+    let (metadata, status) = (&pod["metadata"], &pod["status"]);
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let condition = |kind| find_by(&status["conditions"], "type", kind);
+    let state = &find_by(&status["containerStatuses"], "name", "kvnode")["state"];
+    let owner = &find_by(&metadata["ownerReferences"], "kind", "StatefulSet")["uid"];
+    let revision = &metadata["labels"]["controller-revision-hash"];
+    let is_terminating = !metadata["deletionTimestamp"].is_null();
+    ObservedPod {
+        name: text(&metadata["name"]).unwrap_or_default(),
+        uid: text(&metadata["uid"]).unwrap_or_default(),
+        resource_version: text(&metadata["resourceVersion"]).unwrap_or_default(),
+        ip: status["podIP"].as_str().and_then(|ip| ip.parse().ok()),
+        is_running: !state["running"].is_null(),
+        is_ready: condition("Ready")["status"] == "True" && !is_terminating,
+        is_terminating,
+        is_outdated: sets
+            .iter()
+            .any(|set| set["metadata"]["uid"] == *owner && set["status"]["updateRevision"] != *revision),
+        ring: None,
+        problem: text(&state["waiting"]["reason"]).or_else(|| text(&condition("PodScheduled")["message"])),
+    }
+}
+
+/// Describes a node that has not loaded the current Secrets. A kubelet takes a minute or two to update the files.
+pub(super) async fn find_stale_credentials(
+    api: &KubernetesApi<'_>,
+    nodes: &NodeConnector,
+    pods: &[ObservedPod],
+) -> Result<Option<String>, CommandError> {
+    let release = api.release;
+    let tls = api.secret(&release.tls.secret).await?;
+    let tokens = Tokens::parse(api.secret(&release.token_file_secret).await?.text("tokens")?).unwrap_or_default();
+    let expected = [
+        (CA, fingerprint(tls.text("ca.crt")?)),
+        (CERTIFICATE, fingerprint(tls.text("tls.crt")?)),
+        (KEYRING, fingerprint(api.secret(&release.gossip.secret).await?.text("keyring")?)),
+        (TOKENS, token_fingerprint(tokens.entries())),
+    ];
+    for pod in pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
+        let metrics = nodes.client(pod, QUERY_TIMEOUT)?.metrics().await.unwrap_or_default();
+        let stale = expected.iter().find(|(file, it)| loaded_fingerprint(&metrics, file) != Some(it.as_str()));
+        if let Some((file, _)) = stale {
+            return Ok(Some(format!("{} has not loaded the current {file} file", pod.name)));
+        }
+        if !metrics.contains("\nkvnode_credentials_outdated_connections 0") {
+            return Ok(Some(format!("{} is replacing its peer connections", pod.name)));
+        }
+    }
+    Ok(None)
+}

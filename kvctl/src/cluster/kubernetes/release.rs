@@ -1,0 +1,57 @@
+//! The description of a Helm release that the chart passes to its Jobs, as JSON.
+//!
+//! The chart chooses all object names, because it also grants access by name. Unknown fields are ignored, so that a
+//! newer chart can run an older image.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+
+use serde::Deserialize;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Release {
+    pub(super) namespace: String,
+    /// The labels of the objects that the Jobs create.
+    pub(super) labels: BTreeMap<String, String>,
+    /// The label selector of the StatefulSets and their pods.
+    pub(super) selector: String,
+    /// The desired nodes. A node has the name of its pod.
+    pub(super) nodes: BTreeSet<String>,
+    pub(super) api_port: u16,
+    pub(super) replicas: u8,
+    pub(super) partitions: u32,
+    pub(super) accept_zone_outage: bool,
+    /// How long the cluster must be healthy before each eviction.
+    pub(super) soak_seconds: u64,
+    pub(super) progress_deadline_seconds: u64,
+    /// The name of the ConfigMap that records the ring.
+    pub(super) record: String,
+    /// The names in the nodes' certificate.
+    pub(super) hosts: Vec<String>,
+    pub(super) ca_secret: String,
+    pub(super) tls: SecretSource,
+    pub(super) gossip: SecretSource,
+    pub(super) token_file_secret: String,
+    pub(super) admin_secret: String,
+    pub(super) tokens: BTreeMap<String, TokenSpec>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct SecretSource {
+    pub(super) secret: String,
+    /// False if the user or cert-manager provides the Secret.
+    pub(super) generate: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TokenSpec {
+    #[serde(flatten)]
+    pub(super) source: SecretSource,
+    pub(super) role: String,
+    #[serde(default)]
+    pub(super) prefix: String,
+    pub(super) expires: Option<String>,
+    pub(super) rate: Option<NonZeroU32>,
+    pub(super) pacing: Option<bool>,
+}

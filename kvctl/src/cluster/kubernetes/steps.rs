@@ -1,0 +1,217 @@
+//! Decides the next step of each Job from the observed state. It does no I/O.
+//!
+//! Nodes leave the ring before Helm removes their pods, and join it after Helm has added them. A pod that may be
+//! serving is only ever evicted, so one disruption budget covers both upgrades and drains of Kubernetes nodes.
+
+use std::collections::BTreeSet;
+
+use kvnode_api::types::{Condition, ConditionKind, RingDocument};
+
+use super::observe::{ObservedPod, ObservedRelease};
+use super::record::RecordedRing;
+use super::release::Release;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step<'a> {
+    /// Waits for the given reason, at most until the progress deadline.
+    Wait(String),
+    /// Waits for a rebalance or rebuild that is making progress.
+    AwaitTransfer,
+    Bootstrap(&'a ObservedPod),
+    Record(RecordedRing),
+    /// Adds and removes nodes, or resumes an aborted rebalance.
+    ChangeRing {
+        add: Vec<String>,
+        remove: Vec<String>,
+    },
+    /// Deletes an outdated pod that serves no replica. The budget would keep several broken pods for ever.
+    Delete(&'a ObservedPod),
+    Evict(&'a ObservedPod),
+    Done,
+}
+
+fn refusal(message: String) -> CommandError {
+    CommandError::new(Exit::Refused, message)
+}
+
+fn difference(left: &BTreeSet<String>, right: &BTreeSet<String>) -> Vec<String> {
+    left.difference(right).cloned().collect()
+}
+
+/// Refuses values that the existing ring cannot be changed to.
+pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(), CommandError> {
+    if (ring.replicas, ring.partitions) != (usize::from(release.replicas), release.partitions as usize) {
+        return Err(refusal("the replicas and partitions of a cluster cannot be changed".to_owned())
+            .hint(format!("set ring.replicas={} and ring.partitions={}", ring.replicas, ring.partitions)));
+    }
+    let (add, remove) = (difference(&release.nodes, &ring.nodes), difference(&ring.nodes, &release.nodes));
+    if !add.is_empty() && !remove.is_empty() {
+        return Err(refusal(format!("these values would remove {} and add {}", remove.join(", "), add.join(", ")))
+            .hint(
+                "check zones; to replace nodes, add the new ones in one upgrade and remove the old ones in the next",
+            ));
+    }
+    Ok(())
+}
+
+/// The next step before Helm applies a revision: move the data off the nodes that it removes.
+pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
+    let Some((_, ring)) = observed.newest_ring() else {
+        let recorded = observed.record.ring.as_ref();
+        let remove = recorded.map(|ring| difference(&ring.nodes, &release.nodes)).unwrap_or_default();
+        return match (remove.is_empty(), observed.pods.is_empty()) {
+            // The revision may be the fix for a cluster that is down.
+            (true, _) => Ok(Step::Done),
+            (false, true) => Err(omitted_nodes_error(&remove)),
+            (false, false) => Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", ")))),
+        };
+    };
+    if let Some(step) = record_step(observed, ring) {
+        return Ok(step);
+    }
+    let current = RecordedRing::from(ring);
+    check_values(release, &current)?;
+    let remove = difference(&current.nodes, &release.nodes);
+    if !remove.is_empty() {
+        return Ok(transfer_step(observed, ring).unwrap_or(Step::ChangeRing { add: Vec::new(), remove }));
+    }
+    // A removed pod that is still ready would count towards the smaller budget.
+    let lags = |pod: &&ObservedPod| {
+        let mut members = pod.ring.iter().flat_map(|ring| &ring.nodes).map(|node| &node.name).chain([&pod.name]);
+        pod.is_ready && members.any(|name| !release.nodes.contains(name))
+    };
+    let lagging = observed.pods.iter().find(lags);
+    Ok(lagging.map_or(Step::Done, |pod| Step::Wait(format!("{} has not finished the removal of nodes", pod.name))))
+}
+
+/// The next step after Helm has applied a revision: form or grow the ring, then replace the outdated pods.
+pub(super) fn next_rollout_step<'a>(
+    release: &Release,
+    observed: &'a ObservedRelease,
+) -> Result<Step<'a>, CommandError> {
+    if observed.record.desired.as_ref() != Some(&release.nodes) {
+        return Ok(Step::Wait("the last prepare Job ran for a revision with other nodes".to_owned()));
+    }
+    if !observed.is_reconciled {
+        return Ok(Step::Wait("Kubernetes has not processed the StatefulSets".to_owned()));
+    }
+    check_single_cluster(release, observed)?;
+    if let Some(pod) = outdated_pods(release, observed).find(|pod| serves_no_replica(pod, observed)) {
+        return Ok(Step::Delete(pod));
+    }
+    let Some((_, ring)) = observed.newest_ring() else { return bootstrap_step(release, observed) };
+    if let Some(step) = record_step(observed, ring) {
+        return Ok(step);
+    }
+    let members = RecordedRing::from(ring).nodes;
+    if !members.is_subset(&release.nodes) {
+        return Err(omitted_nodes_error(&difference(&members, &release.nodes)));
+    }
+    if let Some(step) = transfer_step(observed, ring) {
+        return Ok(step);
+    }
+    let mut add = difference(&release.nodes, &members);
+    add.extend(ring.change.iter().flat_map(|change| change.leaving.clone()));
+    if !add.is_empty() || ring.change.is_some() {
+        let silent = add.iter().find_map(|name| responding_pod(observed, name).err());
+        return Ok(silent.map_or(Step::ChangeRing { add, remove: Vec::new() }, Step::Wait));
+    }
+    Ok(eviction_step(release, observed))
+}
+
+fn omitted_nodes_error(nodes: &[String]) -> CommandError {
+    refusal(format!("the ring has data on {}, which these values omit", nodes.join(", ")))
+        .hint("restore the previous zones and nodesPerZone; once the cluster runs, an upgrade can remove nodes")
+}
+
+fn check_single_cluster(release: &Release, observed: &ObservedRelease) -> Result<(), CommandError> {
+    let mut expected = observed.record.ring.as_ref().and_then(|ring| ring.cluster.as_ref());
+    for pod in observed.pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
+        let Some(found) = pod.ring.as_ref().and_then(|ring| ring.cluster.as_ref()) else { continue };
+        let expected = *expected.get_or_insert(found);
+        if found != expected {
+            return Err(refusal(format!("the volume of {} belongs to cluster {found}, not {expected}", pod.name))
+                .hint("give the pod the right volume, or an empty one"));
+        }
+    }
+    Ok(())
+}
+
+fn outdated_pods<'a>(release: &Release, observed: &'a ObservedRelease) -> impl Iterator<Item = &'a ObservedPod> {
+    observed.pods.iter().filter(|pod| pod.is_outdated && !pod.is_terminating && release.nodes.contains(&pod.name))
+}
+
+fn serves_no_replica(pod: &ObservedPod, observed: &ObservedRelease) -> bool {
+    let may_be_member = match observed.newest_ring() {
+        Some((_, ring)) => ring.nodes.iter().any(|node| node.name == pod.name),
+        None => observed.record.ring.is_some(),
+    };
+    !(pod.is_ready || (pod.is_running && may_be_member))
+}
+
+/// Returns a pod whose node responds, or the reason that it does not.
+fn responding_pod<'a>(observed: &'a ObservedRelease, name: &str) -> Result<&'a ObservedPod, String> {
+    match observed.pods.iter().find(|pod| pod.name == name) {
+        None => Err(format!("the pod {name} does not exist")),
+        Some(pod) if pod.is_terminating => Err(format!("{name} is stopping")),
+        Some(pod) if pod.ring.is_some() => Ok(pod),
+        Some(pod) => Err(format!("{name} is not up: {}", pod.problem.as_deref().unwrap_or("Pending"))),
+    }
+}
+
+fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
+    let pods: Result<Vec<_>, _> = release.nodes.iter().map(|name| responding_pod(observed, name)).collect();
+    match pods {
+        Err(reason) => Ok(Step::Wait(reason)),
+        Ok(_) if observed.record.ring.is_some() => Err(refusal(
+            "this release had a cluster, but all of its volumes are empty or outdated".to_owned(),
+        )
+        .hint(format!(
+            "attach the right volumes; to continue without their data, delete the ConfigMap {} and upgrade again",
+            release.record
+        ))),
+        Ok(pods) => Ok(pods.first().copied().map_or(Step::Done, Step::Bootstrap)),
+    }
+}
+
+fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
+    let current = RecordedRing::from(ring);
+    let is_behind = |recorded: &RecordedRing| recorded.nodes != current.nodes;
+    observed.record.ring.as_ref().is_none_or(is_behind).then_some(Step::Record(current))
+}
+
+fn transfer_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
+    ring.change.as_ref().filter(|change| !change.held || !change.rebuilding.is_empty())?;
+    let stall = find_condition(observed, |condition| condition.kind == ConditionKind::Stalled);
+    Some(stall.map_or(Step::AwaitTransfer, Step::Wait))
+}
+
+/// Describes the first matching health condition. Unknown health counts as one.
+fn find_condition(observed: &ObservedRelease, matches: impl Fn(&Condition) -> bool) -> Option<String> {
+    let Some(conditions) = &observed.conditions else { return Some("no node reports the cluster's health".to_owned()) };
+    conditions.iter().find(|condition| matches(condition)).map(|condition| condition.summary.clone())
+}
+
+/// Chooses an outdated pod whose peers are all healthy. If one node is not, that can only be its own pod.
+fn eviction_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Step<'a> {
+    let safe = outdated_pods(release, observed).find(|pod| find_unhealthy(release, observed, &pod.name).is_none());
+    safe.map_or_else(|| find_unhealthy(release, observed, "").map_or(Step::Done, Step::Wait), Step::Evict)
+}
+
+/// Describes a node other than `except` whose replicas are out of service. Readiness alone is not enough: a pod stays
+/// ready for most of a minute after its machine has failed.
+fn find_unhealthy(release: &Release, observed: &ObservedRelease, except: &str) -> Option<String> {
+    use ConditionKind::{DataLost, NodeDown, NodeUnreachable, Rebuilding, StoreFailing};
+    let unready = |name: &String| match responding_pod(observed, name) {
+        Ok(pod) => (!pod.is_ready).then(|| format!("{name} is not ready")),
+        Err(reason) => Some(reason),
+    };
+    release.nodes.iter().filter(|name| *name != except).find_map(unready).or_else(|| {
+        find_condition(observed, |condition| {
+            matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing)
+                && condition.node.as_deref() != Some(except)
+        })
+    })
+}

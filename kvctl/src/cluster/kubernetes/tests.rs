@@ -1,0 +1,172 @@
+//! Tests of the Jobs' decisions in states that are hard to reach on purpose.
+//!
+//! `infra/kubernetes/tests` runs the Jobs themselves against a real control plane.
+
+use kvnode_api::tokens::TokenHash;
+use kvnode_api::types::{Condition, RingChangeDocument, RingDocument};
+use serde_json::json;
+
+use super::credentials::token_entry;
+use super::observe::{ObservedPod, ObservedRelease};
+use super::record::ReleaseRecord;
+use super::release::Release;
+use super::steps::{Step, next_rollout_step, next_shrink_step};
+use crate::error::CommandError;
+use crate::provider::nodes::forecast::tests::{change, ring};
+
+const THREE: &[&str] = &["a0", "b0", "c0"];
+const FOUR: &[&str] = &["a0", "b0", "c0", "d0"];
+
+fn release(nodes: &[&str]) -> Release {
+    Release {
+        nodes: nodes.iter().map(ToString::to_string).collect(),
+        replicas: 3,
+        partitions: 16,
+        ..Release::default()
+    }
+}
+
+/// A healthy ring of `members`, with running `pods`.
+fn cluster(members: &[&str], pods: &[&str]) -> ObservedRelease {
+    let (ring, _) = ring(&[members]);
+    let pod = |name: &&str| ObservedPod {
+        name: (*name).to_owned(),
+        is_running: true,
+        is_ready: members.contains(name),
+        ring: Some(ring.clone()),
+        ..ObservedPod::default()
+    };
+    ObservedRelease {
+        record: ReleaseRecord { desired: Some(release(pods).nodes), ring: Some((&ring).into()) },
+        pods: pods.iter().map(pod).collect(),
+        is_reconciled: true,
+        conditions: Some(Vec::new()),
+    }
+}
+
+fn edit_rings(observed: &mut ObservedRelease, edit: impl Fn(&mut RingDocument)) {
+    observed.pods.iter_mut().filter_map(|pod| pod.ring.as_mut()).for_each(edit);
+}
+
+fn condition(kind: &str, node: &str) -> Option<Vec<Condition>> {
+    let conditions = json!([{
+        "kind": kind, "severity": "warning", "node": node, "summary": format!("{kind} {node}"), "cause": "", "since": "",
+        "advice": {"action": "", "commands": []},
+    }]);
+    serde_json::from_value(conditions).expect("conditions")
+}
+
+#[track_caller]
+fn check(step: Result<Step<'_>, CommandError>, expected: &str) {
+    let text = match step {
+        Ok(Step::Wait(reason)) => format!("wait: {reason}"),
+        Ok(Step::Evict(pod)) => format!("evict {}", pod.name),
+        Ok(Step::Delete(pod)) => format!("delete {}", pod.name),
+        Ok(Step::ChangeRing { add, remove }) => format!("add [{}], remove [{}]", add.join(" "), remove.join(" ")),
+        Ok(step) => format!("{step:?}"),
+        Err(error) => format!("refuse: {}", error.message()),
+    };
+    assert!(text.starts_with(expected), "expected {expected:?}, got {text:?}");
+}
+
+#[test]
+fn a_pod_is_evicted_only_while_all_others_serve() {
+    let check_with = |edit: fn(&mut ObservedRelease), expected| {
+        let mut observed = cluster(THREE, THREE);
+        observed.pods[..2].iter_mut().for_each(|pod| pod.is_outdated = true);
+        edit(&mut observed);
+        check(next_rollout_step(&release(THREE), &observed), expected);
+    };
+    check_with(|_| {}, "evict a0");
+    check_with(|it| it.pods[1].is_ready = false, "evict b0");
+    check_with(|it| it.conditions = condition("node_unreachable", "b0"), "evict b0");
+    check_with(|it| it.conditions = condition("other", "c0"), "evict a0");
+    check_with(|it| it.pods[2].is_ready = false, "wait: c0 is not ready");
+    check_with(|it| it.pods[2].ring = None, "wait: c0 is not up");
+    check_with(|it| it.pods[0].is_terminating = true, "wait: a0 is stopping");
+    check_with(|it| it.pods.truncate(2), "wait: the pod c0 does not exist");
+    check_with(|it| it.conditions = condition("node_down", "c0"), "wait: node_down c0");
+    check_with(|it| it.conditions = None, "wait: no node reports");
+    check_with(|it| it.is_reconciled = false, "wait: Kubernetes");
+    check_with(|it| it.pods.iter_mut().for_each(|pod| pod.is_ready = false), "wait: a0 is not ready");
+    check_with(|it| it.pods.iter_mut().for_each(|pod| (pod.is_ready, pod.is_running) = (false, false)), "delete a0");
+    check_with(|it| it.pods.iter_mut().for_each(|pod| pod.is_outdated = false), "Done");
+}
+
+#[test]
+fn a_release_bootstraps_only_once() {
+    let mut observed = cluster(THREE, THREE);
+    edit_rings(&mut observed, |ring| (ring.epoch, ring.cluster) = (0, None));
+    check(next_rollout_step(&release(THREE), &observed), "refuse: this release had a cluster");
+    observed.record.ring = None;
+    check(next_rollout_step(&release(THREE), &observed), "Bootstrap");
+    observed.pods[2].ring = None;
+    check(next_rollout_step(&release(THREE), &observed), "wait: c0 is not up");
+    observed.pods[2].ring = Some(ring(&[THREE]).0);
+    check(next_rollout_step(&release(THREE), &observed), "Record");
+}
+
+#[test]
+fn new_nodes_join_unless_a_later_revision_omits_them() {
+    let mut observed = cluster(THREE, FOUR);
+    check(next_rollout_step(&release(FOUR), &observed), "add [d0], remove []");
+    observed.record.desired = Some(release(THREE).nodes);
+    check(next_rollout_step(&release(FOUR), &observed), "wait: the last prepare Job");
+}
+
+#[test]
+fn a_volume_of_another_cluster_is_refused_and_can_be_rolled_back() {
+    let mut observed = cluster(THREE, FOUR);
+    observed.pods[3].ring = Some(RingDocument { cluster: Some("f00d".to_owned()), epoch: 99, ..ring(&[FOUR]).0 });
+    check(next_rollout_step(&release(FOUR), &observed), "refuse: the volume of d0 belongs to cluster f00d");
+    check(next_shrink_step(&release(THREE), &observed), "Done");
+}
+
+#[test]
+fn pods_are_removed_only_after_their_data_has_moved() {
+    let (smaller, mut observed) = (release(THREE), cluster(FOUR, FOUR));
+    check(next_shrink_step(&smaller, &observed), "add [], remove [d0]");
+    edit_rings(&mut observed, |ring| ring.change = Some(change(&[(0, "d0", "a0")], &["d0"])));
+    check(next_shrink_step(&smaller, &observed), "AwaitTransfer");
+    observed.conditions = condition("stalled", "a0");
+    check(next_shrink_step(&smaller, &observed), "wait: stalled");
+    observed.pods.iter_mut().for_each(|pod| pod.ring = None);
+    check(next_shrink_step(&smaller, &observed), "wait: no node responds");
+    check(next_shrink_step(&release(FOUR), &observed), "Done");
+    observed.pods.clear();
+    check(next_shrink_step(&smaller, &observed), "refuse: the ring has data on d0");
+    let mut observed = cluster(THREE, FOUR);
+    check(next_shrink_step(&smaller, &observed), "Done");
+    observed.pods[3].is_ready = true;
+    check(next_shrink_step(&smaller, &observed), "wait: d0 has not finished");
+}
+
+#[test]
+fn a_rollback_reverses_an_aborted_removal() {
+    let mut observed = cluster(FOUR, FOUR);
+    edit_rings(&mut observed, |ring| ring.change = Some(RingChangeDocument { held: true, ..change(&[], &["d0"]) }));
+    check(next_rollout_step(&release(FOUR), &observed), "add [d0], remove []");
+}
+
+#[test]
+fn impossible_values_are_refused() {
+    let observed = cluster(THREE, THREE);
+    check(
+        next_shrink_step(&release(&["a0", "b0", "x0"]), &observed),
+        "refuse: these values would remove c0 and add x0",
+    );
+    check(next_shrink_step(&Release { partitions: 32, ..release(THREE) }, &observed), "refuse: the replicas and");
+    check(next_rollout_step(&release(THREE), &cluster(FOUR, THREE)), "refuse: the ring has data on d0");
+}
+
+#[test]
+fn a_provided_token_is_trimmed_and_keeps_its_limits() {
+    let spec = json!({"secret": "s", "generate": false, "role": "write", "prefix": "shop/", "expires": "2001-01-31", "rate": 5});
+    let (spec, token) = (serde_json::from_value(spec).expect("a token"), "x".repeat(32));
+    let line = token_entry("shop", &spec, &format!("{token}\n")).expect("an entry").line();
+    assert_eq!(
+        line,
+        format!("write shop@shop/ {} expires=2001-01-31T00:00:00Z rate=5", TokenHash::of(token.as_bytes()))
+    );
+    assert!(token_entry("shop", &spec, "password").expect_err("too short").message().contains("the Secret s"));
+}
