@@ -172,6 +172,8 @@ async fn a_light_token_overtakes_every_kind_of_large_request_and_all_are_served(
         for request in flood {
             assert!(request.await.status.is_success(), "{line}");
         }
+        // The fake node stores a value together with its reservation.
+        send_request(&api, "DELETE /v1/kv/large", &[], "").await;
         assert_eq!((api.shared.capacity.requests(), api.shared.capacity.memory().0), (0, 0), "{line}");
     }
 }
