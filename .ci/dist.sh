@@ -5,7 +5,7 @@
 #
 # `dist.sh PROGRAMS OUT [OTHER_PROGRAMS]` packs the programs of a directory, and optionally those for the other
 # architecture, and compiles nothing. The same programs become the same bytes: times are those of the last commit
-# (SOURCE_DATE_EPOCH), names are sorted, all belongs to root.
+# (SOURCE_DATE_EPOCH), names are sorted, all belongs to root. IMAGE_ONLY=1 packs only the image.
 set -eu
 umask 022
 cd "$(dirname "$0")/.."
@@ -104,6 +104,7 @@ pack() {
 }
 
 for architecture in $native ${other_programs:+$other}; do
+    [ -z "${IMAGE_ONLY:-}" ] || break
     name=kvstore-$version-$architecture-linux
     fill "$part/$name" /usr/local/bin zsh/site-functions
     pack "$part" "$name" | gzip -n >"$part/files/$name.tar.gz"
@@ -113,8 +114,9 @@ for architecture in $native ${other_programs:+$other}; do
     . .ci/dist/deb.sh
     rm -r "$part/deb" "$part/control" "$part/members"
 done
-sh .ci/wheel.sh "$part/files"
+[ -n "${IMAGE_ONLY:-}" ] || sh .ci/wheel.sh "$part/files"
 . .ci/dist/image.sh
+cp infra/compose/compose.yaml "$part/files"
 (cd "$part/files" && sha256sum -- * >SHA256SUMS)
 rm -rf "$out"
 mv "$part/files" "$out"

@@ -2,6 +2,10 @@
 //!
 //! Exit codes: 0 done (also after SIGTERM), 1 the node could not start or had to stop, 2 bad flags or configuration.
 //! Once the node runs, all output goes through other threads, so a stalled reader cannot block the node.
+//! `advertise` detects the address of a node that listens on a wildcard, and `health` probes a running node.
+
+mod advertise;
+mod health;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
@@ -20,7 +24,8 @@ use crate::api::tokens::{self, Entry, Role, Terms, Token};
 use crate::runtime::log::AsyncLog;
 use crate::runtime::{clock, descriptors, log_file, memory};
 use crate::{credentials, server};
-use config::flags::{Action, CommandLine, MakeCredentials, MakeToken, RunFlags};
+use config::environment::{CONFIG_VARIABLE, SettingVariables};
+use config::flags::{Action, CommandLine, HealthFlags, MakeCredentials, MakeToken, RunFlags};
 use config::raw::{ConfigError, RawSettings, SettingLocation};
 use config::{Config, LogSettings, file, parse};
 
@@ -30,6 +35,8 @@ const USAGE_EXIT_CODE: u8 = 2;
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 /// Maximum wait for the log to be flushed at exit.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum wait for the runtime's threads at exit. A DNS lookup cannot be cancelled, and may take much longer.
+const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses the arguments and runs the command.
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
@@ -48,6 +55,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         },
         Some(Action::MakeCredentials(make)) => make_credentials(&make),
         Some(Action::MakeToken(make)) => make_token(&make),
+        Some(Action::Health(flags)) => check_health(&flags),
         None => match read_config(line.run) {
             Ok(config) => serve(config),
             Err(errors) => report_config_errors(&errors),
@@ -56,24 +64,65 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 fn read_config(flags: RunFlags) -> Result<Config, Vec<ConfigError>> {
-    let (mut settings, mut errors) = (RawSettings::default(), Vec::new());
-    if let Some(path) = &flags.config {
+    let (settings, errors) = collect_settings(flags);
+    parse::parse(&settings, errors)
+}
+
+fn setting_variables() -> SettingVariables {
+    SettingVariables::new(std::env::vars_os())
+}
+
+/// Reads the file, the environment and the flags, each overriding the one before.
+fn collect_settings(flags: RunFlags) -> (RawSettings, Vec<ConfigError>) {
+    let (mut settings, mut errors, variables) = (RawSettings::default(), Vec::new(), setting_variables());
+    let (path, place) = match &flags.config {
+        Some(path) => (Some(path.clone()), SettingLocation::Flag("config".to_owned())),
+        None => (variables.config_file(), SettingLocation::Variable(CONFIG_VARIABLE.to_owned())),
+    };
+    if let Some(path) = &path {
         let shown = path.display().to_string();
         match text_file::read(path, MAX_CONFIG_BYTES) {
             Ok(text) => file::collect_settings(&shown, &text, &mut settings, &mut errors),
             Err(error) => errors.push(ConfigError {
-                place: SettingLocation::Flag("config".to_owned()),
+                place,
                 setting: "config".to_owned(),
                 problem: format!("cannot read {shown}: {error}"),
             }),
         }
     }
+    variables.collect(&mut settings, &mut errors);
     flags.collect(&mut settings);
-    parse::parse(&settings, errors)
+    (settings, errors)
+}
+
+fn print_typo_warnings() {
+    for warning in setting_variables().typo_warnings() {
+        print_stderr(&format!("warning: {warning}\n"));
+    }
+}
+
+fn check_health(flags: &HealthFlags) -> ExitCode {
+    let (settings, errors) = collect_settings(flags.node_flags());
+    let address = match parse::parse_listen_api(&settings, errors) {
+        Ok(address) => address,
+        Err(errors) => return report_config_errors(&errors),
+    };
+    let runtime = build_runtime(1).map_err(|error| format!("cannot start the event loop: {error}"));
+    match runtime.and_then(|runtime| runtime.block_on(health::probe(address, flags))) {
+        Ok(()) => {
+            print_stdout("ok\n");
+            ExitCode::SUCCESS
+        }
+        Err(problem) => {
+            print_stderr(&format!("error: {problem}\n"));
+            ExitCode::FAILURE
+        }
+    }
 }
 
 /// Prints all configuration errors and returns the usage exit code.
 fn report_config_errors(errors: &[ConfigError]) -> ExitCode {
+    print_typo_warnings();
     let mut text = match errors.len() {
         1 => "error: the configuration has a problem\n".to_owned(),
         count => format!("error: the configuration has {count} problems\n"),
@@ -87,6 +136,7 @@ fn report_config_errors(errors: &[ConfigError]) -> ExitCode {
 
 /// Completes `check-config` by verifying the credential files of a valid configuration.
 fn check_config(config: &Config) -> ExitCode {
+    print_typo_warnings();
     let verify = |config| credentials::verify(config, &credentials::load(config)?);
     let verified = if config.credentials.is_some() { verify(config) } else { Ok(()) };
     if let Err(error) = verified.and_then(|()| credentials::api_certificate::verify(config)) {
@@ -188,21 +238,28 @@ fn serve(mut config: Config) -> ExitCode {
     log_panics(&log);
     apply_descriptor_limit(&mut config);
     disable_huge_pages();
-    let runtime = build_runtime(config.worker_threads);
-    let run = async {
-        tokio::select! {
-            outcome = server::run(config, print_in_background) => outcome,
-            () = credentials::warn_before_expiry() => Ok(()),
-        }
-    };
-    let failure = match runtime.map(|runtime| runtime.block_on(run)) {
-        Ok(Ok(())) => None,
-        Ok(Err(error)) => Some(format!("error: {}\n", format_error_chain(&error))),
-        Err(error) => Some(format!("error: cannot start the event loop: {error}\n")),
-    };
+    for warning in setting_variables().typo_warnings() {
+        tracing::warn!("{warning}");
+    }
+    let runtime = build_runtime(config.worker_threads).map_err(|error| format!("cannot start the event loop: {error}"));
+    let outcome = runtime.and_then(|runtime| {
+        let outcome = runtime.block_on(run_node(config));
+        runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
+        outcome
+    });
+    let failure = outcome.err().map(|problem| format!("error: {problem}\n"));
     log.add(failure.as_deref().unwrap_or_default().as_bytes());
     log.flush(LOG_FLUSH_TIMEOUT);
     if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+async fn run_node(config: Config) -> Result<(), String> {
+    tokio::select! {
+        outcome = server::run_when_configured(advertise::complete(config), print_in_background) => {
+            outcome.map_err(|error| format_error_chain(&error))
+        }
+        () = credentials::warn_before_expiry() => Ok(()),
+    }
 }
 
 /// Caps client connections so that peers and the store always have file descriptors, and logs the limit.

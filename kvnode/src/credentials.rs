@@ -20,7 +20,7 @@ pub use verify::verify;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -116,6 +116,11 @@ impl CredentialPaths {
 pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
     let generated_dir = config.data_dir.join("credentials");
     let own = CredentialPaths::own(&generated_dir);
+    let keys = config.credentials.as_ref().unwrap_or(&own.credentials);
+    let ca_key = generated_dir.join("ca.key");
+    let secrets = [&keys.key_file, &keys.gossip_key_file, &ca_key, &own.tokens].into_iter().chain(&own.admin_token);
+    let secrets = secrets.chain(config.api_certificate.as_ref().map(|files| &files.key_file));
+    secrets.filter(|path| path.starts_with(&config.data_dir)).for_each(|path| undo_volume_group_access(path));
     let files = match &config.credentials {
         Some(credentials) => {
             let tokens = config.tokens_file.clone().unwrap_or_else(|| own.tokens.clone());
@@ -129,6 +134,17 @@ pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
         }
     };
     read(files, config)
+}
+
+/// Takes back the access that Kubernetes gives the pod's own group (`fsGroup`) each time that it mounts a volume. A
+/// file that anyone else can read is left as it is, and refused when it is read.
+fn undo_volume_group_access(path: &Path) {
+    let is_widened = fs::symlink_metadata(path).is_ok_and(|file| {
+        file.mode() & 0o777 == 0o660 && file.uid() == nix::unistd::geteuid().as_raw() && is_own_group(file.gid())
+    });
+    if is_widened && fs::set_permissions(path, fs::Permissions::from_mode(0o600)).is_ok() {
+        tracing::info!(file = %path.display(), "removed the group's access to a secret");
+    }
 }
 
 fn now_seconds() -> i64 {
@@ -212,6 +228,9 @@ pub fn make_for_cluster(
     let shared = CredentialPaths::own(authority);
     create_private_dir(authority)?;
     create_private_dir(out)?;
+    // Concurrent first calls would otherwise each create a CA.
+    let lock = fs::File::open(authority).and_then(|dir| dir.lock().map(|()| dir));
+    let _lock = lock.map_err(|source| Error::Read { what: "the CA directory", path: authority.to_owned(), source })?;
     let ca_key_path = authority.join("ca.key");
     // Check only the certificate, which is written last. If just the key is missing, it may be stored elsewhere, so
     // fail below instead of creating a CA that no existing node trusts.

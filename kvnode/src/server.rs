@@ -35,13 +35,16 @@ use crate::storage;
 use crate::storage::{QuarantinedStore, Storage};
 use config::{Authentication, Config};
 
+mod relay;
 mod reload;
 mod reload_audit;
 mod scrub;
+mod seeds;
 mod start;
 mod stop;
 mod trust;
 
+use relay::RelayReceiver;
 use reload::{CredentialReloader, CredentialUsers};
 use start::NodeStart;
 use stop::TaskGroups;
@@ -79,6 +82,8 @@ pub enum Error {
         address: SocketAddr,
         source: io::Error,
     },
+    #[error("cannot detect this host's address, because it has no route to a seed; set --advertise-address")]
+    NoAddress,
     #[error("the gossip keyring {} is not usable: {problem}", path.display())]
     Keyring { path: PathBuf, problem: String },
     /// A gossip setting is out of range.
@@ -109,8 +114,17 @@ pub type Announce = fn(&str);
 
 /// Runs a node until it receives a stop signal or fails.
 pub async fn run(config: Config, announce: Announce) -> Result<(), Error> {
+    run_when_configured(std::future::ready(Ok(config)), announce).await
+}
+
+/// Like [`run`], but already handles signals while the configuration is being completed.
+pub(crate) async fn run_when_configured(
+    config: impl Future<Output = Result<Config, Error>>,
+    announce: Announce,
+) -> Result<(), Error> {
     // Install handlers first: as PID 1 in a container, the process ignores signals that it does not handle.
     let mut signals = Signals::watch()?;
+    let config = config.await?;
     let (store_failed, store_failure) = watch::channel(None);
     let Some(storage) = open_store(&config, store_failed, &mut signals).await? else { return Ok(()) };
     let result = run_with_store(&config, announce, storage.clone(), store_failure, signals).await;
@@ -170,9 +184,11 @@ async fn run_with_store(
         local: &local,
         socket: listeners.gossip,
         tasks: &running.core,
+        seed_tasks: &running.ports,
     })?;
     running.core.spawn("scrub", scrub::run(node.clone(), storage, running.core.clone()));
-    let peers = start::peer_server(&node, &peer_tls, &local, listeners.peer, &running);
+    let relay = RelayReceiver::new(node.clone(), running.core.clone());
+    let peers = start::peer_server(relay.clone(), &peer_tls, &local, listeners.peer, &running);
     // A quarantined store stays on disk until an operator removes it, even long after the rebuild.
     let quarantined = quarantined.filter(|_| node.view().local.put_aside.is_some());
     match &quarantined {
@@ -190,12 +206,10 @@ async fn run_with_store(
     running.core.spawn("token expiry", access.clone().warn_of_expiry());
     running.core.spawn("past requests", record_request_history(node.metrics()));
     let open = async {
-        open_api(config, &node, listeners.api, api, &api_tls, &running).await?;
+        open_api(config, &node, listeners.api, api.clone(), &api_tls, &running).await?;
+        relay.open(api);
         log_serving(config, kept.node);
-        if is_standalone(config) {
-            let text = quarantined.as_ref().map(|aside| quarantine_message(config, aside));
-            announce(&text.unwrap_or_else(|| usage_message(config, &loaded.files)));
-        }
+        announce_if_standalone(config, &loaded.files, quarantined.as_ref(), announce);
         Ok(())
     };
     let (api_tls, reload) = (Arc::clone(&api_tls), Arc::new(Notify::new()));
@@ -208,6 +222,17 @@ async fn run_with_store(
     };
     running.stop(&node, &gossip, &peers, config.drain_timeout).await;
     outcome
+}
+
+fn announce_if_standalone(
+    config: &Config,
+    files: &CredentialPaths,
+    quarantined: Option<&QuarantinedStore>,
+    announce: Announce,
+) {
+    if is_standalone(config) {
+        announce(&quarantined.map_or_else(|| usage_message(config, files), |aside| quarantine_message(config, aside)));
+    }
 }
 
 fn access_policy(config: &Config, loaded: &LoadedCredentials) -> AccessPolicy {
@@ -318,7 +343,13 @@ fn quarantine_message(config: &Config, aside: &QuarantinedStore) -> String {
 
 /// Returns the startup message for a standalone node, with example commands.
 fn usage_message(config: &Config, files: &CredentialPaths) -> String {
-    let url = format!("https://{}", config.addresses.advertise_api);
+    let listen = config.addresses.listen_api;
+    // A detected address may have changed since the certificate was generated.
+    let url = if listen.ip().is_unspecified() {
+        format!("https://localhost:{}", listen.port())
+    } else {
+        format!("https://{}", config.addresses.advertise_api)
+    };
     let ca = files.credentials.ca_file.display();
     let token = match &files.admin_token {
         Some(file) if config.authentication == Authentication::Tokens => {

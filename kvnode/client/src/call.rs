@@ -63,6 +63,12 @@ impl ApiCall {
         ["/v1/kv", "/v1/batch"].iter().any(|path| self.path_and_query.starts_with(path))
     }
 
+    /// Whether the call is a view, the metrics or an admin request.
+    pub(super) fn is_relayable(&self) -> bool {
+        let path = &self.path_and_query;
+        path == "/metrics" || (path.starts_with("/v1/") && !self.is_on_keys() && !path.starts_with("/v1/terraform/"))
+    }
+
     /// Whether the call is a health probe, for which a 503 is a plain-text result and not an error.
     pub(super) fn is_probe(&self) -> bool {
         ["/livez", "/readyz"].iter().any(|path| self.path_and_query.starts_with(path))

@@ -123,6 +123,8 @@ pub struct Client {
     may_be_balanced: bool,
     /// The encoded prefix that this client's batches delete.
     deleted_prefix: Option<String>,
+    /// The node to which the endpoint relays views and admin requests.
+    relay_target: Option<Arc<str>>,
     sessions: Arc<sessions::SessionPool>,
     cluster_time: Arc<Mutex<issue_time::ClusterTime>>,
     /// Set only in the clone that sends the attempts of one write.
@@ -148,6 +150,7 @@ impl Client {
             repeat_unknown_writes: config.repeat_unknown_writes,
             may_be_balanced: true,
             deleted_prefix: None,
+            relay_target: None,
             sessions: sessions::SessionPool::new(),
             cluster_time: Arc::default(),
             issue_time: None,
@@ -186,6 +189,14 @@ impl Client {
             ..self.clone()
         };
         self.endpoints.iter().map(single_endpoint_client).collect()
+    }
+
+    /// Returns a client whose views, metrics and admin requests are handled by the node `name`, whichever node receives
+    /// them. Both must run release 0.4.0 or later. Calls on keys and probes are not relayed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn relayed_to(&self, name: &str) -> Self {
+        Self { relay_target: Some(kvnode_api::key_text::encode(name.as_bytes()).into()), ..self.clone() }
     }
 
     /// Returns a client for deleting all keys with a prefix. Nodes write its batches to their audit log, and refuse any

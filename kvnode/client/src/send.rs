@@ -54,7 +54,12 @@ impl Client {
                 return Ok(response);
             }
         }
-        self.send_to(&call.path_and_query, call, deadline).await
+        let relayed = self
+            .relay_target
+            .as_ref()
+            .filter(|_| call.is_relayable())
+            .map(|node| format!("{}?node={node}", call.path_and_query));
+        self.send_to(relayed.as_ref().unwrap_or(&call.path_and_query), call, deadline).await
     }
 
     async fn wait_for_slot(&self, call: &ApiCall, deadline: Instant) -> Result<Option<SemaphorePermit<'_>>, Error> {

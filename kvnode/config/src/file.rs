@@ -9,7 +9,7 @@ use super::flags::SETTINGS;
 use super::raw::{ConfigError, RawSettings, SettingLocation};
 
 /// Pairs of a flag alias and the setting that it stands for.
-const ALIASES: [(&str, &str); 1] = [("engine", "storage-engine")];
+pub(crate) const ALIASES: [(&str, &str); 1] = [("engine", "storage-engine")];
 
 /// Parses a file's text, adding valid keys to `settings` and problems to `errors`.
 pub fn collect_settings(path: &str, text: &str, settings: &mut RawSettings, errors: &mut Vec<ConfigError>) {
@@ -49,7 +49,7 @@ fn read_setting(name: &str, item: &Item) -> Result<(&'static str, Vec<String>), 
         });
     };
     let value = item.as_value().ok_or_else(|| "expected a value, found a table".to_owned())?;
-    if *is_list {
+    if *is_list && !value.is_str() {
         let array = value.as_array().ok_or_else(|| "expected a list of strings, [\"…\"]".to_owned())?;
         let texts: Option<Vec<String>> = array.iter().map(|entry| entry.as_str().map(str::to_owned)).collect();
         return texts.map(|texts| (*setting, texts)).ok_or_else(|| "expected a list of strings, [\"…\"]".to_owned());
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn all_errors_are_reported_with_location() {
-        let (_, errors) = check("nmae = \"a1\"\nreplicas = [3]\njoin = \"x\"\nqqqqqqqqqqqq = 1\n[zone]\n");
+        let (_, errors) = check("nmae = \"a1\"\nreplicas = [3]\njoin = 7\nqqqqqqqqqqqq = 1\n[zone]\n");
         insta::assert_snapshot!(errors, @r#"
         kvnode.toml:1:1: nmae: no such setting; did you mean name?
         kvnode.toml:2:1: replicas: expected a string or a whole number

@@ -1,4 +1,4 @@
-//! The command line. Every flag is also a key of the configuration file, by the same name.
+//! The command line. Every flag is also a key of the configuration file, by the same name, and a variable.
 //!
 //! Values stay strings here. `parse` validates them, so that flags and the file follow the same rules and all errors
 //! are reported together.
@@ -16,7 +16,9 @@ use super::raw::{RawSettings, SettingLocation};
 /// a cluster, usually started by `kvctl cluster up`.
 #[derive(Debug, Parser)]
 #[command(name = "kvnode", version, max_term_width = 110, args_conflicts_with_subcommands = true)]
-#[command(after_help = "Examples:\n  kvnode --data-dir ./data\n  kvnode --config /etc/kvnode/kvnode.toml")]
+#[command(after_help = "Every setting is also a variable: KVNODE_DATA_DIR for --data-dir. Flags override variables, \
+                        which override the file.\n\n\
+                        Examples:\n  kvnode --data-dir ./data\n  kvnode --config /etc/kvnode/kvnode.toml")]
 pub struct CommandLine {
     /// What to do instead of running.
     #[command(subcommand)]
@@ -40,6 +42,38 @@ pub enum Action {
     #[command(after_help = "Example:\n  kvnode make-token --tokens-file authority/tokens --name shop --role write \
                             --prefix shop/ --expires 90d\n\nThen copy the file to every node, which loads it within seconds.")]
     MakeToken(MakeToken),
+    /// Probe the node on this host; needs no token (exit 0: passed, 1: failed or unreachable)
+    #[command(after_help = "Example:\n  kvnode health --config /etc/kvnode/kvnode.toml")]
+    Health(HealthFlags),
+}
+
+/// The probe to run, and where the node listens.
+#[doc(hidden)]
+#[derive(Debug, Args)]
+pub struct HealthFlags {
+    /// Check that the node is alive (/livez), instead of ready for requests (/readyz)
+    #[arg(long)]
+    pub live: bool,
+    /// Readiness check to skip
+    #[arg(long, value_name = "CHECK", value_parser = ["quorum"], conflicts_with = "live")]
+    pub exclude: Option<String>,
+    /// How long to wait for the response
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = super::units::parse_duration)]
+    pub timeout: std::time::Duration,
+    /// The node's configuration file [env: KVNODE_CONFIG]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The node's API address [env: KVNODE_LISTEN_API] [default: 127.0.0.1:8080]
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen_api: Option<String>,
+}
+
+impl HealthFlags {
+    /// Returns the flags that locate the node.
+    #[must_use]
+    pub fn node_flags(&self) -> RunFlags {
+        RunFlags { config: self.config.clone(), listen_api: self.listen_api.clone(), ..RunFlags::default() }
+    }
 }
 
 /// A new token and its limits.
@@ -89,9 +123,12 @@ pub struct MakeCredentials {
 /// The settings as flags.
 #[derive(Debug, Default, Args)]
 pub struct RunFlags {
-    /// Configuration file (TOML, keys named like these flags); flags override its settings
+    /// Configuration file (TOML, keys named like these flags); flags and variables override its settings
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Use the defaults for a container: data in /var/lib/kvnode, and all three ports on every address
+    #[arg(long)]
+    container: bool,
     /// Name of this node, unique in the cluster: a-z, 0-9 and '-', 1 to 63 characters [default: n1]
     #[arg(long, value_name = "NAME", help_heading = "Identity")]
     name: Option<String>,
@@ -110,6 +147,9 @@ pub struct RunFlags {
     /// Listen here for gossip, UDP [default: 127.0.0.1:7947]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     listen_gossip: Option<String>,
+    /// IP address advertised with each listener's port [default: the listener's; detected if that is 0.0.0.0 or ::]
+    #[arg(long, value_name = "ADDRESS", help_heading = "Network")]
+    advertise_address: Option<String>,
     /// REST address advertised to others [default: --listen-api]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     advertise_api: Option<String>,
@@ -119,12 +159,13 @@ pub struct RunFlags {
     /// Gossip address advertised to others [default: --listen-gossip]
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Network")]
     advertise_gossip: Option<String>,
-    /// Peer address (TCP 7946) of a seed node; may be repeated; omit it to run a single node
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
+    /// Seed nodes, separated by commas or spaces: addresses, or DNS names with any number of addresses; the port
+    /// defaults to 7946; may be repeated; omit it to run a single node
+    #[arg(long, value_name = "HOST:PORT", num_args = 1.., help_heading = "Cluster")]
     join: Vec<String>,
     /// Form the first ring from these nodes (comma-separated names) once all are up; ignored if a ring exists [default:
     /// wait for kvctl, or form a single-node ring if neither --join nor --ca-file is given]
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Cluster")]
+    #[arg(long, value_name = "NAMES", num_args = 1.., help_heading = "Cluster")]
     bootstrap: Vec<String>,
     /// Replicas of each key in a ring that this node forms, 1 to 7 [default: 3, or the number of nodes if lower]
     #[arg(long, value_name = "NUMBER", help_heading = "Cluster")]
@@ -200,7 +241,7 @@ pub struct RunFlags {
 }
 
 impl RunFlags {
-    /// Adds the flags that were given to `settings`.
+    /// Adds the flags that were given to `settings`. Call it last, because `--container` fills in what is still unset.
     pub fn collect(self, settings: &mut RawSettings) {
         let single = [
             ("name", self.name),
@@ -209,6 +250,7 @@ impl RunFlags {
             ("listen-api", self.listen_api),
             ("listen-peer", self.listen_peer),
             ("listen-gossip", self.listen_gossip),
+            ("advertise-address", self.advertise_address),
             ("advertise-api", self.advertise_api),
             ("advertise-peer", self.advertise_peer),
             ("advertise-gossip", self.advertise_gossip),
@@ -246,6 +288,24 @@ impl RunFlags {
                 settings.set(name, texts, SettingLocation::Flag(name.to_owned()));
             }
         }
+        if self.container {
+            add_container_defaults(settings);
+        }
+    }
+}
+
+fn add_container_defaults(settings: &mut RawSettings) {
+    let is_ipv6 = settings.get("advertise-address").is_some_and(|value| value.texts.concat().contains(':'));
+    let wildcard = |port: u16| format!("{}:{port}", if is_ipv6 { "[::]" } else { "0.0.0.0" });
+    for (name, text) in [
+        ("data-dir", "/var/lib/kvnode".to_owned()),
+        ("listen-api", wildcard(8080)),
+        ("listen-peer", wildcard(7946)),
+        ("listen-gossip", wildcard(7947)),
+    ] {
+        if settings.get(name).is_none() {
+            settings.set(name, vec![text], SettingLocation::Flag("container".to_owned()));
+        }
     }
 }
 
@@ -257,6 +317,7 @@ pub const SETTINGS: &[(&str, bool)] = &[
     ("listen-api", false),
     ("listen-peer", false),
     ("listen-gossip", false),
+    ("advertise-address", false),
     ("advertise-api", false),
     ("advertise-peer", false),
     ("advertise-gossip", false),
@@ -298,7 +359,7 @@ mod tests {
         let mut flags: Vec<String> = command
             .get_arguments()
             .filter_map(|argument| argument.get_long().map(str::to_owned))
-            .filter(|flag| !["config", "help", "version"].contains(&flag.as_str()))
+            .filter(|flag| !["config", "container", "help", "version"].contains(&flag.as_str()))
             .collect();
         let mut settings: Vec<String> = SETTINGS.iter().map(|(name, _)| (*name).to_owned()).collect();
         flags.sort();

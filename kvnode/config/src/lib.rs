@@ -1,9 +1,12 @@
-//! The daemon's validated configuration. Flags override the file, which overrides the defaults.
+//! The daemon's validated configuration. The order of precedence is flags, environment, file, defaults.
 //!
-//! Every setting has one name: `--listen-api` on the command line is `listen-api` in the file. `flags` and `file`
-//! collect the raw strings and their locations, and [`parse::parse`] turns them into a [`Config`] or a list of all
-//! errors. This crate opens no sockets and does not touch the data directory.
+//! Every setting has one name: `--listen-api` on the command line is `listen-api` in the file and `KVNODE_LISTEN_API`
+//! in the environment. `flags`, `environment` and `file` collect the raw strings and their locations, and
+//! [`parse::parse`] turns them into a [`Config`] or a list of all errors.
+//! This crate opens no sockets and does not touch the data directory.
 
+#[doc(hidden)]
+pub mod environment;
 pub mod file;
 pub mod flags;
 pub mod parse;
@@ -53,7 +56,8 @@ pub struct Config {
     pub log: LogSettings,
 }
 
-/// Bind addresses and advertised addresses of the three listeners.
+/// Bind addresses and advertised addresses of the three listeners. An advertised wildcard address stands for the
+/// host's own, which the daemon detects before it starts the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
     /// The listen address of the REST API (TLS).

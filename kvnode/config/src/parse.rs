@@ -13,7 +13,7 @@ use protocol::key::Partitioner;
 use protocol::register::replicas::MAX_REPLICAS;
 
 use super::raw::{ConfigError, RawSettings, SettingLocation};
-use super::units::{parse_bytes, parse_duration, parse_network};
+use super::units::{parse_bytes, parse_duration, parse_ip, parse_network, parse_seed, split_list};
 use super::{
     Addresses, ApiCertificate, Authentication, Config, Credentials, Limits, LogSettings, StorageEngine, StorageSettings,
 };
@@ -31,6 +31,14 @@ pub fn parse(settings: &RawSettings, errors: Vec<ConfigError>) -> Result<Config,
         Some(config) if reader.errors.is_empty() => Ok(config),
         _ => Err(reader.errors),
     }
+}
+
+/// Like [`parse`], but reads only the address on which the API listens.
+#[doc(hidden)]
+pub fn parse_listen_api(settings: &RawSettings, errors: Vec<ConfigError>) -> Result<SocketAddr, Vec<ConfigError>> {
+    let mut reader = SettingsParser { settings, errors };
+    let address = reader.listen_api();
+    if reader.errors.is_empty() { Ok(address) } else { Err(reader.errors) }
 }
 
 struct SettingsParser<'a> {
@@ -96,6 +104,14 @@ impl SettingsParser<'_> {
         Some(text)
     }
 
+    fn list(&mut self, name: &str) -> Vec<String> {
+        let texts = self.settings.get(name).map(|value| value.texts.clone()).unwrap_or_default();
+        if texts.iter().any(String::is_empty) {
+            self.error(name, "must not be empty".to_owned());
+        }
+        texts.iter().flat_map(|text| split_list(text)).collect()
+    }
+
     /// Parses a setting with `parse`. Returns `default` if it is absent or invalid, and records the error if invalid.
     fn value<T>(&mut self, name: &str, default: T, parse: impl FnOnce(&str) -> Result<T, String>) -> T {
         let Some(text) = self.text(name) else { return default };
@@ -151,28 +167,35 @@ impl SettingsParser<'_> {
         })
     }
 
+    fn listen_api(&mut self) -> SocketAddr {
+        self.address("listen-api", SocketAddr::from(([127, 0, 0, 1], 8080)))
+    }
+
     fn addresses(&mut self) -> Option<Addresses> {
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let listen_api = self.address("listen-api", loopback(8080));
+        let listen_api = self.listen_api();
         let listen_peer = self.address("listen-peer", loopback(7946));
         let listen_gossip = self.address("listen-gossip", loopback(7947));
+        let shared_ip = self.value("advertise-address", None, |text| match parse_ip(text) {
+            Some(ip) if !ip.is_unspecified() => Ok(Some(ip)),
+            _ => Err(format!("expected an IP address of this host without a port, found {text:?}")),
+        });
+        let mut advertised = |name, listen: SocketAddr| {
+            let address = self.address(name, shared_ip.map_or(listen, |ip| SocketAddr::new(ip, listen.port())));
+            let given = self.settings.get(name).and_then(|value| value.texts.first()?.parse::<SocketAddr>().ok());
+            if given.is_some_and(|given| given.ip().is_unspecified()) {
+                self.error(name, format!("{address} cannot be reached by others; name an address of this host"));
+            }
+            address
+        };
         let addresses = Addresses {
             listen_api,
             listen_peer,
             listen_gossip,
-            advertise_api: self.address("advertise-api", listen_api),
-            advertise_peer: self.address("advertise-peer", listen_peer),
-            advertise_gossip: self.address("advertise-gossip", listen_gossip),
+            advertise_api: advertised("advertise-api", listen_api),
+            advertise_peer: advertised("advertise-peer", listen_peer),
+            advertise_gossip: advertised("advertise-gossip", listen_gossip),
         };
-        for (name, address) in [
-            ("advertise-api", addresses.advertise_api),
-            ("advertise-peer", addresses.advertise_peer),
-            ("advertise-gossip", addresses.advertise_gossip),
-        ] {
-            if address.ip().is_unspecified() {
-                self.error(name, format!("{address} cannot be reached by others; name an address of this host"));
-            }
-        }
         if listen_api == listen_peer {
             self.error("listen-peer", format!("{listen_peer} is already listen-api"));
         }
@@ -220,21 +243,15 @@ impl SettingsParser<'_> {
     }
 
     fn join(&mut self) -> Vec<String> {
-        let texts = self.settings.get("join").map(|value| value.texts.clone()).unwrap_or_default();
+        let texts = self.list("join");
         if texts.len() > MAX_JOIN_ADDRESSES {
             self.error("join", format!("at most {MAX_JOIN_ADDRESSES} addresses, found {}", texts.len()));
         }
-        for text in &texts {
-            let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-            if port.is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
-                self.error("join", format!("expected host:port such as 127.0.2.1:7946, found {text:?}"));
-            }
-        }
-        texts
+        texts.iter().filter_map(|text| parse_seed(text).map_err(|problem| self.error("join", problem)).ok()).collect()
     }
 
     fn bootstrap(&mut self) -> Vec<NodeName> {
-        let texts = self.settings.get("bootstrap").map(|value| value.texts.clone()).unwrap_or_default();
+        let texts = self.list("bootstrap");
         let mut names = Vec::new();
         for text in texts {
             match text.parse::<NodeName>() {
@@ -247,7 +264,7 @@ impl SettingsParser<'_> {
     }
 
     fn trusted_proxies(&mut self) -> Vec<(IpAddr, u8)> {
-        let texts = self.settings.get("trusted-proxy").map(|value| value.texts.clone()).unwrap_or_default();
+        let texts = self.list("trusted-proxy");
         if texts.len() > MAX_PROXIES {
             self.error("trusted-proxy", format!("at most {MAX_PROXIES} networks, found {}", texts.len()));
         }
@@ -333,7 +350,7 @@ mod tests {
             ("name", "A1"),
             ("listen-api", "8080"),
             ("advertise-peer", "0.0.0.0:1"),
-            ("join", "x,127.0.0.1:7946"),
+            ("join", "x:y,127.0.0.1:7946"),
             ("bootstrap", "a,a"),
             ("replicas", "8"),
             ("partitions", "100"),
@@ -350,7 +367,7 @@ mod tests {
         missing: cert-file: required together with ca-file, cert-file, key-file and gossip-key-file
         missing: key-file: required together with ca-file, cert-file, key-file and gossip-key-file
         missing: gossip-key-file: required together with ca-file, cert-file, key-file and gossip-key-file
-        --join: expected host:port such as 127.0.2.1:7946, found "x"
+        --join: expected a host, or host:port such as 127.0.2.1:7946, found "x:y"
         --name: node name may hold only a-z, 0-9 and '-', and must start and end with a letter or digit; found 'A' at position 0
         --trusted-proxy: expected an address or a network such as 10.0.9.0/24, found "lb"
         --trusted-proxy: 10.0.9.1 is an address within a network of 24 bits; name the network's own
@@ -368,5 +385,18 @@ mod tests {
         assert!(errors(&[("data-dir", "d"), ("authentication", "off")]).starts_with("accepted"));
         let found = errors(&[("data-dir", "d"), ("authentication", "off"), ("listen-api", "10.0.0.1:8080")]);
         assert_eq!(found, "--authentication: off is accepted only while listen-api is a loopback address");
+    }
+
+    #[test]
+    fn advertise_address_takes_the_port_of_each_listener() {
+        let given = [
+            ("data-dir", "d"),
+            ("listen-peer", "[::]:1"),
+            ("advertise-address", "fd00::1"),
+            ("advertise-api", "10.0.0.1:2"),
+        ];
+        let addresses = parse(&settings(&given), Vec::new()).expect("good").addresses;
+        let advertised = [addresses.advertise_api, addresses.advertise_peer, addresses.advertise_gossip];
+        assert_eq!(advertised.map(|address| address.to_string()), ["10.0.0.1:2", "[fd00::1]:1", "[fd00::1]:7947"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Unvalidated settings: strings with their source locations, for use in error messages.
 //!
-//! `parse` validates them, with the same rules for flags and the file.
+//! `parse` validates them, with the same rules for flags, variables and the file.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +10,8 @@ use std::fmt;
 pub enum SettingLocation {
     /// The setting was given as this command-line flag.
     Flag(String),
+    /// The setting was given as this environment variable.
+    Variable(String),
     /// In the configuration file, at a line and column counted from 1.
     File { path: String, line: usize, column: usize },
     /// The setting was not given.
@@ -20,6 +22,7 @@ impl fmt::Display for SettingLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Flag(name) => write!(f, "--{name}"),
+            Self::Variable(name) => f.write_str(name),
             Self::File { path, line, column } => write!(f, "{path}:{line}:{column}"),
             Self::Absent => f.write_str("missing"),
         }
@@ -65,8 +68,8 @@ impl std::error::Error for ConfigError {}
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.place {
-            // The flag already names the setting.
-            SettingLocation::Flag(_) => write!(f, "{}: {}", self.place, self.problem),
+            // The flag or variable already names the setting.
+            SettingLocation::Flag(_) | SettingLocation::Variable(_) => write!(f, "{}: {}", self.place, self.problem),
             SettingLocation::File { .. } | SettingLocation::Absent => {
                 write!(f, "{}: {}: {}", self.place, self.setting, self.problem)
             }

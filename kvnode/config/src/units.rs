@@ -1,11 +1,14 @@
-//! Parsers for sizes, durations and networks: `64MiB`, `1KiB`, `500ms`, `2s`, `1h30m`, `10.0.9.0/24`.
+//! Parsers for sizes, durations, networks, lists and seeds: `64MiB`, `1KiB`, `500ms`, `2s`, `1h30m`, `10.0.9.0/24`.
 //!
 //! Numbers must be integers with a unit. Decimal units such as MB are rejected because they are ambiguous.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kvnode_api::times;
+
+const DEFAULT_PEER_PORT: u16 = 7946;
+const MAX_HOST_BYTES: usize = 254;
 
 /// Parses a number followed by `B`, `KiB`, `MiB` or `GiB` into bytes.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
@@ -41,6 +44,37 @@ pub fn parse_network(text: &str) -> Result<(IpAddr, u8), String> {
         return Err(format!("{address} is an address within a network of {bits} bits; name the network's own"));
     }
     Ok((address, bits))
+}
+
+/// Splits `a,b`, `a b`, `["a", "b"]` or `[a b]`, which is how a Go template prints a list.
+pub(crate) fn split_list(text: &str) -> Vec<String> {
+    let text = text.trim();
+    // A leading bracket may also belong to an IPv6 address.
+    let starts_with_address = text.split_inclusive(']').next().is_some_and(|first| parse_ip(first).is_some());
+    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|_| !starts_with_address);
+    let items = inner.unwrap_or(text).split(|letter: char| letter == ',' || letter.is_whitespace());
+    items.map(|item| item.trim_matches(['"', '\''])).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+/// Parses an IP address, with or without brackets.
+pub(crate) fn parse_ip(text: &str) -> Option<IpAddr> {
+    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).parse().ok()
+}
+
+/// Converts a host with an optional port to `host:port`.
+pub(crate) fn parse_seed(text: &str) -> Result<String, String> {
+    let with_port = |host: &str, port: u16| {
+        let is_name = host.len() <= MAX_HOST_BYTES
+            && host.contains(|letter: char| !letter.is_ascii_digit())
+            && host.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+        let address = parse_ip(host).map(|ip| SocketAddr::new(ip, port).to_string());
+        address.or_else(|| is_name.then(|| format!("{host}:{port}")))
+    };
+    let address = text.parse::<SocketAddr>().ok().map(|address| address.to_string());
+    address
+        .or_else(|| text.rsplit_once(':').and_then(|(host, port)| with_port(host, port.parse().ok()?)))
+        .or_else(|| with_port(text, DEFAULT_PEER_PORT))
+        .ok_or_else(|| format!("expected a host, or host:port such as 127.0.2.1:7946, found {text:?}"))
 }
 
 fn split_number_and_unit(text: &str) -> Result<(u64, &str), String> {
@@ -79,6 +113,20 @@ mod tests {
         assert_eq!(parse_network("::/0"), network("::", 0));
         for bad in ["", "lb", "10.0.9.0/33", "10.0.9.0/", "10.0.9.1/24", "fd00::/129", "10.0.9/24"] {
             assert!(parse_network(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn seed_lists_have_several_notations() {
+        let seeds = |text| split_list(text).iter().map(|seed| parse_seed(seed)).collect::<Result<Vec<_>, _>>();
+        for text in ["a,b:1", "a, b:1,", " a\nb:1\n", "[\"a\", \"b:1\"]", "['a','b:1']", "[a b:1]"] {
+            assert_eq!(seeds(text).expect(text), ["a:7946", "b:1"]);
+        }
+        for text in ["[fd00::1],[::2]", "fd00::1 ::2:7946", "[[fd00::1]:7946 [::2]]"] {
+            assert_eq!(seeds(text).expect(text), ["[fd00::1]:7946", "[::2]:7946"]);
+        }
+        for text in ["7946", ":7946", "a:", "a:70000", "https://a:1", "a:1;b:2"] {
+            assert!(seeds(text).is_err(), "{text}");
         }
     }
 }

@@ -65,6 +65,7 @@ kinds! {
     OVERLOADED = "overloaded", SERVICE_UNAVAILABLE, "The node is overloaded";
     QUORUM_UNAVAILABLE = "quorum-unavailable", SERVICE_UNAVAILABLE, "Not enough replicas responded";
     STORE_FAILED = "store-failed", SERVICE_UNAVAILABLE, "Storage failed on too many replicas";
+    NODE_UNREACHABLE = "node-unreachable", SERVICE_UNAVAILABLE, "The named node cannot be reached";
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
     OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without this kind of write";

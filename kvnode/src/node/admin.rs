@@ -12,6 +12,18 @@ use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName, PartitionId, ZoneNa
 
 use super::operation::MemberState;
 
+/// The reason that an API request for another node got no response.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RelayError {
+    /// The request did not reach the node's API.
+    Unreachable,
+    /// The node runs a release before 0.4.0.
+    OldRelease,
+    /// The request may have been executed.
+    NoResponse,
+}
+
 /// A requested ring change, by node name. A node that is already in the requested state is left alone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RingChange {

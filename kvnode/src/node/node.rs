@@ -4,16 +4,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
+use bytes::Bytes;
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
-use protocol::id::{ClusterId, EpochNumber, NodeName};
+use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease::{LeaseClaim, LeaseDecision};
 use protocol::ring::epoch::NodeAddress;
 
 use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, ProbeCheck, RecoveryOutcome,
-    RingChange, RingChangeError, RingChangeOutcome,
+    RelayError, RingChange, RingChangeError, RingChangeOutcome,
 };
 use super::coordinator::{batch, dispatch, explain, updates};
 use super::groups::Groups;
@@ -217,6 +219,10 @@ impl NodeService for Node {
 
     async fn record_backup(&self, request: BackupRequest) -> Result<BackupDocument, String> {
         self.groups.status.backup.record(request).await
+    }
+
+    async fn relay(&self, peer: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RelayError> {
+        super::status::relay::send(&self.groups.status, peer, request, deadline).await
     }
 
     fn liveness(&self) -> Vec<ProbeCheck> {

@@ -71,6 +71,8 @@ impl PeerService for Node {
                 Ok(reply) => PeerReply::GossipExchange(reply),
                 Err(_) => PeerReply::Refused(ReplicaRefusal::StoreFailed),
             }),
+            // `server` passes these to the API, once that is open.
+            PeerRequest::Relay(_) => respond(PeerReply::Refused(ReplicaRefusal::NotReplica)),
             PeerRequest::FetchEpoch => {
                 let bytes = replica.ring().map(|ring| ring.to_bytes()).unwrap_or_default();
                 respond(PeerReply::Epoch(bytes));

@@ -4,9 +4,11 @@
 //! its end even if the returned future is dropped.
 
 use std::sync::Arc;
+use std::time::Instant;
 
+use bytes::Bytes;
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
-use protocol::id::{ClusterId, EpochNumber, NodeName};
+use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease;
 use protocol::ring::epoch::NodeAddress;
@@ -21,7 +23,8 @@ use crate::admission::{NodeCapacity, TokenAccount};
 
 pub use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClockView, ClusterView, EpochView, LeaseError, LocalView,
-    NodeView, ProbeCheck, RecoveryOutcome, RepairView, RingChange, RingChangeError, RingChangeOutcome, RingChangeView,
+    NodeView, ProbeCheck, RecoveryOutcome, RelayError, RepairView, RingChange, RingChangeError, RingChangeOutcome,
+    RingChangeView,
 };
 
 /// The node, as the API uses it.
@@ -143,6 +146,16 @@ pub trait NodeService: Clone + Send + Sync + 'static {
     /// Durably records a complete backup, or returns why it cannot. The default has no store.
     fn record_backup(&self, _request: BackupRequest) -> impl Future<Output = Result<BackupDocument, String>> + Send {
         std::future::ready(Err("this node has no store".to_owned()))
+    }
+    /// Sends an encoded API request to a peer, and returns the encoded response. The default has no peers.
+    #[doc(hidden)]
+    fn relay(
+        &self,
+        _peer: NodeId,
+        _request: Bytes,
+        _deadline: Instant,
+    ) -> impl Future<Output = Result<Bytes, RelayError>> + Send {
+        std::future::ready(Err(RelayError::Unreachable))
     }
     /// Runs the `/livez` checks: the event loop responds, and the committer is not stuck.
     fn liveness(&self) -> Vec<ProbeCheck>;

@@ -105,6 +105,9 @@ pub enum PeerRequest {
     Pace,
     /// Requests the node's report on its own health. Requires wire version 4.
     Report,
+    /// An API request for the receiving node, as JSON that `api` defines. Requires wire version 5.
+    #[doc(hidden)]
+    Relay(Bytes),
     /// A message about atomic updates, encoded by `wire::update`. Requires wire version 4.
     Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.
@@ -221,6 +224,9 @@ pub enum PeerReply {
     Pace(u8),
     /// The health report, in reply to `Report`, as JSON that `node::status` defines.
     Report(Bytes),
+    /// The response to a `Relay` request. The refusal `NotReplica` means that the API did not get the request.
+    #[doc(hidden)]
+    Relay(Bytes),
     /// The encoded reply to an `Update` request.
     Update(Bytes),
     /// The peer's membership state, in reply to `GossipExchange`.

@@ -392,6 +392,7 @@ fn may_be_large(reply: &PeerReply) -> bool {
         | PeerReply::GossipExchange(_)
         | PeerReply::Report(_)
         | PeerReply::Epoch(_)
+        | PeerReply::Relay(_)
         | PeerReply::RingCommit(_) => true,
     }
 }
@@ -447,7 +448,11 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
         | PeerRequest::ConfirmedChanges { .. } => true,
         // A node that lost its store must be able to learn the ring in which it replaces its old id.
         PeerRequest::RingCommit(bytes) => !next_epoch::NextEpochRequest::needs_no_vote(bytes),
-        PeerRequest::GossipExchange(_) | PeerRequest::FetchEpoch | PeerRequest::Pace | PeerRequest::Report => false,
+        PeerRequest::Relay(_)
+        | PeerRequest::GossipExchange(_)
+        | PeerRequest::FetchEpoch
+        | PeerRequest::Pace
+        | PeerRequest::Report => false,
     }
 }
 

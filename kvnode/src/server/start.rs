@@ -3,7 +3,7 @@
 //! `server` determines their order and the shutdown.
 
 use std::collections::HashMap;
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::relay::RelayReceiver;
+use super::seeds::{self, EXCHANGE_DEADLINE, SeedWarnings};
 use super::stop::TaskGroups;
 use super::{Error, trust};
 use crate::admission::NodeCapacity;
@@ -38,8 +40,6 @@ use config::{Config, StorageEngine};
 
 /// Name of the document that holds the saved gossip state.
 const GOSSIP_DOCUMENT: &str = "gossip";
-/// How long one exchange of full state may take.
-const EXCHANGE_DEADLINE: Duration = Duration::from_secs(3);
 /// Refused exchanges are retried for ever, so they are logged at most this often.
 const REFUSAL_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -120,6 +120,8 @@ pub(super) struct NodeStart<'a> {
     pub(super) local: &'a Arc<LocalIdentity>,
     pub(super) socket: UdpSocket,
     pub(super) tasks: &'a Tasks,
+    /// Ends before the node announces that it leaves.
+    pub(super) seed_tasks: &'a Tasks,
 }
 
 /// Starts gossip and then the node.
@@ -181,18 +183,29 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
 
 fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
     let (config, trust) = (start.config, Arc::clone(&start.trust));
+    let (addresses, names): (Vec<_>, Vec<_>) =
+        config.join.iter().cloned().partition(|seed| seed.parse::<SocketAddr>().is_ok());
+    let warnings = Arc::new(SeedWarnings::new(&config.join));
     let setup = gossip::GossipSetup {
         config: membership::config::MembershipConfig::default(),
         local: local_member(config, start.kept)?,
         remembered: load_gossip_state(&start.storage)?,
-        seeds: config.join.iter().filter_map(|text| ContactAddress::new(text)).collect(),
+        seeds: addresses.iter().filter_map(|text| ContactAddress::new(text)).collect(),
         keyring: Arc::unwrap_or_clone(trust.keyring()),
         socket: tokio_socket(start.socket.try_clone(), config)?,
-        exchange: gossip_exchange_via_pool(peers.clone(), config.addresses.advertise_peer.to_string()),
+        exchange: gossip_exchange_via_pool(
+            peers.clone(),
+            config.addresses.advertise_peer.to_string(),
+            Arc::clone(&warnings),
+        ),
         remember: gossip_state_saver(start.storage.clone()),
         on_datagram: Box::new(move |from| trust.datagram_from(from.id, from.release.as_str(), clock::monotonic_now())),
     };
-    gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)
+    let gossip = gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)?;
+    for name in names {
+        start.seed_tasks.spawn("seed", seeds::follow_name(name, gossip.clone(), peers.clone(), Arc::clone(&warnings)));
+    }
+    Ok(gossip)
 }
 
 fn tokio_socket(socket: std::io::Result<UdpSocket>, config: &Config) -> Result<tokio::net::UdpSocket, Error> {
@@ -233,18 +246,20 @@ fn gossip_state_saver(storage: Storage) -> gossip::PersistGossipState {
     })
 }
 
-fn gossip_exchange_via_pool(peers: PeerPool, own_address: String) -> gossip::ExchangeWith {
+fn gossip_exchange_via_pool(peers: PeerPool, own_address: String, warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
     let next_warning = Arc::new(Mutex::new(clock::monotonic_now()));
     Box::new(move |contact, bytes| {
         // Gossip also contacts dead members, and one of them may be this node's id from before it lost its store.
         if contact.as_str() == own_address {
             return Box::pin(std::future::ready(None));
         }
-        let (peers, next_warning) = (peers.clone(), Arc::clone(&next_warning));
+        let (peers, next_warning, warnings) = (peers.clone(), Arc::clone(&next_warning), Arc::clone(&warnings));
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;
             let request = PeerRequest::GossipExchange(bytes);
-            match peers.request_address(contact.as_str(), &request, deadline).await {
+            let result = peers.request_address(contact.as_str(), &request, deadline).await;
+            warnings.record(contact.as_str(), result.as_ref().err().map(ToString::to_string));
+            match result {
                 Ok((_, PeerReply::GossipExchange(reply))) => Some(reply),
                 Ok(_) => None,
                 Err(error) => {
@@ -265,13 +280,13 @@ fn gossip_exchange_via_pool(peers: PeerPool, own_address: String) -> gossip::Exc
 /// Starts the peer server. Accepted connections belong to the core tasks, because the node must serve as a replica
 /// until its clients are drained and it has announced its departure.
 pub(super) fn peer_server(
-    node: &Node,
+    service: RelayReceiver,
     tls: &Arc<PeerTls>,
     local: &Arc<LocalIdentity>,
     listener: TcpListener,
     running: &TaskGroups,
-) -> PeerServer<Node> {
-    let server = PeerServer::new(Arc::clone(tls), Arc::clone(local), node.clone(), running.core.clone());
+) -> PeerServer<RelayReceiver> {
+    let server = PeerServer::new(Arc::clone(tls), Arc::clone(local), service, running.core.clone());
     running.ports.spawn("peer accept", server.clone().serve(listener));
     server
 }

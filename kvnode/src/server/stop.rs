@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::relay::RelayReceiver;
 use crate::node::gossip::GossipHandle;
 use crate::node::node::Node;
 use crate::node::service::NodeService;
@@ -20,7 +21,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The tasks of a node, in the order in which they end.
 #[derive(Default)]
 pub(super) struct TaskGroups {
-    /// The accept loops.
+    /// The accept loops, and the lookups of seeds.
     pub(super) ports: Tasks,
     /// Connections of clients.
     pub(super) clients: Tasks,
@@ -39,7 +40,13 @@ impl TaskGroups {
     }
 
     /// Shuts down all task groups in order.
-    pub(super) async fn stop(&self, node: &Node, gossip: &GossipHandle, peers: &PeerServer<Node>, drain: Duration) {
+    pub(super) async fn stop(
+        &self,
+        node: &Node,
+        gossip: &GossipHandle,
+        peers: &PeerServer<RelayReceiver>,
+        drain: Duration,
+    ) {
         tracing::info!("shutting down: responses now ask clients to use other nodes");
         let within = |time| clock::monotonic_now() + time;
         // Close the ports first, so that a client that is asked to reconnect cannot return to this node.

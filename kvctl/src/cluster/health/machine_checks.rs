@@ -26,7 +26,11 @@ const EARLIEST_PLAUSIBLE_TIME: u64 = 1_767_225_600;
 /// Checks this machine. `runs_nodes` adds what a daemon needs, and `first_cluster` the default ports.
 pub(crate) fn check_machine(session: &Session, runs_nodes: bool, first_cluster: bool) -> Vec<DoctorCheck> {
     let state = &session.settings.state_dir;
-    let mut checks = vec![check_kernel(), check_state_dir(state), check_clock()];
+    let mut state_check = check_state_dir(state);
+    if state_check.grade == CheckGrade::Fail && !runs_nodes && !state.exists() {
+        state_check = DoctorCheck::new("state folder", CheckGrade::Ok, "there is none, and --endpoint needs none");
+    }
+    let mut checks = vec![check_kernel(), state_check, check_clock()];
     if runs_nodes && platform::IS_LINUX {
         checks.extend([check_open_files(), check_disk(state), check_memory(), check_daemon(session)]);
         checks.extend(first_cluster.then(check_default_ports));

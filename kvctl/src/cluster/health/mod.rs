@@ -6,7 +6,7 @@
 //! `status` builds the status report, with `verdict`, `store_summary`, `last_backup` and the ring that `render` draws.
 //! `check` is one result of `doctor`; `health_checks`, `machine_checks` and `token_expiry` produce them. `certificates`
 //! reports when certificates expire, and `remote` covers a cluster known only by its endpoints. `top`, `traffic` and
-//! `dashboard` are the live views.
+//! `dashboard` are the live views. `relay` reaches the nodes behind an endpoint.
 
 pub(crate) mod certificates;
 pub(crate) mod check;
@@ -16,6 +16,7 @@ pub(super) mod health_checks;
 pub(super) mod last_backup;
 pub(crate) mod legacy;
 pub(super) mod machine_checks;
+pub(crate) mod relay;
 pub(crate) mod remote;
 pub(crate) mod render;
 pub(crate) mod status;
@@ -52,17 +53,39 @@ pub(crate) struct HealthSurvey {
     pub(crate) is_local: bool,
 }
 
-/// Fetches the cluster's health through every endpoint of a client.
+/// Fetches the cluster's health through every endpoint of a client, with the views of the nodes behind them.
 ///
 /// # Errors
 /// No node responds.
 pub(crate) async fn survey(client: &Client) -> Result<HealthSurvey, Error> {
-    survey_nodes(client.each_endpoint()).await
+    let mut views = fetch_views(client.each_endpoint()).await?;
+    add_relayed_views(&mut views, client.endpoints()).await;
+    assess_views(views).await
+}
+
+/// Adds the members that are not endpoints themselves.
+async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) {
+    let Some(best) = views.first().filter(|best| relay::is_supported(&best.cluster.nodes)) else { return };
+    let (entry, mut hidden) = (best.client.clone(), best.cluster.nodes.clone());
+    hidden.retain(|node| node.connected && !endpoints.contains(&format!("https://{}", node.api)));
+    let mut clients = Vec::new();
+    for node in hidden {
+        match views.iter_mut().find(|view| view.cluster.this_node.id == node.id) {
+            // A load balancer may send the next request to another node.
+            Some(view) => view.client = view.client.relayed_to(&node.name),
+            None => clients.push(entry.relayed_to(&node.name)),
+        }
+    }
+    views.extend(fetch_views(clients).await.unwrap_or_default());
+    views.sort_by_key(|view| Reverse(view.cluster.epoch));
 }
 
 /// Like [`survey`], but takes one client per node.
 pub(crate) async fn survey_nodes(clients: Vec<Client>) -> Result<HealthSurvey, Error> {
-    let views = fetch_views(clients).await?;
+    assess_views(fetch_views(clients).await?).await
+}
+
+async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
     let (mut assessed, mut failure) = (None, None);
     let newest = views.first().map_or(0, |view| view.cluster.epoch);
     // A node without a ring knows less than an older release that has one.

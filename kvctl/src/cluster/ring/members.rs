@@ -1,6 +1,7 @@
 //! The members of the ring, each with a client that reaches only that node.
 //!
-//! Repair and compaction need this, because every node must do them itself.
+//! Repair and compaction need this, because every node must do them itself. A cluster that is known only by its API is
+//! reached through its endpoints, which relay the requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use futures_util::future::join_all;
 use kvclient::Client;
 use kvnode_api::types::{NodeDocument, NodeReport, NodeState};
 
-use crate::cluster::health::legacy;
-use crate::context::ClusterContext;
+use crate::cluster::health::{legacy, relay};
+use crate::context::{ClusterContext, REMOTE};
 use crate::error::CommandError;
 use crate::session::Session;
 
@@ -28,7 +29,10 @@ pub(super) struct RingMembers {
 /// Returns a client that prefers a node with a ring. A node that is new or has lost its disk responds, but has none.
 pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str) -> Result<Client, CommandError> {
     let client = session.client_of_nodes(timeout, what)?;
-    if client.endpoints().len() == 1 || client.ring().await?.epoch > 0 {
+    if client.endpoints().len() == 1 {
+        return Ok(relay::prefer_ring_member(client).await?);
+    }
+    if client.ring().await?.epoch > 0 {
         return Ok(client);
     }
     let each = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
@@ -44,13 +48,29 @@ pub(super) async fn ring_members(
     timeout: Duration,
 ) -> Result<RingMembers, CommandError> {
     let members = ring_client(session, timeout, what).await?.nodes().await?;
+    let entry = relaying_client(session, &members, timeout)?;
     let (running, down): (Vec<_>, Vec<_>) = members
         .into_iter()
         .filter(|node| node.in_ring)
         .partition(|node| matches!(node.state, NodeState::Alive | NodeState::Draining | NodeState::Suspect));
-    let queried = running.iter().map(|node| Ok((node.name.clone(), member_client(session, node, timeout)?)));
+    let queried = running.iter().map(|node| match &entry {
+        Some(entry) => Ok((node.name.clone(), entry.relayed_to(&node.name))),
+        None => Ok((node.name.clone(), member_client(session, node, timeout)?)),
+    });
     let clients = queried.collect::<Result<_, CommandError>>()?;
     Ok(RingMembers { clients, down: down.into_iter().map(|node| node.name).collect() })
+}
+
+/// Returns a client of the context's endpoints, if they are the way to reach the members.
+fn relaying_client(
+    session: &Session,
+    members: &[NodeDocument],
+    timeout: Duration,
+) -> Result<Option<Client>, CommandError> {
+    let (_, context) = session.context()?;
+    (context.provider == REMOTE && relay::is_supported(members))
+        .then(|| session.client_of(&context, timeout))
+        .transpose()
 }
 
 /// A client that reaches only this member.
@@ -103,7 +123,11 @@ pub(crate) async fn stop_draining(session: &Session, client: &Client, name: &str
     let Some(member) = members.iter().find(|node| node.name == name && node.state == NodeState::Draining) else {
         return Ok(());
     };
-    for candidate in client_for_address(session, &member.api, REPORT_TIMEOUT)?.each_endpoint() {
+    let candidates = match relaying_client(session, &members, REPORT_TIMEOUT)? {
+        Some(entry) => vec![entry.relayed_to(name)],
+        None => client_for_address(session, &member.api, REPORT_TIMEOUT)?.each_endpoint(),
+    };
+    for candidate in candidates {
         if candidate.cluster().await.is_ok_and(|view| view.this_node.id == member.id) {
             candidate.set_draining(false).await?;
             session.ui.note(format!("{name} serves clients again"));

@@ -11,7 +11,7 @@ use kvnode_api::types::RepairDocument;
 use kvnode_runtime::clock;
 use serde::Serialize;
 
-use super::members::{RingMembers, ring_members};
+use super::members::{RingMembers, ring_client, ring_members};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -20,6 +20,8 @@ use crate::ui::progress::ProgressTask;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a node may stay unreachable during its repair. The node that relays to it may be restarting.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 /// The JSON output of `kvctl repair`.
 #[derive(Serialize)]
@@ -43,7 +45,12 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
     let RingMembers { clients, down: away } = ring_members(session, "a repair", REQUEST_TIMEOUT).await?;
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
     let task = session.ui.progress().task("repair");
-    let results = try_join_all(clients.iter().map(|(name, client)| repair_node(name, client, deadline, &task))).await?;
+    let results =
+        try_join_all(clients.iter().map(|(name, client)| repair_node(session, name, client, deadline, &task))).await?;
+    if results.iter().any(Option::is_none) {
+        // If no endpoint responds any more, nothing shows that the nodes are down.
+        ring_client(session, REQUEST_TIMEOUT, "a repair").await?;
+    }
     let silent = clients.iter().zip(&results).filter(|(_, result)| result.is_none()).map(|((name, _), _)| name.clone());
     let away: Vec<String> = away.into_iter().chain(silent).collect();
     let nodes: Vec<NodeRepair> = results.into_iter().flatten().collect();
@@ -53,19 +60,33 @@ pub(crate) async fn run(session: &Session, timeout: Option<Duration>) -> Result<
 
 /// Starts a repair on one node and waits for it. Returns `None` if the node is unreachable or restarts.
 async fn repair_node(
+    session: &Session,
     name: &str,
     client: &Client,
     deadline: Option<Instant>,
     task: &ProgressTask,
 ) -> Result<Option<NodeRepair>, CommandError> {
-    let requested = match client.repair().await {
-        Err(error) if error.problem().is_none() => return Ok(None),
-        requested => requested?.number,
+    let start =
+        async { Ok::<_, kvclient::Error>((client.cluster().await?.this_node.started, client.repair().await?.number)) };
+    let (started, requested) = match start.await {
+        Err(error) if is_unreachable(&error) => {
+            session.ui.note(format!("cannot reach {name}: {error}"));
+            return Ok(None);
+        }
+        result => result?,
     };
-    let mut process = None;
+    let mut last_response = clock::monotonic_now();
     loop {
-        let Ok(cluster) = client.cluster().await else { return Ok(None) };
-        if process.replace(cluster.this_node.pid).is_some_and(|before| before != cluster.this_node.pid) {
+        let Ok(cluster) = client.cluster().await else {
+            if last_response.elapsed() >= MAX_SILENCE {
+                return Ok(None);
+            }
+            clock::sleep(POLL_INTERVAL).await;
+            continue;
+        };
+        last_response = clock::monotonic_now();
+        // The process id does not show a restart: in a container it is always 1.
+        if cluster.this_node.started != started {
             // The node restarted and lost the repair request.
             return Ok(None);
         }
@@ -83,4 +104,9 @@ async fn repair_node(
         task.waiting(&format!("{name} has compared {} of {} partitions", now.compared, now.partitions));
         clock::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether neither kvctl nor a relaying node got a response from the node.
+fn is_unreachable(error: &kvclient::Error) -> bool {
+    error.problem().is_none_or(|problem| problem.status == 504 || problem.kind.ends_with(":node-unreachable"))
 }

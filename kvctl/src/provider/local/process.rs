@@ -257,7 +257,7 @@ pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io
     let (delay, by_default) = KEEP_FREED_MEMORY;
     // `setsid` must be called before `exec`, and std has no safe hook for that. So kvctl spawns itself, and that
     // process calls `setsid` and executes the daemon under the same pid.
-    Command::new(std::env::current_exe()?)
+    command_without_node_settings(&std::env::current_exe()?)
         .arg(DETACH)
         .arg("--")
         .arg(program)
@@ -269,6 +269,16 @@ pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io
         .stdout(log.try_clone()?)
         .stderr(log)
         .spawn()
+}
+
+/// Returns a command that does not inherit `KVNODE_*` variables. They would configure every node of the cluster, and only
+/// until it is restarted from another shell.
+pub(super) fn command_without_node_settings(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"KVNODE_")) {
+        command.env_remove(name);
+    }
+    command
 }
 
 /// The child's half of [`spawn`]: starts a new session, closes inherited descriptors and executes the daemon. Returns

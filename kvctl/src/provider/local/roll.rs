@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use infra::topology::{NodeName, Topology, TopologyNode};
@@ -252,7 +251,8 @@ impl LocalRollDriver {
 
 /// Runs `check-config` with the new command line while the old process still serves.
 fn check_configuration(launch: &LaunchCommand) -> Result<(), ActionError> {
-    let output = Command::new(&launch.program).arg("check-config").args(&launch.arguments).output();
+    let output =
+        process::command_without_node_settings(&launch.program).arg("check-config").args(&launch.arguments).output();
     let binary = launch.program.display();
     let output = output.map_err(|error| ActionError::because(&format!("{binary} cannot be run"), &error))?;
     if output.status.success() {

@@ -5,6 +5,7 @@
 
 mod audit;
 mod conditions;
+mod containers;
 mod credentials;
 mod dashboard;
 mod drills;

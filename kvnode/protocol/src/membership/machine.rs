@@ -62,6 +62,8 @@ pub(super) struct RosterEntry {
     pub(super) accusation_sent: Option<MonotonicTime>,
     /// The incarnation of the last id conflict reported for this member.
     pub(super) conflict: Option<Incarnation>,
+    /// When this id was last claimed from another address.
+    pub(super) claimed_at: Option<MonotonicTime>,
 }
 
 /// The context for handling one input: current time, random generator and output buffer.
@@ -144,7 +146,7 @@ impl Membership {
             MembershipInput::ExchangeFailed { ticket } => {
                 self.contacts.finish(ticket);
             }
-            MembershipInput::Heard { node, at } => self.on_heard(node, at),
+            MembershipInput::Heard { node, at } => self.on_data_plane_message(node, at),
             MembershipInput::ConnectionLost { node } => self.on_connection_lost(node, &mut step),
             MembershipInput::SetFacts(facts) => self.set_facts(facts, &mut step),
             MembershipInput::SetLoad(load) => Arc::make_mut(&mut self.local).load = load,

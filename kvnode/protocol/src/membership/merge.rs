@@ -18,6 +18,8 @@ use crate::id::NodeId;
 
 /// Maximum number of stored accusations against unknown members. Further ones are neither stored nor forwarded.
 const MAX_PENDING_ACCUSATIONS: usize = 64;
+/// How long a claim from another address counts. It outlasts the probe and the suspicion of the old address.
+const ADDRESS_CLAIM_LIFETIME: Duration = Duration::from_secs(60);
 /// Minimum interval between repeats of an event that every packet would otherwise trigger.
 const MIN_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -149,6 +151,7 @@ impl Membership {
             last_reply: heard,
             accusation_sent: reported,
             conflict,
+            claimed_at: None,
         };
         if state.is_present() {
             self.report_name_conflict(&known.member, step);
@@ -173,6 +176,7 @@ impl Membership {
         let id = member.id;
         let previous = entry.known.state;
         let suspicion = entry.suspicion.take();
+        entry.claimed_at = None;
         self.needs_save |= entry.known.member.addresses != member.addresses;
         entry.known.incarnation = member.incarnation;
         entry.known.member = Arc::clone(&member);
@@ -374,10 +378,20 @@ impl Membership {
         true
     }
 
+    /// Counts a message as a sign of life, unless it may come from a new address. A busy node that moved would otherwise
+    /// keep its old address alive, and the new one would never be accepted.
+    pub(super) fn on_data_plane_message(&mut self, node: NodeId, at: MonotonicTime) {
+        let claimed_at = self.roster.get(&node).and_then(|entry| entry.claimed_at);
+        if claimed_at.is_none_or(|claimed_at| at >= claimed_at + ADDRESS_CLAIM_LIFETIME) {
+            self.on_heard(node, at);
+        }
+    }
+
     fn report_id_conflict(&mut self, claimed: Arc<Member>, step: &mut MembershipStep<'_>) {
         let id = claimed.id;
         let Some(entry) = self.roster.get_mut(&id) else { return };
         self.counters.conflicts += 1;
+        entry.claimed_at = Some(step.now);
         if entry.conflict.replace(claimed.incarnation) != Some(claimed.incarnation) {
             step.event(MembershipEvent::IdConflict { held: Arc::clone(&entry.known.member), claimed });
             // If the node only moved, probing its old address gets that declared dead, and the new one accepted,

@@ -146,6 +146,11 @@ impl ApiAction {
         }
     }
 
+    /// Whether the route takes `?node=NAME`, which has another node handle the request.
+    pub(super) fn is_relayable(self) -> bool {
+        self == Self::Metrics || matches!(self.operation(), Operation::View | Operation::Admin)
+    }
+
     /// Whether this is a client operation on keys.
     pub(super) fn is_on_keys(self) -> bool {
         matches!(self, Self::Get | Self::Put | Self::Delete | Self::List | Self::Batch | Self::Terraform(_))

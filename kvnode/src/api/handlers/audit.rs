@@ -144,7 +144,14 @@ impl AuditGuard<'_> {
                 self.write(kind, &line, outcome, Some(refused.kind().status), Some(self.reason(refused)));
             }
             (Ok(response), Some(kind)) => {
-                self.write(kind, &line, if line.is_partial { "partial" } else { "ok" }, Some(response.status()), None);
+                // The error of a relayed request arrives as a response.
+                let outcome = match response.status().as_u16() {
+                    504 => "unknown",
+                    400.. => "failed",
+                    _ if line.is_partial => "partial",
+                    _ => "ok",
+                };
+                self.write(kind, &line, outcome, Some(response.status()), None);
             }
             (_, None) => {}
         }

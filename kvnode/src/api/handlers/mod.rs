@@ -5,6 +5,7 @@
 //! and `load` for operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` writes the audit log.
 //! Handlers share `state`, and key handlers get a ticket on the token's account (`accounts`). `terraform` is the state
 //! backend. `issue_time` has the time headers that retries rely on, and `locate` those that lead clients to a replica.
+//! `relay` passes a request on to another node.
 
 mod accounts;
 pub(super) mod action;
@@ -34,6 +35,7 @@ mod outcome;
 mod probes;
 mod query;
 mod quorum;
+mod relay;
 mod repair;
 mod ring;
 mod scope;

@@ -22,7 +22,9 @@ use tracing::field::display;
 use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
-use super::{batch, cluster, conditional, events, health, kv, list, load, probes, quorum, repair, ring, scope, ui};
+use super::{
+    batch, cluster, conditional, events, health, kv, list, load, probes, quorum, relay, repair, ring, scope, ui,
+};
 use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
@@ -69,6 +71,14 @@ impl<S: NodeService> Api<S> {
         let (mut parts, body) = request.into_parts();
         super::key_in_query::move_to_path(&mut parts.uri);
         self.respond_to(parts, &mut body.map_err(|error| error.to_string()), session).await
+    }
+
+    /// Handles a request that a peer relayed, with the same checks as any other. Returns `None` if the message is
+    /// malformed or the node has no room for another client.
+    pub(crate) async fn respond_to_relayed(&self, message: &[u8]) -> Option<Bytes> {
+        let (request, client) = relay::decode_request(message)?;
+        let session = self.connect(client)?;
+        Some(relay::encode_response(self.respond(request, &session).await).await)
     }
 
     async fn respond_to(&self, mut parts: Parts, body: RequestBody<'_>, session: &ConnectionSession) -> HttpResponse {
@@ -144,7 +154,7 @@ impl<S: NodeService> Api<S> {
             ApiAction::Terraform(state_action) => {
                 Box::pin(super::terraform::respond(self, state_action, &parts, body, caller.ticket, session)).await
             }
-            _ => Box::pin(self.dispatch_non_key_route(action, &parts, body, caller, session)).await,
+            _ => Box::pin(self.dispatch_non_key_route(action, &mut parts, body, caller, session)).await,
         }
     }
 
@@ -226,7 +236,7 @@ impl<S: NodeService> Api<S> {
     async fn dispatch_non_key_route(
         &self,
         action: ApiAction,
-        parts: &Parts,
+        parts: &mut Parts,
         body: RequestBody<'_>,
         Caller { mut ticket, is_exempt, .. }: Caller,
         session: &ConnectionSession,
@@ -237,7 +247,24 @@ impl<S: NodeService> Api<S> {
             ticket.add_work(VIEW_WORK);
             self.shared.start_operation(&mut ticket, RequestCost::Bulk, now, now + DEFAULT_TIMEOUT).await?;
         }
-        let response = match action {
+        let response = match relay::take_target(self, action, parts)? {
+            Some(target) => relay::send(self, &target, parts, body, session.peer).await,
+            None => self.handle_non_key_route(action, parts, body).await,
+        }?;
+        if is_exempt {
+            return Ok(session.track_unreserved(response));
+        }
+        session.outbox.room_for(&response).map_err(|_| self.shared.unread_responses_error())?;
+        Ok(session.outbox.track_reserved(response, ticket))
+    }
+
+    async fn handle_non_key_route(
+        &self,
+        action: ApiAction,
+        parts: &Parts,
+        body: RequestBody<'_>,
+    ) -> Result<HttpResponse, ApiError> {
+        match action {
             ApiAction::Bootstrap => cluster::bootstrap(self, parts, body).await,
             ApiAction::Drain => cluster::drain(self, parts),
             ApiAction::Undrain => cluster::undrain(self, parts),
@@ -270,12 +297,7 @@ impl<S: NodeService> Api<S> {
             | ApiAction::Delete
             | ApiAction::Batch
             | ApiAction::Terraform(_) => Err(ApiError::no_such_resource()),
-        }?;
-        if is_exempt {
-            return Ok(session.track_unreserved(response));
         }
-        session.outbox.room_for(&response).map_err(|_| self.shared.unread_responses_error())?;
-        Ok(session.outbox.track_reserved(response, ticket))
     }
 
     fn error_response(&self, operation: Operation, refused: ApiError, ids: &RequestIds) -> HttpResponse {

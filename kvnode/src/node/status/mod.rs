@@ -3,7 +3,7 @@
 //! `report` is what this node says about itself, with stall times from `timers`. `health` collects the reports of all
 //! members and runs the model. `actors` keeps who changed the ring. `reclaim` reports on the return of disk space.
 //! `slowness` detects slow disks and peers, and `credentials` keeps what each node has loaded. No other group
-//! depends on this one.
+//! depends on this one. `relay` sends an API request to the peer that it is meant for.
 
 mod actors;
 mod backups;
@@ -11,6 +11,7 @@ mod credentials;
 pub(super) mod health;
 pub(super) mod metrics;
 pub(super) mod reclaim;
+pub(super) mod relay;
 pub(super) mod report;
 mod slowness;
 pub(super) mod state;

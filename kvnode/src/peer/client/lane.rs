@@ -257,7 +257,10 @@ impl Lane {
         let deadline = clock::monotonic_now() + self.shared.limits.connect;
         let (found, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
         if found.id != target.id {
-            self.shared.report(PeerEvent::Replaced { expected: target.id, found: found.clone() });
+            // If nodes share a wildcard certificate, this may be another node that took over the address.
+            if found.name == target.name {
+                self.shared.report(PeerEvent::Replaced { expected: target.id, found: found.clone() });
+            }
             return Err(DialError::Replaced { found });
         }
         Ok(DialedConnection { stream, session, generation })

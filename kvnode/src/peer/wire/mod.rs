@@ -50,6 +50,8 @@ pub const SHARED_MESSAGES_VERSION: u16 = 4;
 pub const UPDATES_VERSION: u16 = 4;
 /// The first wire version with issue times and deciding votes, in which every replica proposes its own requests.
 pub(crate) const LEADERLESS: u16 = 5;
+/// The first version in which a node relays API requests to another.
+pub(crate) const RELAY_VERSION: u16 = 5;
 /// The oldest supported version, used by release 0.1.0.
 pub const OLDEST_WIRE_VERSION: u16 = 1;
 

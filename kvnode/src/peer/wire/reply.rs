@@ -47,6 +47,7 @@ const UPDATE: u8 = 22;
 const MANY: u8 = 32;
 // From wire version 5 on.
 const CONFIRMED_CHANGES: u8 = 23;
+const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
 
@@ -104,6 +105,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
         PeerReply::Update(body) => put_opaque(out, UPDATE, body),
+        PeerReply::Relay(body) => put_opaque(out, RELAY, body),
         PeerReply::Epoch(body) => put_opaque(out, EPOCH, body),
         PeerReply::RingCommit(body) => put_opaque(out, RING_COMMIT, body),
         PeerReply::Refused(refusal) => {
@@ -131,6 +133,7 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),
         REPORT => Ok(PeerReply::Report(reader.rest())),
         UPDATE => Ok(PeerReply::Update(reader.rest())),
+        RELAY => Ok(PeerReply::Relay(reader.rest())),
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),
         REFUSED => decode_refusal(reader).map(PeerReply::Refused),

@@ -47,6 +47,7 @@ const MANY: u8 = 31;
 // From wire version 5 on.
 const DECIDE: u8 = 22;
 const CONFIRMED_CHANGES: u8 = 23;
+const RELAY: u8 = 29;
 
 /// Appends a request. On error `out` holds a partial message, which the caller must truncate.
 pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
@@ -79,6 +80,10 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
         }
         PeerRequest::Report => {
             out.put_u8(REPORT);
+            Ok(())
+        }
+        PeerRequest::Relay(body) => {
+            put_opaque(out, RELAY, body);
             Ok(())
         }
         PeerRequest::Update(body) => {
@@ -125,6 +130,7 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         DIGESTS => Ok(PeerRequest::Digests { epoch: decode_epoch(reader)?, roots: decode_roots(reader)? }),
         PACE => Ok(PeerRequest::Pace),
         REPORT => Ok(PeerRequest::Report),
+        RELAY => Ok(PeerRequest::Relay(reader.rest())),
         UPDATE => Ok(PeerRequest::Update(reader.rest())),
         GOSSIP_EXCHANGE => Ok(PeerRequest::GossipExchange(reader.rest())),
         FETCH_EPOCH => Ok(PeerRequest::FetchEpoch),

@@ -494,3 +494,14 @@ fn golden_shared_messages() {
     request_bytes[3] = request_bytes[0];
     assert_eq!(decode_request(request_bytes.freeze()), Err(Malformed { what: "request tag" }));
 }
+
+#[test]
+fn golden_relays_of_version_5() {
+    let (request, reply) = (PeerRequest::Relay("{}".into()), PeerReply::Relay("{}".into()));
+    let mut out = BytesMut::new();
+    encode_request(&mut out, &request).expect("small");
+    encode_reply(&mut out, &reply).expect("small");
+    assert_eq!(&out[..], b"\x1d{}\x1d{}");
+    assert_eq!(decode_request(out.split_to(3).freeze()), Ok(request));
+    assert_eq!(decode_reply(out.freeze()), Ok(reply));
+}

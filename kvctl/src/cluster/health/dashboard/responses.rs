@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use kvclient::{Client, Error, Options};
+use kvclient::{Error, Options};
 use kvnode_api::health::Journal;
 use kvnode_api::types::ClusterDocument;
 use parking_lot::Mutex;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::auth::{DashboardRoute, RejectedRequest};
 use crate::cluster::health::endpoints::EndpointTracker;
-use crate::cluster::health::{self, EndpointView, HealthSurvey};
+use crate::cluster::health::{self, EndpointView, HealthSurvey, relay};
 
 pub(super) type DashboardResponse = Response<Full<Bytes>>;
 
@@ -51,7 +51,12 @@ impl<'a> DashboardBackend<'a> {
     }
 
     pub(super) async fn respond(&self, route: DashboardRoute) -> DashboardResponse {
-        let any = self.endpoints.client();
+        let mut any = self.endpoints.client();
+        if any.endpoints().len() == 1
+            && matches!(route, DashboardRoute::Ring | DashboardRoute::RingHistory | DashboardRoute::Partitions)
+        {
+            any = relay::prefer_ring_member(any.clone()).await.unwrap_or(any);
+        }
         match route {
             DashboardRoute::SignIn { cookie } => sign_in_response(&cookie),
             DashboardRoute::File(path) => {
@@ -59,8 +64,8 @@ impl<'a> DashboardBackend<'a> {
             }
             DashboardRoute::Observations => json_response(StatusCode::OK, &self.observations().await),
             DashboardRoute::Loads => {
-                drop(self.survey().await);
-                let loads = join_all(self.endpoints.client().each_endpoint().iter().map(Client::load)).await;
+                let views = self.survey().await.map(|survey| survey.views).unwrap_or_default();
+                let loads = join_all(views.iter().map(|view| view.client.load())).await;
                 let loads: Vec<_> = loads.into_iter().filter_map(Result::ok).collect();
                 json_response(StatusCode::OK, &json!({ "loads": loads }))
             }

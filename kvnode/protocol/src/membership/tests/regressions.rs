@@ -112,6 +112,18 @@ fn memberlist_345_node_restarted_with_lower_incarnation_refutes() {
 }
 
 #[test]
+fn traffic_from_a_new_address_does_not_keep_the_old_one_alive() {
+    let mut harness = SingleNodeHarness::new();
+    harness.packet(member(1, 1, 10), vec![]);
+    for _ in 0..150 {
+        harness.packet(Member { addresses: addresses(101), ..member(1, 1, 20) }, vec![]);
+        harness.input(MembershipInput::Heard { node: id(1), at: harness.now });
+        harness.run(100);
+    }
+    assert_eq!(harness.state(1), Some((State::Alive, 20)));
+}
+
+#[test]
 fn memberlist_311_stale_record_of_dead_node_triggers_accusation() {
     let mut harness = SingleNodeHarness::new();
     harness.packet(member(1, 1, 10), vec![alive(2, 100), suspect(2, 100, 1)]);

@@ -8,6 +8,7 @@ use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn}
 use utoipa::openapi::schema::{ObjectBuilder, Type};
 use utoipa::openapi::{ContentBuilder, HeaderBuilder, OpenApi, Ref, RefOr, Response, ResponseBuilder};
 
+use crate::api::handlers::action::FIXED_ROUTES;
 use crate::api::problem;
 
 /// The name of the shared response component for errors.
@@ -46,14 +47,16 @@ impl Modify for AddErrorResponses {
             let described = "An error (RFC 9457); `outcome` says whether the operation may have been applied";
             components.responses.insert(PROBLEM.to_owned(), problem(described, None));
         }
-        for item in openapi.paths.paths.values_mut() {
+        for (path, item) in &mut openapi.paths.paths {
+            let is_relayable =
+                FIXED_ROUTES.iter().any(|(fixed, action)| *fixed == path.as_str() && action.is_relayable());
             let methods = [&mut item.get, &mut item.put, &mut item.post, &mut item.delete];
-            methods.into_iter().flatten().for_each(complete_operation);
+            methods.into_iter().flatten().for_each(|operation| complete_operation(operation, is_relayable));
         }
     }
 }
 
-fn complete_operation(operation: &mut Operation) {
+fn complete_operation(operation: &mut Operation, is_relayable: bool) {
     let name = operation.operation_id.clone().unwrap_or_default();
     let open = operation.security.as_ref().is_some_and(|needed| needed.iter().any(|one| *one == Default::default()));
     let mut statuses = [COMMON_STATUSES, specific_statuses(&name)].concat();
@@ -62,6 +65,10 @@ fn complete_operation(operation: &mut Operation) {
     }
     if operation.request_body.is_some() {
         statuses.extend(BODY_STATUSES);
+    }
+    if is_relayable {
+        statuses.extend([409, 504]);
+        operation.parameters.get_or_insert_default().push(node_parameter());
     }
     if name == "readyz" {
         operation.parameters.get_or_insert_default().push(exclude_parameter());
@@ -108,6 +115,15 @@ fn complete_operation(operation: &mut Operation) {
             }
         }
     }
+}
+
+fn node_parameter() -> Parameter {
+    ParameterBuilder::new()
+        .name("node")
+        .parameter_in(ParameterIn::Query)
+        .description(Some("Name of the node that is to handle the request; by default, the one that receives it"))
+        .schema(Some(ObjectBuilder::new().schema_type(Type::String)))
+        .build()
 }
 
 /// Describes the `exclude` parameter of `/readyz`.

@@ -1,0 +1,215 @@
+//! Nodes as a container host runs them: configured by variables, with no addresses in their certificates, and behind
+//! one endpoint. `.ci/dist/containers.py` covers the image, DNS and changing addresses.
+
+use std::fs::{self, File};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command};
+
+use serde_json::Value;
+
+use super::local::{eventually, free_ports};
+use crate::command::TestHome;
+
+/// The last node is not in the first ring.
+const NAMES: [&str; 4] = ["a1", "b1", "c1", "a2"];
+
+struct KilledOnDrop(Child);
+
+impl Drop for KilledOnDrop {
+    fn drop(&mut self) {
+        drop((self.0.kill(), self.0.wait()));
+    }
+}
+
+/// The files and ports of nodes that are started without kvctl.
+struct Deployment {
+    home: TestHome,
+    ports: [u16; 3],
+}
+
+impl Deployment {
+    fn new() -> Self {
+        Self { home: TestHome::new(), ports: free_ports() }
+    }
+
+    fn api(&self, node: usize) -> String {
+        format!("127.0.{}.1:{}", node + 1, self.ports[0])
+    }
+
+    fn kvnode(&self, node: usize, line: &str) -> Command {
+        let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode"));
+        command.current_dir(self.home.path()).args(line.split_whitespace());
+        command.envs([
+            ("KVNODE_NAME", NAMES[node]),
+            ("KVNODE_ZONE", &NAMES[node][..1]),
+            ("KVNODE_DATA_DIR", NAMES[node]),
+        ]);
+        command.envs([("KVNODE_CACHE_SIZE", "8MiB"), ("KVNODE_DISK_FLOOR", "0"), ("KVNODE_PARTITIONS", "8")]);
+        command.env("KVNODE_LISTEN_API", self.api(node));
+        command.env("KVNODE_LISTEN_PEER", format!("127.0.{node}.1:{}", self.ports[1]));
+        command.env("KVNODE_LISTEN_GOSSIP", format!("127.0.{node}.1:{}", self.ports[2]));
+        command
+    }
+
+    /// Returns the exit code and all output.
+    fn run_kvnode(&self, node: usize, line: &str) -> (i32, String) {
+        let output = self.kvnode(node, line).output().expect("kvnode runs");
+        (
+            output.status.code().expect("no signal"),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    }
+
+    fn start(&self, node: usize, line: &str) -> KilledOnDrop {
+        let log = File::create(self.home.path().join(format!("{node}.log"))).expect("a log file");
+        KilledOnDrop(self.kvnode(node, line).stderr(log).spawn().expect("kvnode starts"))
+    }
+
+    fn start_member(&self, node: usize) -> KilledOnDrop {
+        let (name, peer_port) = (NAMES[node], self.ports[1]);
+        let (_, files) =
+            self.run_kvnode(node, &format!("make-credentials --authority ca --name {name} --out {name}.tls"));
+        let bootstrap = if node == 0 { "--bootstrap a1,b1,c1" } else { "" };
+        self.start(node, &format!("{files} {bootstrap} --join localhost:{peer_port},127.0.9.1:{peer_port}"))
+    }
+
+    fn await_log(&self, node: usize, parts: &[&str]) {
+        eventually(&format!("node {node} logs {parts:?}"), || {
+            let log = fs::read_to_string(self.home.path().join(format!("{node}.log"))).expect("a log file");
+            log.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+        });
+    }
+
+    /// Returns an endpoint that passes its connections to these nodes in turn.
+    fn forward(&self, nodes: &[usize]) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let endpoint = format!("https://localhost:{}", listener.local_addr().expect("bound").port());
+        let targets: Vec<String> = nodes.iter().map(|node| self.api(*node)).collect();
+        std::thread::spawn(move || {
+            for (client, target) in listener.incoming().flatten().zip(targets.iter().cycle()) {
+                let Ok(node) = TcpStream::connect(target) else { continue };
+                for ends in [[&client, &node], [&node, &client]] {
+                    let [mut from, mut to] = ends.map(|end| end.try_clone().expect("a socket"));
+                    std::thread::spawn(move || drop((std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Write))));
+                }
+            }
+        });
+        endpoint
+    }
+
+    #[track_caller]
+    fn kvctl(&self, endpoint: &str, code: i32, line: &str) -> String {
+        let run =
+            self.home.run(&format!("--endpoint {endpoint} --ca-file ca/ca.pem --token-file ca/admin.token {line}"));
+        assert_eq!(run.exit, code, "{line}: {run}");
+        run.stdout + &run.stderr
+    }
+
+    fn curl(&self, method: &str, url: &str, token: &str) -> Value {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "-s",
+            "--noproxy",
+            "*",
+            "--cacert",
+            "ca/ca.pem",
+            "-X",
+            method,
+            "--oauth2-bearer",
+            token.trim(),
+            url,
+        ]);
+        serde_json::from_slice(&curl.current_dir(self.home.path()).output().expect("curl runs").stdout)
+            .unwrap_or_default()
+    }
+}
+
+#[test]
+fn one_endpoint_reaches_every_node() {
+    let cluster = Deployment::new();
+    let [_a1, _b1, c1, _a2] = [0, 1, 2, 3].map(|node| cluster.start_member(node));
+    let (service, pod, new_pod) = (cluster.forward(&[0, 1, 2]), cluster.forward(&[0]), cluster.forward(&[3]));
+    let admin = fs::read_to_string(cluster.home.path().join("ca/admin.token")).expect("a token");
+    for name in NAMES {
+        eventually("each node is connected to all others, and knows their rings", || {
+            let view = cluster.curl("GET", &format!("{new_pod}/v1/cluster?node={name}"), &admin);
+            let is_settled = |node: &Value| node["connected"] == true && (node["epoch"] == 1 || node["name"] == "a2");
+            view["this_node"]["name"] == name && (0..4_usize).all(|node| is_settled(&view["nodes"][node]))
+        });
+    }
+    let (code, output) = cluster.run_kvnode(3, "health");
+    assert!(code == 1 && output.contains("[-]ring failed"), "{output}");
+    assert_eq!(cluster.run_kvnode(3, "health --live"), (0, "ok\n".to_owned()));
+    for endpoint in [&service, &pod, &new_pod] {
+        assert_eq!(cluster.kvctl(endpoint, 0, "repair").matches("needed no repair").count(), 3);
+        assert!(cluster.kvctl(endpoint, 0, "ring show").contains("epoch 1"));
+    }
+    assert!(cluster.kvctl(&new_pod, 10, "node add a2 --dry-run").contains("a2 0 → 4"));
+
+    // A token that only the relaying node knows does nothing on another node.
+    let made = cluster.kvnode(0, "make-token --tokens-file a1.tls/tokens --name local --role admin").output();
+    let local = String::from_utf8(made.expect("kvnode runs").stdout).expect("a token");
+    eventually("a1 loads the token", || cluster.curl("GET", &format!("{pod}/v1/ring"), &local)["epoch"] == 1);
+    let drain = |name: &str, token: &str| cluster.curl("POST", &format!("{pod}/v1/admin/drain?node={name}"), token);
+    assert_eq!(drain("b1", &local)["status"], 401);
+    assert_eq!(drain("x1", &admin)["status"], 409);
+    assert_eq!(drain("b1", &admin)["draining"], true);
+    assert_eq!([0, 1].map(|node| cluster.run_kvnode(node, "health").0), [0, 1]);
+    cluster.await_log(0, &["\"drain\"", "\"failed\"", "relayed to b1"]);
+    cluster.await_log(1, &["\"drain\"", "\"ok\"", "token=\"admin\""]);
+    eventually("b1 is undrained", || cluster.kvctl(&pod, 0, "node undrain b1").contains("serves clients again"));
+    assert_eq!(cluster.run_kvnode(1, "health").0, 0);
+
+    drop(c1);
+    eventually("c1 is unreachable", || drain("c1", &admin)["type"] == "urn:kvstore:error:node-unreachable");
+    assert!(cluster.kvctl(&pod, 10, "repair").contains("c1 is down"));
+}
+
+#[test]
+fn unreachable_seeds_are_logged() {
+    let cluster = Deployment::new();
+    let _b1 = cluster.start_member(1);
+    cluster.await_log(1, &["WARN", "cannot reach a seed", "localhost:", "127.0.0.1:", "refused"]);
+    cluster.await_log(1, &["WARN", "cannot reach a seed", "127.0.9.1:", "refused"]);
+}
+
+#[test]
+fn flags_override_variables_which_override_the_file_and_container_defaults() {
+    let node = Deployment::new();
+    fs::write(node.home.path().join("node.toml"), "zone = 'file'\nlisten-peer = '127.0.0.1:1'").expect("written");
+    let mut check = node.kvnode(0, "check-config --container --name flag");
+    check.env("KVNODE_CONFIG", "node.toml").env("KVNODE_LISTEN_PEER", "").env_remove("KVNODE_LISTEN_API");
+    let output = String::from_utf8(check.output().expect("kvnode runs").stdout).expect("text");
+    assert!(
+        output.starts_with("ok: node flag in zone a, data in a1, api 0.0.0.0:8080, peers 127.0.0.1:1,"),
+        "{output}"
+    );
+}
+
+#[test]
+fn node_restarts_on_a_group_writable_volume_but_not_with_a_public_key_file() {
+    let node = Deployment::new();
+    for mode in ["g+rwX", "g+rwX,o+r"] {
+        let process = node.start(0, "");
+        eventually("the node is ready", || node.run_kvnode(0, "health").0 == 0);
+        drop(process);
+        assert!(
+            Command::new("chmod")
+                .args(["-R", mode])
+                .arg(node.home.path().join("a1"))
+                .status()
+                .expect("chmod runs")
+                .success()
+        );
+    }
+    let _refused = node.start(0, "");
+    node.await_log(0, &["error: ", "readable by other users"]);
+    assert_eq!(node.run_kvnode(0, "health --live").0, 1);
+}
+
+#[test]
+fn compose_file_names_this_version() {
+    let image = concat!("kvnode:", env!("CARGO_PKG_VERSION"), "}");
+    assert!(include_str!("../../../../infra/compose/compose.yaml").contains(image));
+}

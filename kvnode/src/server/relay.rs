@@ -1,0 +1,47 @@
+//! Passes API requests that a peer relays to this node's API, and all other peer requests to the node.
+//!
+//! It is here because the node must not depend on the API. Relayed requests are refused until the API port is open.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use protocol::register::ReplicaRefusal;
+
+use crate::api::service::Api;
+use crate::node::node::Node;
+use crate::peer::{PeerIdentity, PeerReply, PeerRequest, PeerService, Responder};
+use crate::runtime::clock;
+use crate::runtime::tasks::Tasks;
+
+#[derive(Clone)]
+pub(super) struct RelayReceiver {
+    node: Node,
+    api: Arc<OnceLock<Api<Node>>>,
+    tasks: Tasks,
+}
+
+impl RelayReceiver {
+    pub(super) fn new(node: Node, tasks: Tasks) -> Self {
+        Self { node, api: Arc::default(), tasks }
+    }
+
+    pub(super) fn open(&self, api: Api<Node>) {
+        self.api.get_or_init(|| api);
+    }
+}
+
+impl PeerService for RelayReceiver {
+    fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder) {
+        let (PeerRequest::Relay(message), Some(api)) = (&request, self.api.get()) else {
+            return self.node.handle(from, request, deadline, respond);
+        };
+        let (message, api) = (message.clone(), api.clone());
+        self.tasks.spawn("relayed", async move {
+            respond(match clock::until(deadline, api.respond_to_relayed(&message)).await {
+                Some(Some(response)) => PeerReply::Relay(response),
+                Some(None) => PeerReply::Refused(ReplicaRefusal::NotReplica),
+                None => PeerReply::Refused(ReplicaRefusal::Expired),
+            });
+        });
+    }
+}
