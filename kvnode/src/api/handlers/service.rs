@@ -16,13 +16,15 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
-use kvnode_api::headers::{KV_PRIORITY, KV_TIME};
+use kvnode_api::headers::{KV_PRIORITY, KV_REPLICA, KV_TIME};
 use tracing::field::display;
 
 use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
-use super::{batch, cluster, conditional, events, health, kv, list, load, probes, quorum, repair, ring, scope, ui};
+use super::{
+    batch, cluster, conditional, events, health, kv, list, load, probes, quorum, relay, repair, ring, scope, ui,
+};
 use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
@@ -71,17 +73,29 @@ impl<S: NodeService> Api<S> {
         self.respond_to(parts, &mut body.map_err(|error| error.to_string()), session).await
     }
 
+    /// Handles a request that a peer relayed, with the same checks as any other. Returns `None` if the message is
+    /// malformed or the node has no room for another client.
+    pub(crate) async fn respond_to_relayed(&self, message: &[u8]) -> Option<Bytes> {
+        let (request, client) = relay::decode_request(message)?;
+        let session = self.connect(client)?;
+        Some(relay::encode_response(self.respond(request, &session).await).await)
+    }
+
     async fn respond_to(&self, mut parts: Parts, body: RequestBody<'_>, session: &ConnectionSession) -> HttpResponse {
         let started = clock::monotonic_now();
         let is_head = parts.method == Method::HEAD;
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
         let client = *ids.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
+        let mut replica = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
                 let entry = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
-                (action.operation(), entry.finish(self.dispatch(action, parts, body, started, session).await))
+                (
+                    action.operation(),
+                    entry.finish(self.dispatch(action, parts, body, started, session, &mut replica).await),
+                )
             }
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
@@ -97,6 +111,9 @@ impl<S: NodeService> Api<S> {
         }
         let now = clock::monotonic_now();
         response.headers_mut().insert(KV_TIME, self.shared.time.at(now, || self.node.now_micros()));
+        if let Some(replica) = replica {
+            response.headers_mut().insert(KV_REPLICA, replica);
+        }
         let took = now.saturating_duration_since(started);
         self.shared.metrics.answered(operation, response.status().as_u16(), took);
         self.shared.slow.observe(operation, response.status(), started, took, &ids);
@@ -114,9 +131,11 @@ impl<S: NodeService> Api<S> {
         body: RequestBody<'_>,
         started: Instant,
         session: &ConnectionSession,
+        replica: &mut Option<HeaderValue>,
     ) -> Result<HttpResponse, ApiError> {
         let is_lease = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
+        *replica = super::locate::replica_header(&self.node, action, &parts);
         let _in_flight = action.is_on_keys().then(|| self.shared.requests.enter(1));
         match action {
             ApiAction::List if events::is_watch_request(&parts) => {
@@ -135,7 +154,7 @@ impl<S: NodeService> Api<S> {
             ApiAction::Terraform(state_action) => {
                 Box::pin(super::terraform::respond(self, state_action, &parts, body, caller.ticket, session)).await
             }
-            _ => Box::pin(self.dispatch_non_key_route(action, &parts, body, caller, session)).await,
+            _ => Box::pin(self.dispatch_non_key_route(action, &mut parts, body, caller, session)).await,
         }
     }
 
@@ -217,7 +236,7 @@ impl<S: NodeService> Api<S> {
     async fn dispatch_non_key_route(
         &self,
         action: ApiAction,
-        parts: &Parts,
+        parts: &mut Parts,
         body: RequestBody<'_>,
         Caller { mut ticket, is_exempt, .. }: Caller,
         session: &ConnectionSession,
@@ -228,7 +247,24 @@ impl<S: NodeService> Api<S> {
             ticket.add_work(VIEW_WORK);
             self.shared.start_operation(&mut ticket, RequestCost::Bulk, now, now + DEFAULT_TIMEOUT).await?;
         }
-        let response = match action {
+        let response = match relay::take_target(self, action, parts)? {
+            Some(target) => relay::send(self, &target, parts, body, session.peer).await,
+            None => self.handle_non_key_route(action, parts, body).await,
+        }?;
+        if is_exempt {
+            return Ok(session.track_unreserved(response));
+        }
+        session.outbox.room_for(&response).map_err(|_| self.shared.unread_responses_error())?;
+        Ok(session.outbox.track_reserved(response, ticket))
+    }
+
+    async fn handle_non_key_route(
+        &self,
+        action: ApiAction,
+        parts: &Parts,
+        body: RequestBody<'_>,
+    ) -> Result<HttpResponse, ApiError> {
+        match action {
             ApiAction::Bootstrap => cluster::bootstrap(self, parts, body).await,
             ApiAction::Drain => cluster::drain(self, parts),
             ApiAction::Undrain => cluster::undrain(self, parts),
@@ -261,12 +297,7 @@ impl<S: NodeService> Api<S> {
             | ApiAction::Delete
             | ApiAction::Batch
             | ApiAction::Terraform(_) => Err(ApiError::no_such_resource()),
-        }?;
-        if is_exempt {
-            return Ok(session.track_unreserved(response));
         }
-        session.outbox.room_for(&response).map_err(|_| self.shared.unread_responses_error())?;
-        Ok(session.outbox.track_reserved(response, ticket))
     }
 
     fn error_response(&self, operation: Operation, refused: ApiError, ids: &RequestIds) -> HttpResponse {
