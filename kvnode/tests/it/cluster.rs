@@ -53,6 +53,12 @@ pub(crate) struct NodeFixture {
 }
 
 impl NodeFixture {
+    /// Runs another kvnode from the next start on; `None` returns to the one under test.
+    pub(crate) fn set_binary(&mut self, path: Option<&str>) {
+        let launcher = path.into_iter().flat_map(|path| ["sh", "-c", r#"shift; exec "$0" "$@""#, path]);
+        self.launcher = launcher.map(str::to_owned).collect();
+    }
+
     /// Returns `host:port` for this node.
     pub(crate) fn address(&self, port: u16) -> String {
         format!("{}:{port}", self.host)

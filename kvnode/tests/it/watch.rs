@@ -183,3 +183,102 @@ async fn watcher_moves_from_one_silent_node_to_the_next_without_a_reset() {
     }
     cluster.heal();
 }
+
+/// Asserts that a watch's next event is a put of this value. Returns the cursor after it.
+async fn expect_put(watching: &mut Watching, value: &str) -> Option<String> {
+    let event = clock::until(clock::monotonic_now() + EVENT_TIMEOUT, watching.next_event()).await;
+    let expected = Some(STANDARD.encode(value));
+    assert!(matches!(&event, Some(Ok(Event::Put(item))) if item.value == expected), "{event:?} instead of {value}");
+    watching.cursor().map(str::to_owned)
+}
+
+/// Waits for the cursor that shows that a new watch has started, and asserts that no event precedes it.
+async fn await_first_cursor(watching: &mut Watching) {
+    eventually("a cursor", WAIT_TIMEOUT, async || {
+        let event = clock::until(clock::monotonic_now() + Duration::from_millis(300), watching.next_event()).await;
+        assert!(event.is_none(), "{event:?}");
+        // The id that opens a stream has four characters.
+        watching.cursor().filter(|cursor| cursor.len() > 4).map(drop).ok_or("none yet".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watch_of_one_key_resumes_on_each_of_six_nodes_without_extra_events() {
+    let cluster = ProcessCluster::start_six().await;
+    let writer = cluster.client(0);
+    put(&writer, "k", "before").await;
+    let mut watching = writer.watch_key(b"k", false);
+    await_first_cursor(&mut watching).await;
+    let mut cursor = watching.cursor().map(str::to_owned);
+    for index in 0..6 {
+        put(&writer, "k", "while away").await;
+        let mut watching = cluster.client(index).watch_key(b"k", false).from(cursor);
+        cursor = expect_put(&mut watching, "while away").await;
+        // The long value does not fit in a page of the feed.
+        for value in ["1", "2", &"3".repeat(20_000), "4"] {
+            put(&writer, "k2", "other").await;
+            put(&writer, "k", value).await;
+            cursor = expect_put(&mut watching, value).await;
+        }
+    }
+    for watching in [writer.watch(b"k", false), writer.watch_key(b"k2", false)] {
+        let event = watching.from(cursor.clone()).next_event().await;
+        assert!(matches!(event, Ok(Event::Reset)), "the cursor of another watch gives {event:?}");
+    }
+}
+
+/// Resumes a watch of `w/a` on a node, and follows writes until it has a new cursor. Returns the number of resets.
+async fn resume_key_on(cluster: &ProcessCluster, index: usize, cursor: &mut Option<String>) -> usize {
+    let watching = cluster.client(index).watch_key(b"w/a", true).from(cursor.clone());
+    let mut mirror = WatchMirror { watching, known: BTreeMap::new(), stale: BTreeSet::new(), resets: 0 };
+    for round in 0.. {
+        let value = format!("{index}.{round}");
+        put(&cluster.client(round % 6), "w/a", &value).await;
+        mirror.await_values(&[("w/a", &value)]).await;
+        if round > 5 && mirror.watching.cursor() != cursor.as_deref() {
+            break;
+        }
+    }
+    *cursor = mirror.watching.cursor().map(str::to_owned);
+    mirror.resets
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: upgrade"]
+async fn watch_of_one_key_resumes_across_releases() {
+    let Ok(previous) = std::env::var("KVSTORE_PREVIOUS_KVNODE") else {
+        return testkit::skip("the upgrade test needs KVSTORE_PREVIOUS_KVNODE");
+    };
+    let mut cluster = ProcessCluster::prepare(3).await;
+    cluster.add_nodes(&["a", "b", "c"], 2);
+    // Zone a has a replica of every key.
+    for index in [0, 3] {
+        cluster.nodes[index].set_binary(Some(&previous));
+    }
+    cluster.start_all();
+    cluster.bootstrap().await;
+    await_in_sync(&cluster).await;
+    // Release 0.3.0 resets a cursor that arrives while its first polls are in flight.
+    let mut earlier = cluster.client(0).watch(b"other/", false);
+    await_first_cursor(&mut earlier).await;
+    let mut cursor = None;
+    for index in [1, 0, 2, 0] {
+        assert_eq!(resume_key_on(&cluster, index, &mut cursor).await, 0, "in a mixed cluster, on node {index}");
+    }
+    let old_length = cursor.as_ref().map(String::len);
+    for index in [0, 3] {
+        cluster.nodes[index].set_binary(None);
+        restart(&mut cluster, index).await;
+    }
+    for index in [4, 0] {
+        assert_eq!(resume_key_on(&cluster, index, &mut cursor).await, 0, "after the upgrade, on node {index}");
+    }
+    assert!(cursor.as_ref().map(String::len) < old_length, "{cursor:?}");
+    for index in [0, 3] {
+        cluster.nodes[index].set_binary(Some(&previous));
+        restart(&mut cluster, index).await;
+    }
+    assert_eq!(resume_key_on(&cluster, 5, &mut cursor).await, 0, "with a replica of the previous release");
+    assert_eq!(resume_key_on(&cluster, 0, &mut cursor).await, 1, "the previous release cannot resume from a version");
+}

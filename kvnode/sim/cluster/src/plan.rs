@@ -123,6 +123,8 @@ pub(crate) struct Workload {
     pub(crate) timings: &'static [Timing],
     /// The first two watchers move between nodes. Each further one is pinned to its own node.
     pub(crate) watchers: usize,
+    /// The number of further watchers, each of one key. All of them move between nodes.
+    pub(crate) key_watchers: usize,
 }
 
 /// The complete description of one run.
@@ -217,6 +219,7 @@ impl Plan {
             hold_millis: &[2, 300, 3000, 15_000, 45_000, 600_000],
             timings: pick::<&[Timing]>(&mut random, &[&[Right], &[Right, Untimed], &[Right, Wrong, Untimed, Behind]]),
             watchers: pick(&mut random, &[0, 2, 2 + members]),
+            key_watchers: if seed.is_multiple_of(2) { 0 } else { 4 },
         };
         let (partitions, has_short_hints) = (pick(&mut random, &[2, 4, 8]), random.random_ratio(1, 5));
         let has_successor = random.random_ratio(1, 8);

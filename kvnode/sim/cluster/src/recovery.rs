@@ -112,7 +112,7 @@ pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()>
     }
     // Check the watchers before writing, because a write would hide a missed event.
     for (number, watcher) in watchers.iter().enumerate() {
-        for key in keys.iter().filter(|key| key.starts_with("k/") && !sim.history.borrow().is_exempt(key)) {
+        for key in keys.iter().filter(|key| watcher.watches(key) && !sim.history.borrow().is_exempt(key)) {
             eventually(sim, Rule::Watchers, async || {
                 let (stored, watched) = (read(sim, node, key).await?.map(|(value, _)| value), watcher.value_of(key));
                 require(stored == watched, || format!("watcher {number} has {watched:?} for {key}, not {stored:?}"))

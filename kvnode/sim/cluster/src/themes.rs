@@ -79,6 +79,7 @@ pub(crate) fn late_attempts_plan(random: &mut StdRng, plan: &Plan) -> Plan {
         conditional_percent: 90,
         held_percent: 40,
         watchers: 0,
+        key_watchers: 0,
         ..plan.workload
     };
     let mut steps = Vec::new();

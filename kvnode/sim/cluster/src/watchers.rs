@@ -1,6 +1,6 @@
-//! Clients that watch the keys under `k/` and build a local view from the events.
+//! Clients that watch the keys under `k/`, or one of them, and build a local view from the events.
 //!
-//! A watcher reconnects with its last cursor. Watcher 1 sometimes stays away for a long time, and the others reconnect
+//! A watcher reconnects with its last cursor. Some watchers stay away for a long time, and the others reconnect
 //! at once. At the end each view must match what reads return, and no value may have followed a newer one.
 
 use std::cell::RefCell;
@@ -24,6 +24,9 @@ use crate::stores::parse_key;
 /// The read timeout of a stream. The daemon sends a keep-alive comment every 10 s.
 const READ_TIMEOUT: Duration = Duration::from_secs(12);
 
+/// The keys that are watched on their own, each by a steady and an intermittent watcher.
+const SINGLE_KEYS: [&str; 3] = ["k/hot0", "k/cold0", "k/cold1"];
+
 #[derive(Default)]
 struct WatcherState {
     view: BTreeMap<String, WriteId>,
@@ -32,23 +35,35 @@ struct WatcherState {
     snapshot: Option<BTreeSet<String>>,
     /// Every value that was received, in order.
     received: Vec<WriteId>,
+    /// The name and data of the last event.
+    last_event: String,
 }
 
 pub(crate) struct Watcher {
     number: usize,
+    /// `None` for the prefix.
+    key: Option<&'static str>,
+    is_intermittent: bool,
     state: RefCell<WatcherState>,
 }
 
 pub(crate) fn start(sim: &Rc<Sim>) -> Vec<Rc<Watcher>> {
-    let start = |number| {
-        let watcher = Rc::new(Watcher { number, state: RefCell::default() });
+    let start = |number: usize| {
+        let key =
+            number.checked_sub(sim.plan.workload.watchers).map(|index| SINGLE_KEYS[index / 2 % SINGLE_KEYS.len()]);
+        let is_intermittent = if key.is_some() { number % 2 == 1 } else { number == 1 };
+        let watcher = Rc::new(Watcher { number, key, is_intermittent, state: RefCell::default() });
         kvsim_world::spawn(Rc::clone(&watcher).run(Rc::clone(sim)));
         watcher
     };
-    (0..sim.plan.workload.watchers).map(start).collect()
+    (0..sim.plan.workload.watchers + sim.plan.workload.key_watchers).map(start).collect()
 }
 
 impl Watcher {
+    pub(crate) fn watches(&self, key: &str) -> bool {
+        self.key.map_or(key.starts_with("k/"), |watched| watched == key)
+    }
+
     pub(crate) fn value_of(&self, key: &str) -> Option<WriteId> {
         self.state.borrow().view.get(key).copied()
     }
@@ -56,9 +71,10 @@ impl Watcher {
     async fn run(self: Rc<Self>, sim: Rc<Sim>) {
         let mut random = sim.random(100 + self.number);
         loop {
-            let pinned = sim.watched_node.get().or(self.number.checked_sub(2)).filter(|_| !sim.is_ending.get());
+            let own_node = self.number.checked_sub(2).filter(|_| self.key.is_none());
+            let pinned = sim.watched_node.get().or(own_node).filter(|_| !sim.is_ending.get());
             let node = pinned.unwrap_or_else(|| random.random_range(0..sim.plan.hosts));
-            let is_intermittent = self.number == 1 && !sim.is_ending.get();
+            let is_intermittent = self.is_intermittent && !sim.is_ending.get();
             let stay = Duration::from_millis(if is_intermittent { random.random_range(500..6000) } else { 1 << 40 });
             time::until(time::now() + stay, self.watch(&sim, node)).await;
             // Many short sleeps, because a suspension of all hosts would end a single long one.
@@ -70,7 +86,8 @@ impl Watcher {
     }
 
     async fn watch(&self, sim: &Sim, node: usize) -> Option<()> {
-        let mut request = SimRequest::new("GET /v1/kv?watch&prefix=k/");
+        let range = self.key.map_or("prefix=k/".to_owned(), |key| format!("key={key}"));
+        let mut request = SimRequest::new(format!("GET /v1/kv?watch&{range}"));
         let cursor = self.state.borrow().cursor.clone();
         match &cursor {
             Some(cursor) => request = request.header("last-event-id", cursor),
@@ -106,6 +123,14 @@ impl Watcher {
             item.and_then(|item| record_observation(sim, &key, &history::decode_base64(&item.value?), &item.etag));
         sim.trace(format_args!("  watcher {}: {name} {key} {value:?}", self.number));
         sim.count("watch events", 1);
+        if self.key.is_some() {
+            sim.count(if name == "reset" { "resets of single keys" } else { "events of single keys" }, 1);
+            let event = format!("{name} {}", field("data: ").unwrap_or_default());
+            if name == "put" && event == state.last_event {
+                sim.fail(Rule::Watchers, format!("watcher {} got an event twice: {event}", self.number));
+            }
+            state.last_event = event;
+        }
         match (name, value) {
             ("reset", _) => state.snapshot = Some(BTreeSet::new()),
             ("complete", _) => {

@@ -6,34 +6,55 @@
 mod confirmations;
 mod expiry;
 mod late_feeds;
+mod single_keys;
 mod world;
 
-use world::{WatchWeakness, WatchWorld};
+use world::{WatchWeakness, WatchWorld, WorldLayout};
 
 /// Number of random schedules: enough to detect every injected defect.
 const SEEDS: u64 = 2_000;
 
 /// Describes the first schedule in which a watcher ends with a wrong value, or gets values out of order.
-fn first_violation(weakness: WatchWeakness) -> Option<String> {
-    (0..SEEDS).find_map(|seed| WatchWorld::new(seed, weakness).run().err().map(|wrong| format!("seed {seed}: {wrong}")))
+fn first_violation(layout: WorldLayout, weakness: WatchWeakness) -> Option<String> {
+    (0..SEEDS).find_map(|seed| {
+        WatchWorld::new(seed, layout, weakness).run().err().map(|wrong| format!("seed {seed}: {wrong}"))
+    })
 }
 
 fn check_refuted(weakness: WatchWeakness) {
-    assert!(first_violation(weakness).is_some(), "{weakness:?} was not refuted: the model is too weak");
+    assert!(
+        first_violation(WorldLayout::Small, weakness).is_some(),
+        "{weakness:?} was not refuted: the model is too weak"
+    );
 }
 
 #[test]
 fn watchers_receive_every_latest_value() {
-    if let Some(violation) = first_violation(WatchWeakness::None) {
+    if let Some(violation) = first_violation(WorldLayout::Small, WatchWeakness::None) {
         panic!("{violation}");
     }
+}
+
+#[test]
+fn watchers_of_single_keys_receive_every_latest_value_once() {
+    assert_eq!(first_violation(WorldLayout::Large, WatchWeakness::None), None);
+}
+
+#[test]
+fn refuted_no_read_after_a_gap_in_the_feeds_of_a_key() {
+    assert!(first_violation(WorldLayout::Large, WatchWeakness::NoReadAfterGap).is_some());
+}
+
+#[test]
+fn refuted_pages_with_an_outdated_filter() {
+    assert!(first_violation(WorldLayout::Large, WatchWeakness::OutdatedFilter).is_some());
 }
 
 #[test]
 fn most_watchers_resume_without_reset() {
     let (mut resumed, mut anew) = (0, 0);
     for seed in 0..500 {
-        let mut world = WatchWorld::new(seed, WatchWeakness::None);
+        let mut world = WatchWorld::new(seed, WorldLayout::Small, WatchWeakness::None);
         world.run().expect("no violation");
         resumed += world.resumed;
         anew += world.resets;

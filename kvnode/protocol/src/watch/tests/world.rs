@@ -1,9 +1,10 @@
-//! Four replicas, two of which serve watchers, and clients that come and go; everything happens in random order.
+//! Several replicas, two of which serve watchers, and clients that come and go; everything happens in random order.
 //!
 //! A write reaches its replicas one by one and is acknowledged by a quorum. Replicas restart, with or without their
-//! feed, or are cut off from a serving node. In half of the schedules one node replaces another in the ring. Finally
-//! all faults are healed, and each client must have at least the last acknowledged write of every key.
+//! feed, or are cut off from a serving node. In half of the schedules some nodes replace others in the ring. Finally
+//! all faults are healed, and each client must have at least the last acknowledged write of its keys.
 
+mod layout;
 mod polls;
 
 use std::collections::{BTreeSet, HashMap};
@@ -15,20 +16,20 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::super::confirmation::Confirmed;
-use super::super::feed::{ChangeFeed, FeedPage};
-use super::super::follower::{FeedFollower, Poll};
+pub(super) use self::layout::WorldLayout;
+use self::polls::PollInFlight;
+use super::super::feed::ChangeFeed;
+use super::super::follower::FeedFollower;
 use super::super::keys::KeyRead;
 use super::super::resume::CursorResume;
+use super::super::scopes::{self, WatchScope};
+use super::super::single_key::{self, KeyFeeds, KeyFeedsVerdict, KeyState, KeyView};
 use super::super::viewer::{Viewer, ViewerChange, ViewerStep};
 use super::super::{ObservedVersion, WatchCursor};
 use crate::id::NodeId;
 use crate::key::Key;
 use crate::membership::MonotonicTime;
-use crate::ring::epoch::{NodeState, RingEpoch};
-use crate::ring::rebalance::{self, RebalanceNodeChanges};
-use crate::ring::replacement::EpochAuthor;
-use crate::ring::samples::{epoch, node};
+use crate::ring::epoch::RingEpoch;
 use crate::stamp::Stamp;
 
 const EVENTS: usize = 600;
@@ -55,6 +56,10 @@ pub(super) enum WatchWeakness {
     ConfirmedByOne,
     /// Confirmations count although they were requested before a watcher caught up.
     StaleConfirmations,
+    /// A watcher of one key relies on feeds that started after its last read.
+    NoReadAfterGap,
+    /// A page counts although its filter lacks a key that is watched by now.
+    OutdatedFilter,
 }
 
 struct FeedReplica {
@@ -80,8 +85,8 @@ struct ModelServer {
     is_open: bool,
     /// Reads that were carried out and not reported yet.
     reads: Vec<(KeyRead, Option<ObservedVersion>)>,
-    /// The page that is in transit from each replica.
-    pages: [Option<(Poll, FeedPage, Confirmed)>; 4],
+    /// The unfinished poll of each replica.
+    pages: HashMap<usize, PollInFlight>,
     published: Option<WatchCursor>,
 }
 
@@ -89,6 +94,11 @@ type KeyVersion = (Key, ObservedVersion);
 
 struct ModelWatcher {
     server: usize,
+    scope: WatchScope,
+    /// Whether the server's follower has the scope.
+    is_subscribed: bool,
+    /// Set once a watcher of one key has joined.
+    single: Option<(KeyFeeds, KeyView)>,
     viewer: Option<Viewer<KeyVersion>>,
     joined: u64,
     caught_up_at_poll: u64,
@@ -103,7 +113,36 @@ struct ModelWatcher {
     cursor: Option<WatchCursor>,
 }
 
+impl ModelWatcher {
+    fn watches(&self, key: &Key) -> bool {
+        match &self.scope {
+            WatchScope::Key(watched) => watched == key,
+            WatchScope::Prefix(prefix) => key.as_bytes().starts_with(prefix),
+        }
+    }
+
+    /// Records a change from the viewer. `feed_cursor` is set if no other change is pending.
+    fn receive(&mut self, (key, seen): KeyVersion, feed_cursor: Option<WatchCursor>) -> Result<(), String> {
+        let state = KeyState { stamp: seen.stamp, has_value: seen.stamp != Stamp::ZERO };
+        if self.single.as_mut().is_some_and(|(_, view)| !view.advance(state)) {
+            return Ok(());
+        }
+        self.take_cursor(feed_cursor);
+        let is_repeated = self.known.insert(key.clone(), seen) == Some(seen) && self.single.is_some();
+        let before = self.reported.insert(key.clone(), seen);
+        if is_repeated || before.is_some_and(|before| before > seen) {
+            return Err(format!("{key:?}: {seen:?} after {before:?}"));
+        }
+        Ok(())
+    }
+
+    fn take_cursor(&mut self, feed_cursor: Option<WatchCursor>) {
+        self.cursor = self.single.as_ref().map_or(feed_cursor, |(_, view)| view.cursor(0)).or(self.cursor.take());
+    }
+}
+
 pub(super) struct WatchWorld {
+    layout: WorldLayout,
     random: StdRng,
     weakness: WatchWeakness,
     now: MonotonicTime,
@@ -127,29 +166,23 @@ fn key(name: &str) -> Key {
     Key::parse(name.as_bytes().to_vec()).expect("a key")
 }
 
-fn epochs() -> Vec<Arc<RingEpoch>> {
-    let first = epoch(1, vec![node(1, "a"), node(2, "b"), node(3, "c")]);
-    let author = || EpochAuthor { name: "b2".parse().expect("a name"), at_micros: 7 };
-    let options = RebalanceNodeChanges { join: vec![node(4, "a")], states: vec![(id(0), NodeState::Leaving)] };
-    let second = rebalance::begin(&first, &options, author()).expect("possible");
-    let third = rebalance::complete_moves_to(&second, id(3), author()).expect("possible");
-    [first, second, third].map(Arc::new).into()
-}
-
 fn to_viewer_change((key, seen): KeyVersion, read: u64) -> ViewerChange<KeyVersion> {
     ViewerChange { key: key.clone(), seen, read, bytes: 1, what: (key, seen) }
 }
 
 impl WatchWorld {
-    pub(super) fn new(seed: u64, weakness: WatchWeakness) -> Self {
+    pub(super) fn new(seed: u64, layout: WorldLayout, weakness: WatchWeakness) -> Self {
         let replica = |index: usize| FeedReplica {
             is_up: true,
             starts: 1,
             feed: ChangeFeed::new(index as u64 * 1000 + 1, 1 << 20),
             durable: HashMap::new(),
         };
-        let client = |server| ModelWatcher {
-            server,
+        let client = |(number, scope): (usize, WatchScope)| ModelWatcher {
+            server: number % 2,
+            scope,
+            is_subscribed: false,
+            single: None,
             viewer: None,
             joined: 0,
             caught_up_at_poll: 0,
@@ -163,14 +196,15 @@ impl WatchWorld {
             random: StdRng::seed_from_u64(seed),
             weakness,
             now: MonotonicTime::default(),
-            epochs: epochs(),
+            layout,
+            epochs: layout.epochs(),
             epoch: 0,
-            replicas: (0..4).map(replica).collect(),
+            replicas: (0..layout.nodes()).map(replica).collect(),
             writes: Vec::new(),
             issued: 0,
             acknowledged: HashMap::new(),
             servers: Default::default(),
-            clients: vec![client(0), client(1)],
+            clients: layout.scopes().into_iter().enumerate().map(client).collect(),
             resumed: 0,
             resets: 0,
         }
@@ -184,7 +218,12 @@ impl WatchWorld {
                 60..64 => self.stop_or_start_replica(),
                 64..68 => self.toggle_link(),
                 68..71 if changes_ring => self.change_ring(),
-                71..80 => self.leave(),
+                71..80 => {
+                    let number = self.random.random_range(0..self.clients.len());
+                    self.leave(number);
+                }
+                // This ring change has more epochs.
+                96..110 if changes_ring && self.layout == WorldLayout::Large => self.change_ring(),
                 80..84 => self.overrun(),
                 84..88 => self.advance_time(60_000),
                 88..96 => self.advance_time(4_000),
@@ -211,6 +250,12 @@ impl WatchWorld {
         &self.epochs[self.epoch]
     }
 
+    /// Returns the nodes that receive the key's writes.
+    fn holders(&self, key: &Key) -> Vec<usize> {
+        let holders: Vec<NodeId> = scopes::holders(self.ring(), key).collect();
+        (0..self.replicas.len()).filter(|index| holders.contains(&id(*index))).collect()
+    }
+
     /// Counts the key's replicas among `nodes`.
     fn count_replicas(&self, key: &Key, nodes: &BTreeSet<usize>) -> usize {
         let ring = self.ring();
@@ -221,7 +266,7 @@ impl WatchWorld {
         self.issued += 1;
         let key = key(KEYS.choose(&mut self.random).expect("there are keys"));
         let stamp = Stamp { time: self.issued, writer: 1, rmw: 0 };
-        let left = (0..4).filter(|index| self.ring().node(id(*index)).is_some()).collect();
+        let left = self.holders(&key);
         self.writes.push(InFlightWrite { key, stamp, since: self.now, left, holders: BTreeSet::new() });
     }
 
@@ -257,8 +302,9 @@ impl WatchWorld {
     }
 
     fn stop_or_start_replica(&mut self) {
-        let index = self.random.random_range(0..4);
-        let others_down = (0..4).filter(|other| *other != index && !self.replicas[*other].is_up).count();
+        let index = self.random.random_range(0..self.replicas.len());
+        let others_down =
+            (0..self.replicas.len()).filter(|other| *other != index && !self.replicas[*other].is_up).count();
         let replica = &mut self.replicas[index];
         if replica.is_up && others_down > 0 {
             return;
@@ -274,7 +320,7 @@ impl WatchWorld {
     }
 
     fn toggle_link(&mut self) {
-        let (server, index) = (self.random.random_range(0..2), self.random.random_range(0..4));
+        let (server, index) = (self.random.random_range(0..2), self.random.random_range(0..self.replicas.len()));
         let cut = &mut self.servers[server].cut;
         if !cut.remove(&index) {
             cut.clear();
@@ -282,7 +328,7 @@ impl WatchWorld {
         }
     }
 
-    /// Advances the replacement of a node by one epoch, with its data already copied. Writes in flight restart.
+    /// Advances the ring change by one epoch, with its data already copied. Writes in flight restart.
     fn change_ring(&mut self) {
         if self.epoch + 1 == self.epochs.len() || self.replicas.iter().any(|replica| !replica.is_up) {
             return;
@@ -291,21 +337,24 @@ impl WatchWorld {
         let number = self.ring().number();
         for name in KEYS.map(key) {
             let newest = self.replicas.iter().filter_map(|replica| replica.durable.get(&name)).max().copied();
-            if let Some(newest) = newest {
-                self.replicas[3].durable.insert(name, newest);
+            let rings = &self.epochs[self.epoch - 1..=self.epoch];
+            let targets: Vec<_> = rings.iter().filter_map(|ring| ring.arriving(ring.partition_of(&name))).collect();
+            for index in (0..self.replicas.len()).filter(|index| targets.iter().any(|node| node.id == id(*index))) {
+                self.replicas[index].durable.extend(newest.map(|newest| (name.clone(), newest)));
             }
         }
         self.replicas.iter_mut().for_each(|replica| replica.feed.adopted(number));
-        let holders: Vec<usize> = (0..4).filter(|index| self.ring().node(id(*index)).is_some()).collect();
-        for write in &mut self.writes {
-            write.holders.clear();
-            write.left.clone_from(&holders);
+        for number in 0..self.writes.len() {
+            self.writes[number].left = self.holders(&self.writes[number].key);
+            self.writes[number].holders.clear();
         }
     }
 
-    fn leave(&mut self) {
-        let number = self.random.random_range(0..self.clients.len());
+    fn leave(&mut self, number: usize) {
         let client = &mut self.clients[number];
+        if std::mem::take(&mut client.is_subscribed) {
+            self.servers[client.server].follower.remove_scope(&client.scope);
+        }
         (client.viewer, client.pending_step, client.pending_result) = (None, None, None);
         let server = self.random.random_range(0..2);
         client.server = server;
@@ -313,6 +362,7 @@ impl WatchWorld {
         let is_idle = self.clients.iter().all(|client| client.server != server || client.viewer.is_none());
         if is_idle && self.issued.is_multiple_of(3) {
             self.servers[server] = ModelServer { cut: self.servers[server].cut.clone(), ..ModelServer::default() };
+            self.clients.iter_mut().for_each(|client| client.is_subscribed &= client.server != server);
         }
     }
 
@@ -337,18 +387,21 @@ impl WatchWorld {
     fn tick(&mut self, number: usize) {
         let (now, ring) = (self.now, Arc::clone(self.ring()));
         let server = &mut self.servers[number];
-        server.follower.sources.follow((0..4).map(id), &ring, now);
-        if !server.is_open && server.follower.sources.is_covered() {
-            let mut waiting = self.clients.iter().filter(|client| client.server == number);
+        let follows_all = self.layout == WorldLayout::Small || server.follower.has_prefixes();
+        server.follower.follow(follows_all.then(|| (0..self.replicas.len()).map(id).collect()), &ring, now);
+        server.is_open &= follows_all;
+        if follows_all && !server.is_open && server.follower.sources.is_covered() {
+            let mut waiting = self.clients.iter().filter(|client| client.server == number && client.single.is_none());
             if let Some(cursor) = waiting.find_map(|client| client.cursor.as_ref()) {
                 server.follower.sources.assume_positions(cursor, now);
             }
             server.follower.sources.rely();
+            server.published = Some(server.follower.cursor(0));
             server.is_open = true;
         }
         if server.follower.sources.is_doubtful(now) {
             server.follower.sources.rely();
-            let viewers = self.clients.iter_mut().filter(|client| client.server == number);
+            let viewers = self.clients.iter_mut().filter(|client| client.server == number && client.single.is_none());
             viewers.filter_map(|client| client.viewer.as_mut()).for_each(Viewer::overrun);
         }
     }
@@ -359,9 +412,8 @@ impl WatchWorld {
 
     /// Picks a random quorum for a key; `None` if too few nodes are reachable.
     fn quorum(&mut self, server: usize, key: &Key, without: &BTreeSet<usize>) -> Option<BTreeSet<usize>> {
-        let in_ring = |index: &usize| self.ring().node(id(*index)).is_some();
-        let mut nodes: Vec<usize> =
-            (0..4).filter(|index| in_ring(index) && self.reaches(server, *index) && !without.contains(index)).collect();
+        let mut nodes = self.holders(key);
+        nodes.retain(|index| self.reaches(server, *index) && !without.contains(index));
         nodes.shuffle(&mut self.random);
         let mut chosen = BTreeSet::new();
         for node in nodes {
@@ -375,7 +427,7 @@ impl WatchWorld {
 
     /// Performs a linearizable read, including the write-back.
     fn look_up(&mut self, server: usize, key: &Key, of_all: bool) -> Option<ObservedVersion> {
-        let all: BTreeSet<usize> = (0..4).filter(|index| self.ring().node(id(*index)).is_some()).collect();
+        let all: BTreeSet<usize> = self.holders(key).into_iter().collect();
         let chosen = if of_all {
             Some(all).filter(|all| all.iter().all(|index| self.reaches(server, *index)))?
         } else {
@@ -416,7 +468,7 @@ impl WatchWorld {
             server.follower.read(&read, found, self.now);
         }
         if let Some(seen) = found.filter(|_| is_news) {
-            let viewers = self.clients.iter_mut().filter(|client| client.server == number);
+            let viewers = self.clients.iter_mut().filter(|client| client.server == number && client.watches(&read.key));
             for viewer in viewers.filter_map(|client| client.viewer.as_mut()) {
                 match read.number % 4 {
                     0 => viewer.offer_key(read.key.clone(), seen, read.number),
@@ -445,45 +497,65 @@ impl WatchWorld {
         let published = self.servers[client.server].published.clone();
         let Some(viewer) = &mut client.viewer else { return Ok(()) };
         match viewer.step() {
-            ViewerStep::Tell { what: (key, seen), is_all } => {
-                if is_all {
-                    client.cursor = published;
-                }
-                client.known.insert(key.clone(), seen);
-                let before = client.reported.insert(key.clone(), seen);
-                if before.is_some_and(|before| before > seen) {
-                    return Err(format!("{key:?}: {seen:?} after {before:?}"));
+            ViewerStep::Tell { what, is_all } => client.receive(what, published.filter(|_| is_all))?,
+            ViewerStep::Wait => {
+                client.take_cursor(published);
+                let verdict = client.single.as_mut().map(|(feeds, _)| feeds.check(&follower.sources, self.now));
+                match (verdict, &client.scope) {
+                    _ if self.weakness == WatchWeakness::NoReadAfterGap => {}
+                    (Some(KeyFeedsVerdict::Read), WatchScope::Key(key)) => {
+                        client.pending_step = Some(ViewerStep::Read(key.clone()))
+                    }
+                    (Some(KeyFeedsVerdict::Unreachable), _) => self.leave(number),
+                    _ => {}
                 }
             }
-            ViewerStep::Wait => client.cursor = published,
             ViewerStep::Reset if self.weakness == WatchWeakness::NoReset => viewer.listed(Vec::new(), None, |_| false),
             ViewerStep::Reset => {
                 client.known.clear();
+                client.single.iter_mut().for_each(|(_, view)| view.reset());
                 client.cursor = Some(WatchCursor::NOWHERE);
             }
-            ViewerStep::Complete => {}
+            ViewerStep::Complete => client.single.iter_mut().for_each(|(_, view)| view.complete()),
             wants @ (ViewerStep::List { .. } | ViewerStep::Read(_)) => client.pending_step = Some(wants),
         }
         Ok(())
     }
 
     fn join(&mut self, number: usize) {
-        let server = self.clients[number].server;
-        if !self.servers[server].is_open || !self.servers[server].follower.sources.is_covered() {
+        let (server, scope) = (self.clients[number].server, self.clients[number].scope.clone());
+        let ModelServer { follower, is_open, .. } = &mut self.servers[server];
+        if !std::mem::replace(&mut self.clients[number].is_subscribed, true) {
+            follower.add_scope(&scope);
+        }
+        let is_ready = match &scope {
+            WatchScope::Key(key) => single_key::is_covered(&follower.sources, key),
+            WatchScope::Prefix(_) => *is_open && follower.sources.is_covered(),
+        };
+        if !is_ready {
             return;
         }
         let (mut joined, reading) = self.servers[server].follower.join();
         if self.weakness == WatchWeakness::JoinsAtOnce {
             joined = 0;
         }
-        let mut viewer = Viewer::new(Bytes::new(), false);
+        let cursor = self.clients[number].cursor.clone();
+        let mut viewer = Viewer::new(Bytes::new(), cursor.is_some());
         viewer.join(joined);
         self.clients[number].joined = joined;
         self.clients[number].caught_up_at_poll = self.servers[server].follower.last_poll();
-        if let Some(cursor) = self.clients[number].cursor.clone() {
+        if let WatchScope::Key(key) = scope {
+            let mut view = KeyView::new(&key, cursor.is_none());
+            if let Some(cursor) = cursor.filter(|cursor| !view.resume(cursor)) {
+                assert_eq!(cursor, WatchCursor::NOWHERE, "every other cursor resumes without a reset");
+                viewer.overrun();
+            }
+            self.clients[number].single =
+                Some((KeyFeeds::new(key, &self.servers[server].follower.sources, self.now), view));
+        } else if let Some(cursor) = cursor {
             match self.resume(server, &cursor) {
                 Some(keys) => {
-                    viewer.catch_up(keys.into_iter().chain(reading));
+                    viewer.catch_up(keys.into_iter().chain(reading).filter(|key| self.clients[number].watches(key)));
                     self.resumed += 1;
                 }
                 None => {
@@ -499,7 +571,7 @@ impl WatchWorld {
     fn resume(&mut self, server: usize, cursor: &WatchCursor) -> Option<BTreeSet<Key>> {
         let mut resume = CursorResume::new(cursor, &self.servers[server].follower.sources)?;
         for (node, since) in resume.asks() {
-            let index = (0..4).find(|index| id(*index) == node).expect("one of them");
+            let index = (0..self.replicas.len()).find(|index| id(*index) == node).expect("one of them");
             let mut next = Some(since).filter(|_| self.reaches(server, index));
             while let Some(since) = next {
                 let page = self.replicas[index].feed.page(since);
@@ -528,24 +600,28 @@ impl WatchWorld {
             }
             return;
         }
-        self.clients[number].pending_result = match &self.clients[number].pending_step {
-            Some(ViewerStep::Read(key)) => {
+        self.clients[number].pending_result = match (&self.clients[number].pending_step, &self.clients[number].scope) {
+            (Some(ViewerStep::Read(key)), _) | (_, WatchScope::Key(key)) => {
                 let key = key.clone();
                 self.look_up(server, &key, false).map(|seen| vec![(key, seen)])
             }
-            Some(ViewerStep::List { is_quiet, .. }) => {
+            (Some(ViewerStep::List { is_quiet, .. }), _) => {
                 let is_quiet = *is_quiet;
-                self.list(server, is_quiet)
+                self.list(number, is_quiet)
             }
             _ => None,
         };
     }
 
-    fn list(&mut self, server: usize, is_quiet: bool) -> Option<Vec<KeyVersion>> {
+    fn list(&mut self, number: usize, is_quiet: bool) -> Option<Vec<KeyVersion>> {
+        let server = self.clients[number].server;
         let unheard = self.servers[server].follower.unheard();
-        let without: BTreeSet<usize> = (0..4).filter(|index| unheard.contains(&id(*index))).collect();
+        let without: BTreeSet<usize> = (0..self.replicas.len()).filter(|index| unheard.contains(&id(*index))).collect();
         let mut found = Vec::new();
         for key in KEYS.map(key) {
+            if !self.clients[number].watches(&key) {
+                continue;
+            }
             let asked = self.quorum(server, &key, &without)?;
             let stamps: BTreeSet<Stamp> = asked.iter().map(|index| self.held(*index, &key)).collect();
             match stamps.first() {
@@ -561,7 +637,7 @@ impl WatchWorld {
 
     fn heal(&mut self) {
         self.writes.clear();
-        for index in 0..4 {
+        for index in 0..self.replicas.len() {
             if !self.replicas[index].is_up {
                 self.replicas[index].is_up = true;
                 self.replicas[index].starts += 1;
@@ -574,12 +650,12 @@ impl WatchWorld {
 
     fn check_clients(&self) -> Result<(), String> {
         for (number, client) in self.clients.iter().enumerate() {
-            for (key, last) in &self.acknowledged {
+            for (key, last) in self.acknowledged.iter().filter(|(key, _)| client.watches(key)) {
                 let known = client.known.get(key).map(|seen| seen.stamp).unwrap_or_default();
                 if known < *last {
                     return Err(format!("client {number} knows {known} of {key:?}, the last is {last}"));
                 }
-                let holders = (0..4).filter(|index| self.held(*index, key) >= known).collect();
+                let holders = (0..self.replicas.len()).filter(|index| self.held(*index, key) >= known).collect();
                 if self.count_replicas(key, &holders) < QUORUM {
                     return Err(format!("client {number} was told {known} of {key:?}, which no quorum has"));
                 }

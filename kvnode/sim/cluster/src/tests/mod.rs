@@ -5,6 +5,7 @@ mod regressions;
 mod safeguards;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,6 +41,7 @@ const IDLE: Workload = Workload {
     hold_millis: &[600_000],
     timings: &[Timing::Right],
     watchers: 0,
+    key_watchers: 0,
 };
 
 /// A plan for three nodes, and a spare if the steps add it.

@@ -1,0 +1,138 @@
+//! Watches of single keys through ring changes and restarts, and the cost of watches in clusters of 6 and 30 nodes.
+//!
+//! A cost is the peer traffic of all nodes, less that of the same puts without a watcher. The watcher's node is not a
+//! replica of the key, which is the most expensive case.
+
+use kvsim_daemon::Safeguard;
+use kvsim_world::net::{self, TcpStream};
+use kvsim_world::time;
+use tokio::io::AsyncReadExt as _;
+
+use super::safeguards::{SECOND, check_refuted};
+use super::*;
+use crate::http::SimRequest;
+use crate::plan::node_name;
+use crate::run::{Sim, sleep_millis};
+use crate::scale::cluster::{ClusterSize, LargeCluster};
+
+const KEY_WATCHERS: Workload = Workload { key_watchers: 6, conditional_percent: 0, ..IDLE };
+const PUTS: i64 = 200;
+const PUT_INTERVAL: Duration = Duration::from_millis(15);
+
+#[test]
+fn watchers_of_keys_need_no_reset_when_all_replicas_move_or_crash() {
+    let mut steps = vec![PutCold(A1), WaitMillis(3000)];
+    for change in [Add(4), Add(5), Remove(A1), Remove(B1), Remove(C1)] {
+        steps.extend([change, PutCold(C2), AwaitStableRing, SECOND]);
+    }
+    steps.extend([DeleteCold(C2), KillAll]);
+    let plan = Plan { members: 4, hosts: 6, ..scripted_plan(Workload { clients: 2, ..KEY_WATCHERS }, &steps) };
+    let counts = assert_passes(plan);
+    assert!(counts["accepted ring changes"] == 5 && counts["events of single keys"] > 30, "{counts:?}");
+    assert_eq!(counts.get("resets of single keys"), None);
+}
+
+/// The replicas restart and store a write while the watchers' node is cut off, so no feed has that write.
+#[test]
+fn refuted_a_key_watch_that_trusts_new_feeds() {
+    let mut steps = vec![PutCold(A1), WatchAt(C2), WaitMillis(2000), Isolate(C2)];
+    steps.extend([A1, B1, C1].into_iter().flat_map(|node| [Kill(node), Start(node)]));
+    steps.extend([WaitMillis(2000), PutCold(A1), SECOND]);
+    check_refuted(
+        Safeguard::ReadAfterFeedGap,
+        Rule::Watchers,
+        &Plan { hosts: 4, ..scripted_plan(KEY_WATCHERS, &steps) },
+    );
+}
+
+/// The totals for [`PUTS`] puts.
+#[derive(Debug, Clone, Copy)]
+struct WatchCost {
+    messages: i64,
+    peer_bytes: i64,
+    client_bytes: i64,
+}
+
+#[derive(Debug)]
+struct ClusterCosts {
+    packets_to_start: u64,
+    key: WatchCost,
+    prefix: WatchCost,
+    unwatched: WatchCost,
+}
+
+/// Returns the messages and bytes that all nodes have received over peer connections.
+async fn peer_traffic(sim: &Sim) -> [i64; 2] {
+    let mut sums = [0; 2];
+    for node in 0..sim.plan.members {
+        let metrics = SimRequest::new("GET /metrics").send(sim, node).await.unwrap().body;
+        for (sum, unit) in sums.iter_mut().zip(["messages", "bytes"]) {
+            let name = format!("kvnode_peer_received_{unit}_total{{transport=\"tcp\"");
+            let samples = metrics.lines().filter(|line| line.starts_with(&name));
+            *sum += samples.map(|line| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap()).sum::<i64>();
+        }
+    }
+    sums
+}
+
+async fn traffic_of_puts(sim: &Sim) -> [i64; 2] {
+    let before = peer_traffic(sim).await;
+    for _ in 0..PUTS {
+        let began = time::now();
+        assert!(SimRequest::new("PUT /v1/kv/key").body("v".repeat(256)).send(sim, 0).await.unwrap().status < 300);
+        time::sleep(PUT_INTERVAL.saturating_sub(began.elapsed())).await;
+    }
+    let after = peer_traffic(sim).await;
+    [after[0] - before[0], after[1] - before[1]]
+}
+
+async fn open_watch(sim: &Sim, node: usize, range: &str) -> TcpStream {
+    let mut stream = SimRequest::new(format!("GET /v1/kv?watch&{range}")).open(sim, node).await.unwrap();
+    let mut received = Vec::new();
+    while !received.ends_with(b"event: complete") {
+        received.push(stream.read_u8().await.unwrap());
+    }
+    stream
+}
+
+async fn measure_costs(cluster: &LargeCluster) -> Result<ClusterCosts, String> {
+    let sim = &*cluster.sim;
+    cluster.await_healthy().await?;
+    sleep_millis(5000).await;
+    let put = SimRequest::new("PUT /v1/kv/key?consistency=all").send(sim, 0).await.unwrap();
+    let replicas: Vec<&str> = put.header("kv-replicas").unwrap().split(',').map(str::trim).collect();
+    let node = cluster.members().rfind(|node| !replicas.contains(&node_name(*node).as_str())).unwrap();
+    let [messages, bytes] = traffic_of_puts(sim).await;
+    let cost_of = async |mut stream: TcpStream, events: usize| {
+        let (traffic, mut received) = (traffic_of_puts(sim).await, Vec::new());
+        time::until(time::now() + Duration::from_millis(400), stream.read_to_end(&mut received)).await;
+        assert_eq!(String::from_utf8_lossy(&received).matches("event: put").count(), events);
+        let client_bytes = received.len().try_into().unwrap();
+        WatchCost { messages: traffic[0] - messages, peer_bytes: traffic[1] - bytes, client_bytes }
+    };
+    net::take_traffic();
+    let (stream, events) = (open_watch(sim, node, "key=key").await, PUTS.try_into().unwrap());
+    Ok(ClusterCosts {
+        packets_to_start: net::take_traffic().packets,
+        key: cost_of(stream, events).await,
+        unwatched: cost_of(open_watch(sim, node, "prefix=other").await, 0).await,
+        prefix: cost_of(open_watch(sim, node, "prefix=k").await, events).await,
+    })
+}
+
+#[test]
+fn cost_of_a_watched_put_does_not_grow_with_the_cluster() {
+    let [small, large] =
+        [6, 30].map(|nodes| LargeCluster::run(ClusterSize { nodes, partitions: 32 }, 1, measure_costs).unwrap());
+    println!("{small:?}\n{large:?}");
+    // Polling every node once would take 58.
+    assert!(large.packets_to_start < 40);
+    for (small, large) in [(small.key, large.key), (small.prefix, large.prefix)] {
+        // Three polls, and a quorum read if the replica in the watcher's zone reports last.
+        assert!([small, large].iter().all(|cost| (5 * PUTS..9 * PUTS).contains(&cost.messages)));
+        // The margin is for background traffic, and for the order of the reports.
+        assert!(large.messages <= small.messages * 115 / 100 && large.peer_bytes <= small.peer_bytes * 115 / 100);
+        assert!(large.client_bytes <= small.client_bytes * 101 / 100);
+    }
+    assert!([small, large].iter().all(|costs| costs.unwatched.messages < PUTS));
+}
