@@ -3,6 +3,7 @@
 //! A cost is the peer traffic of all nodes, less that of the same puts without a watcher. The watcher's node is not a
 //! replica of the key, which is the most expensive case.
 
+use kvnode_api::types::ExplainDocument;
 use kvsim_daemon::Safeguard;
 use kvsim_world::net::{self, TcpStream};
 use kvsim_world::time;
@@ -99,9 +100,8 @@ async fn measure_costs(cluster: &LargeCluster) -> Result<ClusterCosts, String> {
     let sim = &*cluster.sim;
     cluster.await_healthy().await?;
     sleep_millis(5000).await;
-    let put = SimRequest::new("PUT /v1/kv/key?consistency=all").send(sim, 0).await.unwrap();
-    let replicas: Vec<&str> = put.header("kv-replicas").unwrap().split(',').map(str::trim).collect();
-    let node = cluster.members().rfind(|node| !replicas.contains(&node_name(*node).as_str())).unwrap();
+    let explained: ExplainDocument = cluster.call("GET /v1/kv/key?explain=true", None).await?;
+    let node = cluster.members().rfind(|node| explained.replicas.iter().all(|it| it.node != node_name(*node))).unwrap();
     let [messages, bytes] = traffic_of_puts(sim).await;
     let cost_of = async |mut stream: TcpStream, events: usize| {
         let (traffic, mut received) = (traffic_of_puts(sim).await, Vec::new());
