@@ -32,6 +32,19 @@ fn a_bad_specification_is_reported_at_once_with_its_lines() {
 }
 
 #[test]
+fn local_plan_warns_of_too_few_partitions() {
+    let home = TestHome::new();
+    for (partitions, warnings) in [(16, 1), (32, 0)] {
+        let text = format!("nodes_per_zone: 3\npartitions: {partitions}\n");
+        std::fs::write(home.path().join("cluster.yaml"), text).expect("written");
+        for line in ["cluster plan -f cluster.yaml -o json", "cluster up -f cluster.yaml --dry-run"] {
+            let run = home.run(line);
+            assert_eq!((run.exit, run.stderr.matches("too few for 9 nodes").count()), (10, warnings), "{run}");
+        }
+    }
+}
+
+#[test]
 fn plan_accepts_file_written_by_init() {
     let home = TestHome::new();
     assert_eq!(home.run("cluster init dev --zones x,y,z --nodes-per-zone 2").exit, 0);

@@ -46,7 +46,7 @@ use self::placement::{PlacementPurpose, place_in_vpc};
 use self::share::SecretUse;
 use super::layout::LayoutOptions;
 use super::options::{AdoptOptions, DownOptions, PlanOptions, ToolOptions, UpOptions};
-use crate::cluster::lifecycle::certificates;
+use crate::cluster::lifecycle::{certificates, partitions};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -96,11 +96,17 @@ async fn resolve_for_plan(
     }
 }
 
+fn warn_of_few_partitions(session: &Session, target: &target::AwsTarget) {
+    let spec = target.network.draft();
+    partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
+}
+
 /// Runs `cluster plan` for an AWS cluster.
 pub(super) async fn plan(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
     check_tools(session, &plan.tools).await?;
     let target = resolve_for_plan(session, plan.name.as_deref(), &plan.layout, &plan.tools).await?;
     let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Plan)).await?;
+    warn_of_few_partitions(session, &target);
     certificates::note_due(session, &target.dir, CertificatePlan::of_network(&target.network));
     if select_engine(&plan.tools, &target) == AwsEngine::Terraform {
         let skip_preflight = plan.skip_preflight;
@@ -120,6 +126,7 @@ pub(super) async fn up(session: &Session, up: &UpOptions) -> Result<Exit, Comman
     };
     let target =
         Box::pin(place_in_vpc(session, target, PlacementPurpose::for_up(up.dry_run, up.plan.is_some()))).await?;
+    warn_of_few_partitions(session, &target);
     let binary = up.kvnode.as_deref();
     if select_engine(&up.tools, &target) == AwsEngine::Terraform {
         let timeout = up.timeout.unwrap_or(terraform::DEFAULT_TIMEOUT);

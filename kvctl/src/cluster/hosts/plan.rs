@@ -16,7 +16,7 @@ use super::progress::AnsibleDisplay;
 use super::target::HostsTarget;
 use super::up::{find_ansible, select_binary};
 use super::{access, failure, requirements};
-use crate::cluster::lifecycle::certificates;
+use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::ring::resize::ResizePlan;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -58,6 +58,7 @@ pub(super) async fn run(
     binary: Option<&Path>,
     ansible: Option<&Path>,
 ) -> Result<Exit, CommandError> {
+    partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, target)?;
     let (change, staying) = HostChange::begin(target, observation::observe(&ssh, &target.hosts).await)?;
     let seen = observation::refuse_unmanaged(target, staying)?;

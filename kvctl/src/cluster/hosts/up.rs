@@ -19,7 +19,7 @@ use crate::advice::quote_path;
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
-use crate::cluster::lifecycle::{certificates, save_context};
+use crate::cluster::lifecycle::{certificates, partitions, save_context};
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -49,6 +49,7 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let target = resolve(session, options.named, options.layout)?;
     save_context::check_writable(session, target.name().as_str())?;
     certificates::check_api_certificate(target.desired.topology())?;
+    partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, &target)?;
     let lock = target.dir.lock()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.

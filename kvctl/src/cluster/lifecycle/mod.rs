@@ -1,11 +1,13 @@
 //! The steps and reports of `cluster up`, `down` and `list` that providers share.
 //!
 //! `startup` brings started nodes into service, and `save_context` records how to reach them. `up_report`,
-//! `down_report` and `listing` are the commands' results. `certificates` renews those that are due.
+//! `down_report` and `listing` are the commands' results. `certificates` renews those that are due, and `partitions`
+//! warns if there are too few.
 
 pub(super) mod certificates;
 pub(super) mod down_report;
 pub(crate) mod listing;
+pub(super) mod partitions;
 pub(crate) mod save_context;
 pub(super) mod startup;
 pub(super) mod up_report;

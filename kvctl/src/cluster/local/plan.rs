@@ -8,7 +8,7 @@ use infra::processes::{LocalObservation, ProcessAction, ProcessPlan as Decided};
 use serde::Serialize;
 
 use super::target::{self, LocalTarget};
-use crate::cluster::lifecycle::certificates;
+use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::options::PlanOptions;
 use crate::cluster::ring::resize::ResizePlan;
 use crate::error::CommandError;
@@ -43,6 +43,7 @@ struct LocalPlanStep<'a> {
 
 pub(crate) async fn run(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
     let target = target::resolve(session, plan.name.as_deref(), &plan.layout)?;
+    partitions::warn_for_topology(session, &target.desired);
     let process_plan = make_plan(&target).await;
     show(session, &target, &process_plan, &target.preview_resize().await)
 }

@@ -20,7 +20,7 @@ use super::{down, plan, report};
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
-use crate::cluster::lifecycle::{certificates, save_context};
+use crate::cluster::lifecycle::{certificates, partitions, save_context};
 use crate::cluster::options::UpOptions;
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
@@ -47,6 +47,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
     let mut target = target::resolve(session, up.name.as_deref(), &up.layout)?;
+    partitions::warn_for_topology(session, &target.desired);
     certificates::check_api_certificate(&target.desired)?;
     if let Some(api) = &target.desired.draft().api_certificate {
         // The nodes read this file in place, and refuse to start if others can read it.

@@ -144,3 +144,11 @@ fn changing_instance_type_replaces_instances_and_keeps_volumes() {
     assert!(after.of_kind("instance").iter().all(|line| line.contains("m6i.xlarge")), "{}", after.text());
     assert_eq!(after.of_kind("volume"), before.of_kind("volume"));
 }
+
+#[test]
+fn aws_plan_warns_of_too_few_partitions() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, &["a", "b", "c", "d"], "partitions: 8\n");
+    let plan = bed.kvctl(PLAN);
+    assert!(plan.exits(10).stderr.contains("warning: 8 partitions are too few for 4 nodes"), "{plan}");
+}

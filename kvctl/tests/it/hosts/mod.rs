@@ -188,6 +188,16 @@ fn incompatible_binary_is_refused_before_upload() {
 }
 
 #[test]
+fn hosts_plan_warns_of_too_few_partitions() {
+    let hosts = FakeHosts::new();
+    let path = hosts.home.path().join("cluster.yaml");
+    let text = std::fs::read_to_string(&path).expect("read") + "replicas: 2\npartitions: 4\naccept_zone_outage: true\n";
+    std::fs::write(path, text).expect("written");
+    let plan = hosts.exits(10, "cluster plan -f cluster.yaml");
+    assert!(plan.contains("warning: 4 partitions are too few for 3 nodes"), "{plan}");
+}
+
+#[test]
 fn unmet_requirement_blocks_up_but_warning_does_not() {
     let hosts = FakeHosts::new();
     let report = |text: &str| std::fs::write(hosts.bin_dir().join("inspection"), text).expect("written");
