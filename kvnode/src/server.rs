@@ -53,6 +53,8 @@ const QUORUM_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Delay between attempts to bootstrap the ring.
 const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(500);
+/// Only the first named nodes retry a bootstrap that often. Every attempt asks all nodes, and outbids the other attempts.
+const EAGER_BOOTSTRAP_NODES: usize = 5;
 
 /// The reason that a node failed to start or had to stop. In every case the store keeps all acknowledged writes.
 #[derive(Debug, thiserror::Error)]
@@ -288,6 +290,9 @@ async fn form_ring(node: Node, config: Config) {
     };
     let most = u8::try_from(nodes.len()).unwrap_or(u8::MAX);
     let replicas = config.replicas.unwrap_or(3.min(most));
+    let rank = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
+    let pause =
+        BOOTSTRAP_PAUSE * if rank < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(rank).unwrap_or(u32::MAX) };
     let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
     loop {
         match node.bootstrap(request.clone()).await {
@@ -299,7 +304,7 @@ async fn form_ring(node: Node, config: Config) {
             }
             Err(error) => tracing::info!(%error, "no ring yet"),
         }
-        clock::sleep(BOOTSTRAP_PAUSE).await;
+        clock::sleep(pause).await;
     }
 }
 

@@ -78,7 +78,7 @@ impl Groups {
         tasks.spawn("repair", full::run(Arc::clone(&self.repair)));
         tasks.spawn("tombstone gc", tombstones::run(Arc::clone(&self.gc)));
         tasks.spawn("health", health::run(Arc::clone(&self.status)));
-        tasks.spawn("full peers", health::follow_full_peers(Arc::clone(&self.status)));
+        tasks.spawn("peer reports", health::follow_peers(Arc::clone(&self.status)));
         tasks.spawn("disk space", space::run(Arc::clone(&self.gc)));
         tasks.spawn("watch", follow::run(Arc::clone(&self.watch)));
         tasks.spawn("expiry", expiry::run(Arc::clone(&self.gc)));

@@ -18,7 +18,7 @@ use super::repair::anti_entropy;
 use super::replica::scans::ScanKind;
 use super::replica::{confirmation, fence, pages, shared_message};
 use super::ring::{bootstrap, change};
-use super::status::report;
+use super::status::{health, report};
 use crate::admission::{PAGE_BYTES, TransferKind};
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
@@ -66,7 +66,13 @@ impl PeerService for Node {
                 updates::handle_peer_message(&self.groups.coordinator, from.id, body, deadline, respond);
             }
             PeerRequest::Pace => respond(PeerReply::Pace(repair.throttle.pause_factor())),
-            PeerRequest::Report => respond(PeerReply::Report(report::encode_local_report(&self.groups.status))),
+            PeerRequest::Report => {
+                respond(PeerReply::Report(report::encode_local_report(&self.groups.status, from.id)))
+            }
+            PeerRequest::ReportChanged => {
+                health::note_changed_report(&self.groups.status, from.id);
+                self.handle(from, PeerRequest::Report, deadline, respond);
+            }
             PeerRequest::GossipExchange(bytes) => respond(match members.gossip.handle_exchange(&bytes) {
                 Ok(reply) => PeerReply::GossipExchange(reply),
                 Err(_) => PeerReply::Refused(ReplicaRefusal::StoreFailed),

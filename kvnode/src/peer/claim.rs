@@ -24,7 +24,7 @@ use super::PeerIdentity;
 use super::handshake::LocalIdentity;
 use crate::runtime::clock;
 
-/// How long to wait for proof that another process with this id is alive. Every process pings its peers every 2 s.
+/// How long to wait for proof that another process with this id is alive. Every process pings its neighbours every 2 s.
 const LIVENESS_PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the number of the store's last durable batch.

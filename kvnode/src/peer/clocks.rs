@@ -11,10 +11,19 @@ use protocol::membership::clocks::ClockReading;
 
 use crate::runtime::clock;
 
-/// How often a peer is pinged for its clock.
+/// How often a peer that is monitored or gets calls is pinged for its clock.
 pub(super) const CLOCK_PING_INTERVAL: Duration = Duration::from_secs(2);
+/// Limits the pings on idle connections to four a second, up to [`MAX_IDLE_PING_INTERVAL`].
+const IDLE_PING_SPACING: Duration = Duration::from_millis(250);
+/// Shorter than TCP's keep-alive time and the server's idle timeout.
+const MAX_IDLE_PING_INTERVAL: Duration = Duration::from_secs(25);
 /// The age at which a reading is replaced even by a less precise one. Unsynchronized clocks drift 10 ms in 100 s.
 const MAX_READING_AGE: Duration = Duration::from_secs(60);
+
+/// Returns how often a peer is pinged that is not monitored and gets no calls.
+pub(super) fn idle_ping_interval(peers: usize) -> Duration {
+    (IDLE_PING_SPACING * u32::try_from(peers).unwrap_or(u32::MAX)).clamp(CLOCK_PING_INTERVAL, MAX_IDLE_PING_INTERVAL)
+}
 
 /// The monotonic instant that all clock readings are relative to.
 #[derive(Debug, Clone, Copy)]

@@ -23,7 +23,7 @@ use crate::runtime::clock;
 
 /// Buffer space reserved for each further read of a poll: many small frames, or much of a large one.
 const READ_BYTES: usize = 64 * 1024;
-/// Buffer space reserved for the first read of a poll, so that idle connections stay small.
+/// Buffer space reserved until a poll has read this much, so that idle connections stay small.
 const FIRST_READ_BYTES: usize = 8 * 1024;
 /// Bytes read before the task writes and yields.
 const READ_TURN_BYTES: usize = 512 * 1024;
@@ -129,6 +129,8 @@ pub(super) enum CloseReason {
     Closed,
     #[error("closed by this node")]
     Stopped,
+    #[error("no longer in use")]
+    Unused,
     #[error("{0}")]
     Io(io::Error),
     #[error("{0}")]
@@ -271,7 +273,7 @@ where
             if total >= READ_TURN_BYTES {
                 break IoStep::More;
             }
-            self.incoming.reserve(if total == 0 { FIRST_READ_BYTES } else { READ_BYTES });
+            self.incoming.reserve(if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES });
             let length = match pin!(self.stream.read_buf(&mut self.incoming)).poll(cx) {
                 Poll::Pending => break IoStep::Waits,
                 Poll::Ready(Err(error)) => return Err(error.into()),

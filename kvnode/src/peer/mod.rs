@@ -105,6 +105,9 @@ pub enum PeerRequest {
     Pace,
     /// Requests the node's report on its own health. Requires wire version 4.
     Report,
+    /// Like `Report`, and announces that the caller's own report has changed. Requires wire version 5.
+    #[doc(hidden)]
+    ReportChanged,
     /// A message about atomic updates, encoded by `wire::update`. Requires wire version 4.
     Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.

@@ -21,6 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::claim::ProcessRegistration;
+use super::clocks::ClockReference;
 use super::codec::{self, Frame};
 use super::connection::{self, CloseReason, ConnectionActivity, ConnectionHandler, SendQueue, SendQueueState};
 use super::handshake::{self, AcceptedPeer, HandshakeError, LocalIdentity, TlsSession};
@@ -44,7 +45,7 @@ pub const MAX_IN_FLIGHT: usize = 4096;
 const PAUSE_BYTES: usize = 8 * 1024 * 1024;
 /// Queued reply bytes at which further replies with data are replaced by refusals.
 const MAX_QUEUED_BYTES: usize = 4 * PAUSE_BYTES;
-/// A connection that is silent for this long is closed. Callers ping idle connections every 10 s.
+/// A connection that is silent for this long is closed. Callers ping idle connections at least every 26 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection whose writes are blocked for this long is closed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -95,6 +96,7 @@ struct ServerShared<S> {
     connections: Arc<AtomicUsize>,
     unproven: Arc<AtomicUsize>,
     counters: Counters,
+    clock_reference: ClockReference,
     /// The send queue of each connection.
     ports: Mutex<Vec<Weak<SendQueue<ReplyState>>>>,
     /// When a refusal may be logged next, and how many went unlogged.
@@ -155,6 +157,7 @@ impl<S: PeerService> PeerServer<S> {
             connections: Arc::default(),
             unproven: Arc::default(),
             counters: Counters::default(),
+            clock_reference: ClockReference::new(),
             ports: Mutex::default(),
             log: Mutex::new((clock::monotonic_now(), 0)),
         };
@@ -447,7 +450,11 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
         | PeerRequest::ConfirmedChanges { .. } => true,
         // A node that lost its store must be able to learn the ring in which it replaces its old id.
         PeerRequest::RingCommit(bytes) => !next_epoch::NextEpochRequest::needs_no_vote(bytes),
-        PeerRequest::GossipExchange(_) | PeerRequest::FetchEpoch | PeerRequest::Pace | PeerRequest::Report => false,
+        PeerRequest::GossipExchange(_)
+        | PeerRequest::FetchEpoch
+        | PeerRequest::Pace
+        | PeerRequest::Report
+        | PeerRequest::ReportChanged => false,
     }
 }
 
@@ -512,7 +519,9 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         let silent = now - received;
         // While reading is paused, silence does not mean that the peer is gone.
         let paused = self.port.with(|queue| self.paused(queue));
-        if silent >= IDLE_TIMEOUT && !paused { Err(CloseReason::Silent(silent)) } else { Ok(TIMEOUT_CHECK_INTERVAL) }
+        // All connections check at the same moments, so that more peers do not mean more wake-ups.
+        let next = self.shared.clock_reference.until_multiple_of(TIMEOUT_CHECK_INTERVAL, now);
+        if silent >= IDLE_TIMEOUT && !paused { Err(CloseReason::Silent(silent)) } else { Ok(next) }
     }
 
     fn busy_tick(&self) -> Option<Duration> {

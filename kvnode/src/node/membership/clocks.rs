@@ -11,6 +11,7 @@ use std::time::Duration;
 use protocol::id::NodeId;
 use protocol::membership::clocks::{ClockReading, ahead_of_expiry, is_confirmed, is_wrong};
 use protocol::record::Version;
+use protocol::stamp::CLOCK_BOUND;
 
 use super::members::Members;
 use crate::node::admin::ClockView;
@@ -80,26 +81,35 @@ pub(in crate::node) fn clock_views(members: &Members) -> BTreeMap<NodeId, ClockV
 }
 
 fn compare(own: ClockReading, all: &[(NodeId, ClockReading)]) -> BTreeMap<NodeId, ClockView> {
+    // The usual case needs no comparison of all pairs.
+    let offsets = || all.iter().map(|(_, reading)| reading.ahead);
+    let all_agree = offsets().min().zip(offsets().max()).is_none_or(|(min, max)| max.abs_diff(min) <= CLOCK_BOUND);
     let views = all.iter().map(|(id, reading)| {
-        let others: Vec<ClockReading> =
-            all.iter().filter(|(other, _)| other != id).map(|(_, reading)| *reading).collect();
+        let others = all.iter().filter(|(other, _)| other != id).map(|(_, reading)| *reading);
         let view = ClockView {
             ahead_micros: reading.ahead.saturating_sub(own.ahead),
             uncertainty_micros: reading.uncertainty,
-            wrong: is_wrong(*reading, &others),
+            wrong: !all_agree && is_wrong(*reading, &others.collect::<Vec<_>>()),
         };
         (*id, view)
     });
     views.collect()
 }
 
-/// Logs when a node's clock becomes wrong, and when it is correct again.
+/// Logs when a node's clock becomes wrong, and when it is correct again. Meanwhile it keeps all readings current.
 pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
     let mut reported = BTreeSet::new();
     loop {
         clock::sleep(CHECK_INTERVAL).await;
         let found = clock_views(&members);
+        if found.values().any(|clock| clock.wrong) {
+            // The verdict may rest on old readings of idle peers, for example after all clocks were set.
+            members.peers.ping_all();
+        }
         for (id, clock) in &found {
+            if clock.wrong == reported.contains(id) {
+                continue;
+            }
             let known = members.gossip.members();
             let name = known.iter().find(|record| record.member.id == *id).map(|record| record.member.name.to_string());
             let node = name.unwrap_or_else(|| id.to_string());

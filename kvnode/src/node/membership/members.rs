@@ -36,6 +36,8 @@ pub(in crate::node) struct Members {
     draining_peers: ArcSwap<HashSet<NodeId>>,
     /// The other nodes of the ring. If there are any, this node does not trust its clock alone.
     pub(in crate::node) ring_peers: ArcSwap<Vec<NodeId>>,
+    /// The peers that this node observes closely; see `neighbours`.
+    pub(in crate::node) neighbours: ArcSwap<Vec<NodeId>>,
     /// Whether this node is draining.
     draining: AtomicBool,
 }
@@ -49,7 +51,7 @@ impl Members {
         local: Arc<LocalIdentity>,
         gossip: GossipHandle,
     ) -> Self {
-        let (absent_peers, draining_peers, ring_peers) = Default::default();
+        let (absent_peers, draining_peers, ring_peers, neighbours) = Default::default();
         Self {
             id,
             name,
@@ -60,6 +62,7 @@ impl Members {
             absent_peers,
             draining_peers,
             ring_peers,
+            neighbours,
             draining: AtomicBool::new(false),
         }
     }

@@ -5,7 +5,7 @@
 //! heavily throttled unless an operator is waiting. A ring change aborts it, and the next run starts from the
 //! beginning.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -115,10 +115,11 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
     true
 }
 
-/// Returns the nodes that have adopted `ring` and synced all writes of earlier epochs.
+/// Returns the replicas of this node's partitions that have adopted `ring` and synced all writes of earlier epochs.
 async fn nodes_past_barrier(repair: &Arc<Repair>, ring: &RingEpoch) -> HashSet<NodeId> {
-    let nodes = ring.nodes().iter().map(|node| node.id);
-    let requests = nodes.map(|node| async move { (node, barrier::run_on_node(repair, node).await) });
+    let replicas = ring.partitions_of(repair.id).flat_map(|partition| ring.replicas(partition));
+    let nodes: BTreeSet<NodeId> = replicas.map(|node| node.id).collect();
+    let requests = nodes.into_iter().map(|node| async move { (node, barrier::run_on_node(repair, node).await) });
     let replies = join_all(requests).await;
     let here = |reply: Option<(EpochNumber, EpochNumber)>| reply.is_some_and(|(number, _)| number == ring.number());
     replies.into_iter().filter(|(_, reply)| here(*reply)).map(|(node, _)| node).collect()

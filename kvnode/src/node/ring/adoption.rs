@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::id::NodeId;
+use protocol::membership::member::State;
 use protocol::ring::DecodeError;
 use protocol::ring::epoch::{EpochKind, RingEpoch};
 
@@ -17,6 +18,7 @@ use super::state::RingState;
 use super::{cleanup, history};
 use crate::node::membership::gossip::MemberRecord;
 use crate::node::membership::members::Absence;
+use crate::node::membership::neighbours;
 use crate::node::operation::MemberState;
 use crate::peer::client::PeerAddress;
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
@@ -110,6 +112,8 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         fetch_newer(&state).await;
         // An event and a timeout both trigger the same full refresh.
         drop(clock::until(clock::monotonic_now() + REFRESH_INTERVAL, changes.recv()).await);
+        // One refresh covers all events so far. A new epoch causes one for each member.
+        changes = changes.resubscribe();
     }
 }
 
@@ -132,7 +136,7 @@ fn refresh_peers(state: &Arc<RingState>) {
         peers.push(PeerAddress { id, name: record.member.name.clone(), address });
     }
     let known: HashSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
-    for node in ring.iter().flat_map(|ring| ring.nodes().to_vec()) {
+    for node in ring.iter().flat_map(|ring| ring.nodes()) {
         if node.id != this && !known.contains(&node.id) {
             absent.insert(node.id, Absence::Unseen);
             peers.push(PeerAddress { id: node.id, name: node.name.clone(), address: node.peer.to_string() });
@@ -146,12 +150,17 @@ fn refresh_peers(state: &Arc<RingState>) {
     state.members.local.traffic.set_same_zone_peers(same_zone.map(|record| record.member.id).collect());
     state.peers.set_peers(peers);
     state.members.set_liveness(absent, draining);
+    let neighbours = neighbours::choose(this, &members, ring.as_deref());
+    // A power cut closes no connection, so the connections to doubted peers must be tested.
+    let doubted = members.iter().filter(|record| record.state != State::Alive).map(|record| record.member.id);
+    state.peers.set_monitored(&neighbours.iter().copied().chain(doubted).collect::<Vec<_>>());
+    state.members.neighbours.store(Arc::new(neighbours));
 }
 
 /// Whether a member is gone for good, because another id has its name in the ring.
 pub(in crate::node) fn is_replaced(ring: Option<&RingEpoch>, record: &MemberRecord) -> bool {
-    let ring_node = ring.and_then(|ring| ring.node_named(&record.member.name));
-    !record.state.is_present() && ring_node.is_some_and(|ring_node| ring_node.id != record.member.id)
+    let ring_node = || ring.and_then(|ring| ring.node_named(&record.member.name));
+    !record.state.is_present() && ring_node().is_some_and(|ring_node| ring_node.id != record.member.id)
 }
 
 /// Fetches the epoch of a member that has a higher one than this node.

@@ -71,8 +71,8 @@ async fn drop_orphaned_hints(state: &Arc<RingState>) {
 /// Returns each lost ring id, with the live member that has its name under a new id.
 pub(super) fn find_replacements<'a>(ring: &RingEpoch, members: &'a [MemberRecord]) -> Vec<(NodeId, &'a MemberRecord)> {
     let alive = members.iter().filter(|record| record.member_state() == MemberState::Alive);
-    let found = alive.filter_map(|record| {
-        let ring_node = ring.node_named(&record.member.name).filter(|_| ring.node(record.member.id).is_none())?;
+    let found = alive.filter(|record| ring.node(record.member.id).is_none()).filter_map(|record| {
+        let ring_node = ring.node_named(&record.member.name)?;
         let old = members.iter().find(|other| other.member.id == ring_node.id);
         // Only one process can listen on an address, so a new id there means that the old one is gone.
         let gone =

@@ -17,7 +17,8 @@ use crate::runtime::clock;
 pub(in crate::node) struct CredentialReports {
     /// This node's report, and when its fingerprints last changed.
     own: Mutex<(CredentialReport, Instant)>,
-    pub(super) peers: Mutex<BTreeMap<NodeId, CredentialReport>>,
+    /// Each peer's last report, and when it arrived.
+    pub(super) peers: Mutex<BTreeMap<NodeId, (CredentialReport, Instant)>>,
 }
 
 impl CredentialReports {
@@ -42,7 +43,11 @@ impl CredentialReports {
     /// Returns all reports by node id.
     pub(super) fn all(&self, local: &LocalIdentity) -> BTreeMap<String, CredentialReport> {
         let own = (local.identity().id.to_string(), self.own(local));
-        self.peers.lock().iter().map(|(id, report)| (id.to_string(), report.clone())).chain([own]).collect()
+        let aged = |(report, received_at): &(CredentialReport, Instant)| CredentialReport {
+            unchanged_seconds: report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs()),
+            ..report.clone()
+        };
+        self.peers.lock().iter().map(|(id, last)| (id.to_string(), aged(last))).chain([own]).collect()
     }
 
     #[expect(clippy::cast_precision_loss, reason = "seconds and connections are far below 2^53")]

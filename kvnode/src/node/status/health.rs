@@ -1,7 +1,8 @@
 //! Collects the reports of all members and runs the health model on them.
 //!
-//! A health request queries every member, so its result is current. A background loop does the same every few seconds,
-//! to record events between requests and to keep the reports that `/metrics` uses without waiting.
+//! A health request queries every member, so its result is current. Background loops record events between requests,
+//! and keep the reports that `/metrics` uses without waiting. They ask this node's neighbours every few seconds, and
+//! other peers only for a reason; see `exchange`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use super::view;
 use crate::peer::{CallError, PeerReply, PeerRequest, TrafficClass, wire};
 use crate::runtime::clock;
 
-/// Shortest mean pause between background rounds.
-const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(2);
-/// Shortest pause between queries of peers whose disks are full.
-const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Pause per member. Every node queries all others, so this limits a node to 20 reports a second in a large cluster.
+/// The mean pause between background rounds.
+const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// Shortest pause between queries of peers whose disks are full or whose reports have changed.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
+/// Limits a background loop to 20 requests a second while it has reasons to ask many peers.
 const PERIOD_PER_MEMBER: Duration = Duration::from_millis(50);
 /// A member that takes longer is unreachable. Half of the time that kvctl gives a node to respond.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,12 +34,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
 /// Assesses the cluster periodically, until shutdown.
 pub(in crate::node) async fn run(status: Arc<StatusState>) {
+    let mut others_due_at = clock::monotonic_now();
     loop {
-        let members = u32::try_from(status.members.gossip.members().len()).unwrap_or(u32::MAX);
         // Without jitter, the rounds could fall into step with a peer's periodic pauses and miss them all.
-        clock::sleep(MIN_ROUND_INTERVAL.max(PERIOD_PER_MEMBER * members).mul_f64(0.75 + rand::random::<f64>() / 2.0))
-            .await;
-        let (samples, statistics) = (collect_peer_reports(&status).await, status.storage.statistics());
+        clock::sleep(ROUND_INTERVAL.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await;
+        let (now, neighbours) = (clock::monotonic_now(), status.members.neighbours.load_full());
+        let requests = plan_round(&status, &neighbours, now >= others_due_at);
+        others_due_at = others_due_at.max(now + pause_after(requests.len()));
+        let (mut samples, statistics) = (collect_reports(&status, requests).await, status.storage.statistics());
+        samples.retain(|peer, _| neighbours.contains(peer));
         {
             let mut detector = status.detector.lock();
             detector.sample_peers(samples);
@@ -48,20 +52,48 @@ pub(in crate::node) async fn run(status: Arc<StatusState>) {
     }
 }
 
-/// Asks the peers with full disks more often, because this node refuses writes until it learns that they have space.
-pub(in crate::node) async fn follow_full_peers(status: Arc<StatusState>) {
+/// Returns the requests of a background round: to the neighbours and, if allowed, to the other peers that need one.
+fn plan_round(status: &StatusState, neighbours: &[NodeId], may_ask_others: bool) -> Vec<(NodeId, PeerRequest)> {
+    let peers = retain_present_peers(status);
+    // Where all nodes are neighbours, they see a change without being notified.
+    let fingerprint = (peers.len() > neighbours.len()).then(|| report::local_fingerprint(status));
+    let exchange = status.exchange.lock();
+    // This renews the fields that the fingerprint leaves out.
+    let oldest = exchange.least_recently_asked();
+    let request = |peer: NodeId| {
+        let knows_notices = status.members.supports_wire_version(peer, wire::REPORT_NOTICES_VERSION);
+        let needs_notice = knows_notices && fingerprint.is_some_and(|it| exchange.is_outdated_at(peer, it));
+        let has_reason = needs_notice || !knows_notices || !exchange.has_report(peer) || oldest == Some(peer);
+        let request = if needs_notice { PeerRequest::ReportChanged } else { PeerRequest::Report };
+        (neighbours.contains(&peer) || (may_ask_others && has_reason)).then_some((peer, request))
+    };
+    peers.into_iter().filter_map(request).collect()
+}
+
+fn pause_after(requests: usize) -> Duration {
+    PERIOD_PER_MEMBER * u32::try_from(requests).unwrap_or(u32::MAX)
+}
+
+/// Fetches the reports that have changed, until shutdown. It also asks the peers with full disks, because this node
+/// refuses writes until it learns that they have space.
+pub(in crate::node) async fn follow_peers(status: Arc<StatusState>) {
     loop {
-        let (peers, deadline) = (status.replica.full_peers(), clock::monotonic_now() + REPORT_TIMEOUT);
-        join_all(peers.iter().map(|peer| poll_peer(&status, *peer, deadline))).await;
-        clock::sleep(FULL_DISK_POLL_INTERVAL.max(PERIOD_PER_MEMBER * u32::try_from(peers.len()).unwrap_or(u32::MAX)))
-            .await;
+        let (mut peers, full) = (status.exchange.lock().take_changed(), status.replica.full_peers());
+        peers.extend(&full);
+        collect_reports(&status, plain_requests(peers)).await;
+        clock::sleep(FOLLOW_INTERVAL.max(pause_after(full.len()))).await;
     }
+}
+
+/// Records a peer's notice that its report has changed.
+pub(in crate::node) fn note_changed_report(status: &StatusState, peer: NodeId) {
+    status.exchange.lock().record_change(peer);
 }
 
 /// Asks all members, then assesses. If too many rounds are running already, it uses the last reports.
 pub(in crate::node) async fn assess_now(status: &Arc<StatusState>) -> HealthDocument {
     if let Ok(_round) = status.rounds.try_acquire() {
-        collect_peer_reports(status).await;
+        collect_reports(status, plain_requests(retain_present_peers(status))).await;
     }
     assess_and_record(status)
 }
@@ -78,11 +110,11 @@ fn assess_and_record(status: &Arc<StatusState>) -> HealthDocument {
 pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocument {
     let view = view::build_cluster_view(status);
     let (mut facts, own) = (view.facts(), report::local_report(status));
-    let last = status.contacts.lock();
+    let last = status.exchange.lock();
     for (node, member) in view.nodes.iter().zip(&mut facts.members) {
         if node.id == status.id {
             member.contact = Contact::Reported(Box::new(own.clone()));
-        } else if let Some(contact) = last.1.get(&node.id).filter(|_| node.connected) {
+        } else if let Some(contact) = last.contact(node.id).filter(|_| node.connected) {
             member.contact = contact.clone();
         }
     }
@@ -93,42 +125,44 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     assess_with_details(&facts, &slowness, &status.credentials.all(&status.members.local))
 }
 
-/// Asks all peers and stores their reports. Returns how long each took.
-async fn collect_peer_reports(status: &StatusState) -> BTreeMap<NodeId, PeerSample> {
-    let (members, began) = (status.members.gossip.members(), clock::monotonic_now());
+/// Returns the peers that are alive or suspect, sorted by id, and forgets the reports of all others.
+fn retain_present_peers(status: &StatusState) -> Vec<NodeId> {
+    let members = status.members.gossip.members();
     let peers = members.iter().filter(|record| record.member.id != status.id && record.state.is_present());
     let peers: Vec<NodeId> = peers.map(|record| record.member.id).collect();
-    status.reported_slowness.lock().retain(|peer, _| peers.contains(peer));
-    status.credentials.peers.lock().retain(|peer, _| peers.contains(peer));
-    let asked = peers.into_iter().map(|peer| async move {
+    status.exchange.lock().retain(&peers);
+    status.reported_slowness.lock().retain(|peer, _| peers.binary_search(peer).is_ok());
+    status.credentials.peers.lock().retain(|peer, _| peers.binary_search(peer).is_ok());
+    peers
+}
+
+fn plain_requests(peers: impl IntoIterator<Item = NodeId>) -> Vec<(NodeId, PeerRequest)> {
+    peers.into_iter().map(|peer| (peer, PeerRequest::Report)).collect()
+}
+
+/// Sends the requests and stores the reports. Returns how long each took.
+async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerRequest)>) -> BTreeMap<NodeId, PeerSample> {
+    let began = clock::monotonic_now();
+    let asked = requests.into_iter().map(|(peer, request)| async move {
         let is_asked =
             status.peers.is_connected(peer) && status.members.supports_wire_version(peer, wire::REPORTS_VERSION);
-        let contact = poll_peer(status, peer, began + REPORT_TIMEOUT).await;
+        let contact = request_report(status, peer, &request, began + REPORT_TIMEOUT).await;
+        status.replica.set_disk_full(peer, matches!(&contact, Contact::Reported(report) if report.disk_full));
         let started = if let Contact::Reported(report) = &contact { Some(report.started.clone()) } else { None };
-        ((peer, contact), (peer, PeerSample { latency: is_asked.then(|| began.elapsed()), started }))
+        status.exchange.lock().record_received(peer, began, contact);
+        (peer, PeerSample { latency: is_asked.then(|| began.elapsed()), started })
     });
-    let (contacts, samples) = join_all(asked).await.into_iter().unzip();
-    let mut last = status.contacts.lock();
-    if last.0 <= began {
-        *last = (began, contacts);
-    }
-    samples
+    join_all(asked).await.into_iter().collect()
 }
 
-async fn poll_peer(status: &StatusState, peer: NodeId, deadline: Instant) -> Contact {
-    let contact = request_report(status, peer, deadline).await;
-    status.replica.set_disk_full(peer, matches!(&contact, Contact::Reported(report) if report.disk_full));
-    contact
-}
-
-async fn request_report(status: &StatusState, peer: NodeId, deadline: Instant) -> Contact {
+async fn request_report(status: &StatusState, peer: NodeId, request: &PeerRequest, deadline: Instant) -> Contact {
     for _ in 0..ATTEMPTS {
         if status.peers.is_connected(peer) {
             if !status.members.supports_wire_version(peer, wire::REPORTS_VERSION) {
                 return Contact::Unreported;
             }
             // Not `TrafficClass::Sync`: on that connection it would wait behind the pages of a transfer.
-            match status.peers.request(peer, &PeerRequest::Report, TrafficClass::Repair, deadline).await {
+            match status.peers.request(peer, request, TrafficClass::Repair, deadline).await {
                 Ok(PeerReply::Report(bytes)) => return ingest_peer_report(status, peer, &bytes),
                 Err(CallError::TimedOut) => break,
                 _ => {}
@@ -144,7 +178,7 @@ fn ingest_peer_report(status: &StatusState, peer: NodeId, bytes: &[u8]) -> Conta
         return Contact::Unreported;
     };
     status.reported_slowness.lock().insert(peer, slowness);
-    status.credentials.peers.lock().insert(peer, credentials);
+    status.credentials.peers.lock().insert(peer, (credentials, clock::monotonic_now()));
     drop(status.actors.add(actors));
     status.backup.adopt(report.backup);
     if status.started_at.elapsed().as_secs() < report::EVENT_INHERITANCE_SECONDS {

@@ -2,12 +2,13 @@
 //!
 //! `report` is what this node says about itself, with stall times from `timers`. `health` collects the reports of all
 //! members and runs the model. `actors` keeps who changed the ring. `reclaim` reports on the return of disk space.
-//! `slowness` detects slow disks and peers, and `credentials` keeps what each node has loaded. No other group
-//! depends on this one.
+//! `slowness` detects slow disks and peers, and `credentials` keeps what each node has loaded. `exchange` tracks
+//! which reports are outdated. No other group depends on this one.
 
 mod actors;
 mod backups;
 mod credentials;
+mod exchange;
 pub(super) mod health;
 pub(super) mod metrics;
 pub(super) mod reclaim;

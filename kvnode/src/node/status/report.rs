@@ -3,11 +3,12 @@
 //! The message is JSON, so that a later release can add fields. Making it reads counters only and never blocks.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kvnode_api::credentials::CredentialReport;
-use kvnode_api::health::{Contact, Slowness};
+use kvnode_api::health::Slowness;
 use kvnode_api::times;
 use kvnode_api::types::{DiskDocument, HealthEvent, HintBacklog, NodeReport, TransferReport};
 use protocol::id::NodeId;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::state::StatusState;
 use super::timers::TransferSample;
 use super::view;
+use crate::node::membership::clocks;
 use crate::node::ring::rebuild;
 use crate::peer::claim::NodeIdClaim;
 use crate::runtime::{clock, expiry};
@@ -30,7 +32,7 @@ pub(super) struct ReportMessage {
     /// The requesters of recent ring changes, by epoch.
     #[serde(default)]
     pub(super) actors: BTreeMap<u64, String>,
-    /// The sender's events; only while some member has just started.
+    /// The sender's events; only for a peer that has just started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) events: Vec<HealthEvent>,
     #[serde(default)]
@@ -39,17 +41,43 @@ pub(super) struct ReportMessage {
     pub(super) credentials: CredentialReport,
 }
 
+impl ReportMessage {
+    /// Hashes all that can change a health condition. It leaves out the fields that change in a healthy cluster too.
+    fn into_fingerprint(self, has_trusted_clock: bool) -> u64 {
+        let epoch = self.report.epoch.min(1);
+        let report = NodeReport { uptime_seconds: 0, epoch, keys: 0, store_bytes: 0, disk: None, ..self.report };
+        let credentials = CredentialReport { unchanged_seconds: 0, ..self.credentials };
+        let mut hasher = DefaultHasher::new();
+        // A peer that fetches the report also reads this node's clock.
+        (Self { report, credentials, events: Vec::new(), ..self }.encode(), has_trusted_clock).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("invariant: a report serializes").into()
+    }
+}
+
 /// Encodes the reply to a peer's request for this node's report.
-pub(in crate::node) fn encode_local_report(status: &StatusState) -> Bytes {
-    let is_new =
-        |contact: &Contact| matches!(contact, Contact::Reported(it) if it.uptime_seconds < EVENT_INHERITANCE_SECONDS);
-    let has_new_peer = status.contacts.lock().1.values().any(is_new);
-    let events = if has_new_peer { status.journal.lock().events() } else { Vec::new() };
+pub(in crate::node) fn encode_local_report(status: &StatusState, peer: NodeId) -> Bytes {
+    let mut message = local_message(status);
+    let uptime = status.exchange.lock().uptime(peer, clock::monotonic_now());
+    if uptime.is_some_and(|uptime| uptime.as_secs() < EVENT_INHERITANCE_SECONDS) {
+        message.events = status.journal.lock().events();
+    }
+    let (bytes, fingerprint) = (message.encode(), message.into_fingerprint(clocks::own_is_trusted(&status.members)));
+    status.exchange.lock().record_given(peer, fingerprint);
+    bytes
+}
+
+pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
+    local_message(status).into_fingerprint(clocks::own_is_trusted(&status.members))
+}
+
+fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
-    let credentials = status.credentials.own(&status.members.local);
-    let message =
-        ReportMessage { report: local_report(status), actors: status.actors.latest(), events, slowness, credentials };
-    serde_json::to_vec(&message).expect("invariant: a report serializes").into()
+    let (actors, credentials) = (status.actors.latest(), status.credentials.own(&status.members.local));
+    ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials }
 }
 
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
@@ -115,6 +143,15 @@ fn hint_backlogs(status: &StatusState) -> BTreeMap<String, HintBacklog> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fingerprint_ignores_ordinary_activity() {
+        let of = |report| ReportMessage { report, ..ReportMessage::default() }.into_fingerprint(true);
+        let usual = || NodeReport { epoch: 1, ..NodeReport::default() };
+        assert_eq!(of(usual()), of(NodeReport { epoch: 2, uptime_seconds: 9, keys: 9, store_bytes: 9, ..usual() }));
+        assert_ne!(of(usual()), of(NodeReport { corrupt: true, ..usual() }));
+        assert_ne!(of(usual()), of(NodeReport { epoch: 0, ..usual() }));
+    }
 
     #[test]
     fn a_report_may_lack_fields_and_have_unknown_ones() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use kvnode_api::health::{Contact, Journal, Slowness};
+use kvnode_api::health::{Journal, Slowness};
 use parking_lot::Mutex;
 use protocol::id::NodeId;
 use tokio::sync::Semaphore;
@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use super::actors::RingChangeActors;
 use super::backups::LastBackup;
 use super::credentials::CredentialReports;
+use super::exchange::ReportExchange;
 use super::slowness::SlownessDetector;
 use super::timers::StallTimers;
 use crate::node::membership::members::Members;
@@ -53,8 +54,7 @@ pub(in crate::node) struct StatusState {
     /// The slowness that each peer last reported. It outlasts a missed report, so that conditions do not flap.
     pub(super) reported_slowness: Mutex<BTreeMap<NodeId, Slowness>>,
     pub(super) rounds: Semaphore,
-    /// When the last round of reports began, and its results.
-    pub(super) contacts: Mutex<(Instant, BTreeMap<NodeId, Contact>)>,
+    pub(super) exchange: Mutex<ReportExchange>,
     pub(super) journal: Mutex<Journal>,
 }
 
@@ -86,7 +86,7 @@ impl StatusState {
             detector: Mutex::default(),
             reported_slowness: Mutex::default(),
             rounds: Semaphore::new(MAX_ROUNDS),
-            contacts: Mutex::new((clock::monotonic_now(), BTreeMap::new())),
+            exchange: Mutex::default(),
             journal: Mutex::default(),
         }
     }

@@ -1,7 +1,7 @@
 //! A lane is one persistent connection to a peer. It carries calls, and reconnects with exponential backoff.
 //!
-//! A client lane connects eagerly. A bulk lane connects at its first call and queues calls meanwhile. Calls are never
-//! retried here.
+//! A client lane connects eagerly. A bulk lane connects at its first call and queues calls meanwhile, and disconnects
+//! when it is no longer used. Calls are never retried here.
 //!
 //! When this node's credentials change, the lane opens a second connection and sends new calls there. The first one
 //! stays open until its calls have ended, so that none fails.
@@ -19,7 +19,7 @@ use super::dial::{self, DialError, PeerStream};
 use super::pending::{PendingCall, PendingCalls};
 use super::{PeerEvent, PeerShared, PoolShared, TIMEOUT_SWEEP_INTERVAL};
 use crate::peer::claim::NodeIdClaim;
-use crate::peer::clocks::CLOCK_PING_INTERVAL;
+use crate::peer::clocks::{CLOCK_PING_INTERVAL, idle_ping_interval};
 use crate::peer::codec::{self, Frame};
 use crate::peer::connection::{self, CloseReason, ConnectionActivity, ConnectionHandler, SendQueue, SendQueueState};
 use crate::peer::handshake::TlsSession;
@@ -34,8 +34,12 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// A connection that lasts this long resets the backoff.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
-/// How often an idle connection is checked and pinged. The server closes silent connections.
-const IDLE_TICK: Duration = Duration::from_secs(10);
+/// How often an idle bulk connection is pinged. Anti-entropy's requests come sooner, and make the ping unnecessary.
+const IDLE_TICK: Duration = Duration::from_secs(15);
+/// A bulk connection closes after this long without a call. Ring changes open one to every node.
+const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
+/// Pings of unmonitored peers wait for a multiple of this, so that several share a wake-up.
+const IDLE_PING_ALIGNMENT: Duration = Duration::from_secs(1);
 
 /// Maximum number of outstanding pings.
 const MAX_PINGS: usize = 16;
@@ -60,10 +64,14 @@ struct LaneState {
     pending: PendingCalls,
     /// The send time and payload of each outstanding ping, oldest first.
     pings: VecDeque<(Instant, u64)>,
+    /// The time of the last ping on this connection.
+    last_ping: Option<Instant>,
+    last_call: Instant,
 }
 
 fn new_queue(phase: LanePhase) -> Arc<SendQueue<LaneState>> {
-    Arc::new(SendQueue::new(LaneState { phase, pending: PendingCalls::default(), pings: VecDeque::new() }))
+    let (pending, pings, last_ping) = Default::default();
+    Arc::new(SendQueue::new(LaneState { phase, pending, pings, last_ping, last_call: clock::monotonic_now() }))
 }
 
 /// A connection that has passed the handshake.
@@ -118,9 +126,15 @@ impl Lane {
 
     /// Sends a ping immediately, if the lane is connected.
     pub(super) fn ping_now(&self) {
-        if self.phase() == LanePhase::Up {
-            ping(&self.port.load(), &self.shared, clock::monotonic_now());
-        }
+        self.with_queue(|queue| {
+            if queue.state.phase == LanePhase::Up {
+                ping(queue, &self.shared, clock::monotonic_now());
+            }
+        });
+    }
+
+    fn pings_periodically(&self) -> bool {
+        self.purpose == ConnectionPurpose::Clients && self.shared.local.claim().is_some()
     }
 
     pub(super) fn call(&self, request: &PeerRequest, class: TrafficClass, deadline: Instant, sink: ReplySink) {
@@ -169,7 +183,14 @@ impl Lane {
         if remaining.is_zero() {
             return Err(CallError::TimedOut);
         }
-        let id = queue.state.pending.next_id();
+        // The ping shares the call's packet. A health report always comes with a current reading of the clock.
+        let is_report = matches!(request, PeerRequest::Report | PeerRequest::ReportChanged);
+        let is_ping_due = is_report || queue.state.last_ping.is_none_or(|last| now >= last + CLOCK_PING_INTERVAL);
+        if is_ping_due && self.pings_periodically() {
+            ping(queue, &self.shared, now);
+        }
+        queue.state.last_call = now;
+        let (id, queued) = (queue.state.pending.next_id(), queue.outgoing.len());
         codec::put_request(&mut queue.outgoing, id, remaining, class, request).map_err(|_| CallError::TooLarge)?;
         if is_full && queue.outgoing.len() - queued > SMALL_CALL_BYTES {
             queue.outgoing.truncate(queued);
@@ -193,6 +214,7 @@ impl Lane {
             }
             queue.outgoing.clear();
             queue.state.pings.clear();
+            queue.state.last_ping = None;
             queue.state.pending.take_all()
         });
         if error == CallError::Broken {
@@ -221,9 +243,12 @@ impl Lane {
                 Ok(dialed) => {
                     last_error.clear();
                     let began = clock::monotonic_now();
-                    self.serve(dialed).await;
+                    let end = self.serve(dialed).await;
                     if clock::monotonic_now() - began >= BACKOFF_RESET_AFTER {
                         pause = INITIAL_BACKOFF;
+                    }
+                    if matches!(end, CloseReason::Unused) {
+                        continue;
                     }
                 }
                 Err(error) => {
@@ -273,7 +298,7 @@ impl Lane {
         }
     }
 
-    async fn serve(self: &Arc<Self>, dialed: DialedConnection) {
+    async fn serve(self: &Arc<Self>, dialed: DialedConnection) -> CloseReason {
         let closed = self.with_queue(|queue| {
             let closed = queue.state.phase == LanePhase::Closed;
             if !closed {
@@ -282,7 +307,7 @@ impl Lane {
             closed
         });
         if closed {
-            return;
+            return CloseReason::Stopped;
         }
         let up = UpGuard::new(self);
         increment_counter(&self.facts.counters.connects);
@@ -292,9 +317,13 @@ impl Lane {
             increment_counter(&self.facts.counters.malformed);
         }
         tracing::info!(peer = %self.facts.address.name, purpose = ?self.purpose, reason = %end, "disconnected");
-        // Refuse new calls before failing the old ones, so that a retry after `Broken` cannot queue here again.
-        self.end_calls(LanePhase::Down, CallError::Broken);
+        // An unused lane is dormant already, and may have queued calls for its next connection.
+        if !matches!(end, CloseReason::Unused) {
+            // Refuse new calls before failing the old ones, so that a retry after `Broken` cannot queue here again.
+            self.end_calls(LanePhase::Down, CallError::Broken);
+        }
         drop(up);
+        end
     }
 
     /// Drives a connection and its replacements, until one ends.
@@ -303,8 +332,8 @@ impl Lane {
             let DialedConnection { stream, session, mut generation } = dialed;
             let silence = if self.purpose == ConnectionPurpose::Bulk { 5 } else { 1 } * self.shared.limits.silence;
             let mut caller = ClientHandler::new(Arc::clone(&self.facts), Arc::clone(&self.shared), silence);
-            caller.pings_periodically =
-                self.purpose == ConnectionPurpose::Clients && self.shared.local.claim().is_some();
+            caller.pings_periodically = self.pings_periodically();
+            caller.closes_when_unused = self.purpose == ConnectionPurpose::Bulk;
             let port = self.port.load_full();
             let mut running = Box::pin(async move { connection::drive(stream, &port, &mut caller).await });
             let replacement = tokio::select! {
@@ -384,14 +413,24 @@ impl Drop for CloseOnDrop {
 }
 
 /// Queues a ping, which reports this process's batch number and requests the peer's wall clock.
-fn ping(port: &SendQueue<LaneState>, shared: &PoolShared, now: Instant) {
-    let number = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
-    port.with(|queue| {
-        if queue.state.pings.len() < MAX_PINGS {
-            queue.state.pings.push_back((now, number));
-            codec::put_ping(&mut queue.outgoing, number);
-        }
-    });
+fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
+    queue.state.last_ping = Some(now);
+    if queue.state.pings.len() < MAX_PINGS {
+        let number = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
+        queue.state.pings.push_back((now, number));
+        codec::put_ping(&mut queue.outgoing, number);
+    }
+}
+
+/// Makes a lane dormant if it has had no call for [`UNUSED_TIMEOUT`]. Returns whether it did.
+fn make_dormant_if_unused(queue: &mut SendQueueState<LaneState>, now: Instant) -> bool {
+    let state = &mut queue.state;
+    let is_empty = state.pending.is_empty() && state.pings.is_empty() && queue.outgoing.is_empty();
+    let is_unused = is_empty && state.phase == LanePhase::Up && now >= state.last_call + UNUSED_TIMEOUT;
+    if is_unused {
+        state.phase = LanePhase::Dormant;
+    }
+    is_unused
 }
 
 /// Counts an open client connection. Emits an event when a peer's first one opens and when its last one closes.
@@ -450,7 +489,7 @@ struct ClientHandler {
     shared: Arc<PoolShared>,
     /// Whether to ping periodically, even while the connection is busy.
     pings_periodically: bool,
-    last_ping: Option<Instant>,
+    closes_when_unused: bool,
     /// The pong payloads received in this poll.
     pongs: Vec<u64>,
     silence: Duration,
@@ -458,23 +497,12 @@ struct ClientHandler {
     replies: Vec<(u64, PeerReply)>,
     /// The time since which a call, ping or write has been outstanding without interruption.
     waiting_since: Option<Instant>,
-    pinged: Option<Instant>,
 }
 
 impl ClientHandler {
     fn new(facts: Arc<PeerShared>, shared: Arc<PoolShared>, silence: Duration) -> Self {
-        let (pings_periodically, last_ping, pongs, replies) = (false, None, Vec::new(), Vec::new());
-        Self {
-            facts,
-            shared,
-            pings_periodically,
-            last_ping,
-            pongs,
-            silence,
-            replies,
-            waiting_since: None,
-            pinged: None,
-        }
+        let (pings_periodically, closes_when_unused, pongs, replies) = (false, false, Vec::new(), Vec::new());
+        Self { facts, shared, pings_periodically, closes_when_unused, pongs, silence, replies, waiting_since: None }
     }
 
     fn end_expired(&self, port: &SendQueue<LaneState>, now: Instant) -> bool {
@@ -506,7 +534,6 @@ impl ConnectionHandler<LaneState> for ClientHandler {
     }
 
     fn on_frames_done(&mut self, port: &SendQueue<LaneState>, now: Instant) {
-        self.pinged = None;
         if !self.pongs.is_empty() {
             self.note_clock(port);
         }
@@ -537,24 +564,27 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
         let sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
         let busy = self.end_expired(port, now) || blocked_since.is_some();
-        if self.pings_periodically && self.last_ping.is_none_or(|last| now - last >= CLOCK_PING_INTERVAL) {
-            self.ping(port, now);
+        if self.closes_when_unused && port.with(|queue| make_dormant_if_unused(queue, now)) {
+            return Err(CloseReason::Unused);
         }
-        if !busy && self.pinged.is_none() {
-            self.waiting_since = None;
-            if now - received >= IDLE_TICK {
-                self.ping(port, now);
+        let (ping_at, awaits_pong) = port.with(|queue| {
+            let ping_at = self.next_ping_at(queue.state.last_ping, progress);
+            if now >= ping_at {
+                ping(queue, &self.shared, now);
             }
-            let idle = if self.pings_periodically { CLOCK_PING_INTERVAL } else { IDLE_TICK };
-            return Ok(if self.pinged.is_some() { sweep } else { idle });
+            (ping_at, !queue.state.pings.is_empty())
+        });
+        if !busy && !awaits_pong {
+            self.waiting_since = None;
+            return Ok(ping_at - now);
         }
         let since = *self.waiting_since.get_or_insert(now);
         let quiet = now - since.max(received);
         if quiet >= self.silence {
             return Err(CloseReason::Silent(quiet));
         }
-        if quiet >= self.silence / 2 && self.pinged.is_none() {
-            self.ping(port, now);
+        if quiet >= self.silence / 2 && !awaits_pong {
+            port.with(|queue| ping(queue, &self.shared, now));
         }
         Ok(sweep)
     }
@@ -565,9 +595,16 @@ impl ConnectionHandler<LaneState> for ClientHandler {
 }
 
 impl ClientHandler {
-    fn ping(&mut self, port: &SendQueue<LaneState>, now: Instant) {
-        (self.pinged, self.last_ping) = (Some(now), Some(now));
-        ping(port, &self.shared, now);
+    fn next_ping_at(&self, last_ping: Option<Instant>, activity: ConnectionActivity) -> Instant {
+        match last_ping {
+            _ if !self.pings_periodically => last_ping.unwrap_or(activity.received).max(activity.received) + IDLE_TICK,
+            None => activity.now,
+            Some(last) if self.facts.is_monitored.load(Ordering::Relaxed) => last + CLOCK_PING_INTERVAL,
+            Some(last) => {
+                let due = last + idle_ping_interval(self.shared.peer_count.load(Ordering::Relaxed));
+                due + self.shared.clock_reference.until_multiple_of(IDLE_PING_ALIGNMENT, due)
+            }
+        }
     }
 
     /// Records the peer's wall clock from its pongs. Release 0.1.0 echoes the ping's payload instead, which is ignored.

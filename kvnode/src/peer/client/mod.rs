@@ -14,7 +14,7 @@ mod pending;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -136,6 +136,7 @@ struct PoolShared {
     events: Mutex<Option<EventSink>>,
     /// The monotonic reference for wall clock readings.
     clock_reference: ClockReference,
+    peer_count: AtomicUsize,
 }
 
 impl PoolShared {
@@ -159,6 +160,8 @@ struct PeerLanes {
 struct PeerShared {
     address: PeerAddress,
     up: AtomicUsize,
+    /// Whether the peer is pinged often even while it gets no calls.
+    is_monitored: AtomicBool,
     next_lane: AtomicUsize,
     latency: Mutex<LatencyRecorder>,
     wall_clock: Mutex<PeerClockEstimate>,
@@ -182,6 +185,7 @@ impl PeerLanes {
         let facts = Arc::new(PeerShared {
             address,
             up: AtomicUsize::new(0),
+            is_monitored: AtomicBool::new(false),
             next_lane: AtomicUsize::new(0),
             latency: Mutex::new(LatencyRecorder::new()),
             wall_clock: Mutex::default(),
@@ -224,8 +228,8 @@ impl PeerPool {
         limits: PoolLimits,
         listening: Option<IpAddr>,
     ) -> Self {
-        let (events, clock_reference) = (Mutex::new(None), ClockReference::new());
-        let shared = Arc::new(PoolShared { tls, local, listening, tasks, limits, events, clock_reference });
+        let (events, clock_reference, peer_count) = (Mutex::new(None), ClockReference::new(), AtomicUsize::new(0));
+        let shared = Arc::new(PoolShared { tls, local, listening, tasks, limits, events, clock_reference, peer_count });
         Self { shared, peers: Arc::default(), changing: Arc::default() }
     }
 
@@ -249,8 +253,19 @@ impl PeerPool {
             |id: &NodeId, peer: &PeerLanes| after.get(id).is_some_and(|now| Arc::ptr_eq(&now.facts, &peer.facts));
         let dropped: Vec<PeerLanes> =
             before.iter().filter(|(id, peer)| !kept(id, peer)).map(|(_, peer)| peer.clone()).collect();
+        self.shared.peer_count.store(after.len(), Ordering::Relaxed);
         self.peers.store(Arc::new(after));
         dropped.iter().flat_map(PeerLanes::all_lanes).for_each(|lane| lane.close());
+    }
+
+    /// Chooses the peers that are pinged every 2 s even without calls. A newly chosen one is pinged at once.
+    pub(crate) fn set_monitored(&self, monitored: &[NodeId]) {
+        for (id, peer) in self.peers.load().iter() {
+            let is_monitored = monitored.contains(id);
+            if !peer.facts.is_monitored.swap(is_monitored, Ordering::Relaxed) && is_monitored {
+                peer.lanes.iter().for_each(|lane| lane.ping_now());
+            }
+        }
     }
 
     /// Reconnects to a disconnected peer immediately, for example after gossip reported it alive.

@@ -44,6 +44,8 @@ pub const CHANGE_FEED_VERSION: u16 = 3;
 pub const DIGESTS_VERSION: u16 = 3;
 /// The first version with health reports.
 pub const REPORTS_VERSION: u16 = 4;
+/// The first version in which a node announces that its health report has changed.
+pub(crate) const REPORT_NOTICES_VERSION: u16 = 5;
 /// The first version in which requests to a replica can share a message.
 pub const SHARED_MESSAGES_VERSION: u16 = 4;
 /// The first version with atomic updates, and with proposals that need no prepare.

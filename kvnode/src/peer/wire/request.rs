@@ -45,6 +45,7 @@ const REPORT: u8 = 20;
 const UPDATE: u8 = 21;
 const MANY: u8 = 31;
 // From wire version 5 on.
+const REPORT_CHANGED: u8 = 30;
 const DECIDE: u8 = 22;
 const CONFIRMED_CHANGES: u8 = 23;
 
@@ -77,8 +78,8 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
             out.put_u8(PACE);
             Ok(())
         }
-        PeerRequest::Report => {
-            out.put_u8(REPORT);
+        PeerRequest::Report | PeerRequest::ReportChanged => {
+            out.put_u8(if matches!(request, PeerRequest::Report) { REPORT } else { REPORT_CHANGED });
             Ok(())
         }
         PeerRequest::Update(body) => {
@@ -125,6 +126,7 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         DIGESTS => Ok(PeerRequest::Digests { epoch: decode_epoch(reader)?, roots: decode_roots(reader)? }),
         PACE => Ok(PeerRequest::Pace),
         REPORT => Ok(PeerRequest::Report),
+        REPORT_CHANGED => Ok(PeerRequest::ReportChanged),
         UPDATE => Ok(PeerRequest::Update(reader.rest())),
         GOSSIP_EXCHANGE => Ok(PeerRequest::GossipExchange(reader.rest())),
         FETCH_EPOCH => Ok(PeerRequest::FetchEpoch),

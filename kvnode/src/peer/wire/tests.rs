@@ -305,6 +305,14 @@ fn golden_reports_of_version_4() {
 }
 
 #[test]
+fn golden_report_notice_of_version_5() {
+    let mut request = BytesMut::new();
+    encode_request(&mut request, &PeerRequest::ReportChanged).expect("small");
+    assert_eq!(format!("{request:x}"), "1e");
+    assert_eq!(decode_request(request.freeze()), Ok(PeerRequest::ReportChanged));
+}
+
+#[test]
 fn versions_are_negotiated_down_to_a_common_one() {
     for (theirs, expected) in [
         (1..=1, Some(1)),

@@ -5,6 +5,7 @@ mod regressions;
 mod safeguards;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
+mod scale;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
