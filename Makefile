@@ -69,5 +69,5 @@ bench-verify: build ## CPU time and memory of `verify sg-rules` on plans of 264 
 bench-limits: ## a busy token beside a quiet one, and a queue behind deleted keys; rewrites docs/performance.md (or PARTS="put list batch queue ...")
 	python3 -B kvnode/benches/compare/limits.py $(PARTS)
 
-bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="applications nodes distance stalls small sizes background million")
+bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="applications small nodes zones distance stalls sizes background many")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

@@ -30,14 +30,14 @@ def round_trips(store: Store, load: dict[str, str], seconds: float) -> float:
     latencies = []
     for entry in range(len(store.endpoints)):
         endpoints = store.endpoints[entry:] + store.endpoints[:entry]
-        found = measure(store, endpoints=endpoints, connections=1, seconds=seconds, warmup=0.3, **DATA, **load)
+        found = measure(store, endpoints=endpoints, connections=1, seconds=seconds, **DATA, **load)
         if found["mean"] < ROUND_TRIP_MILLIS:
             raise RuntimeError(f"{store.name} completed no operation, or its packets were not delayed")
         latencies.append(found["mean"])
     return statistics.fmean(latencies) / ROUND_TRIP_MILLIS
 
 
-def main(results: Path, seconds: float = 1.5) -> None:
+def main(results: Path, seconds: float = 0.8) -> None:
     namespace, rows = Namespace(), {}
     with running("sled", "etcd", SIX_NODES) as stores:
         for store in stores:

@@ -1,4 +1,4 @@
-// Preloaded into the nodes by stalls.py, so that a fault can affect one node alone.
+// Preloaded into the nodes by stalls.py and zones.py, so that a fault or a count can apply to one node alone.
 //
 // A node's syncs hang while $HUNG_DISKS holds a file that is named after its address. Its connections come from that
 // address, as on a real network. On loopback they would all come from 127.0.0.1, and no firewall could tell them apart.

@@ -21,9 +21,9 @@ DEFAULT: dict[str, object] = {
     "size": 1024,
     "keys": 10_000,
     "zipfian": False,
-    "seconds": 2,
+    "seconds": 1,
     "timeout": 30,
-    "warmup": 0.6,
+    "warmup": 0.3,
 }
 ROUNDS = 3
 STORES: dict[str, Callable[[Path], Any]] = {
@@ -33,7 +33,7 @@ STORES: dict[str, Callable[[Path], Any]] = {
     "Redis": Redis,
 }
 SIX_NODES = "sled-6"
-CLUSTERS = STORES | {SIX_NODES: lambda at: Kvstore(at, "sled", 6)}
+CLUSTERS = STORES | {SIX_NODES: lambda at: Kvstore(at, "sled", 6), "sled-30": lambda at: Kvstore(at, "sled", 30)}
 
 
 def job(store: Store, **load: object) -> list[str | Path]:
@@ -48,7 +48,8 @@ def fill(store: Store, **load: object) -> None:
 def measure(store: Store, **load: object) -> dict[str, float]:
     found: dict[str, float] = json.loads(output(*job(store, **load)))
     del found["gaps"]
-    print(f"{store.name:6}", load, {key: round(value, 1) for key, value in found.items()}, flush=True)
+    shown = {key: value for key, value in load.items() if key != "endpoints"}
+    print(f"{store.name:6}", shown, {key: round(value, 1) for key, value in found.items()}, flush=True)
     if found.pop("errors"):
         raise RuntimeError(f"operations of {store.name} failed")
     return found
@@ -63,6 +64,19 @@ def start(store: Kvstore | Etcd | Redis) -> float:
             raise RuntimeError(f"{store.name} takes no write; see the logs in {WORK}")
         time.sleep(0.02)
     return time.monotonic() - began
+
+
+@contextlib.contextmanager
+def preloading_faults() -> Iterator[None]:
+    """Preloads `faults.c` into the nodes that start meanwhile."""
+    with tempfile.TemporaryDirectory(dir=WORK) as directory:
+        library = f"{directory}/faults.so"
+        output("cc", "-shared", "-fPIC", "-O", "-o", library, Path(__file__).with_name("faults.c"))
+        os.environ.update(LD_PRELOAD=library, HUNG_DISKS=directory)
+        try:
+            yield
+        finally:
+            del os.environ["LD_PRELOAD"]
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Delays and drops packets between nodes, in a network namespace that holds only the benchmark.
+"""Delays, drops and counts packets between nodes, in a network namespace that holds only the benchmark.
 
 The delay uses a tun device, because not every kernel has netem. It is accurate only for light loads.
 """
@@ -11,7 +11,7 @@ import re
 import struct
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from stores import output
@@ -61,6 +61,22 @@ class Namespace:
             "rule delete priority 0",
         ]
         output("ip", "-batch", "-", input="\n".join(commands))
+
+    def count_between_zones(self, ports: list[int]) -> Callable[[], int]:
+        """Returns a function that reads the bytes that have crossed zones from or to these ports."""
+        table, listed = f"ip zones{ports[0]}", ", ".join(map(str, ports))
+        zones = [f"127.0.{zone}.0/24" for zone in (1, 2, 3)]
+        commands = [
+            f"add table {table}",
+            f"add chain {table} input {{ type filter hook input priority 0; }}",
+            *(
+                f"add rule {table} input th {end} {{ {listed} }} ip saddr {zone} ip daddr != {zone} counter accept"
+                for end in ("sport", "dport")
+                for zone in zones
+            ),
+        ]
+        output("nft", "; ".join(commands))
+        return lambda: sum(map(int, re.findall(r"bytes (\d+)", output("nft", f"list table {table}"))))
 
     @contextlib.contextmanager
     def dropping(self, ports: Iterable[int], matches: list[str]) -> Iterator[None]:

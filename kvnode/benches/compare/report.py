@@ -9,6 +9,9 @@ from typing import Any
 
 BEGIN, END = "<!-- `make bench-peers` writes from here -->", "<!-- to here -->"
 APPLICATIONS = "<!-- `make bench-peers` writes the loads of applications from here -->"
+MACHINE = "<!-- `make bench-peers` writes the machine from here -->"
+NODES = "<!-- `make bench-peers` writes the costs of operations from here -->"
+ZONES = "<!-- `make bench-peers` writes the traffic between zones from here -->"
 DISTANCE = "<!-- `make bench-peers` writes the round trips from here -->"
 STALLS = "<!-- `make bench-peers` writes the stalls from here -->"
 # Okabe and Ito's colours, which people with any common colour blindness tell apart.
@@ -18,7 +21,7 @@ LABEL, PANEL, BAR = 170, 150, 13
 
 
 def number(value, digits=3):
-    places = digits - 1 - math.floor(math.log10(value)) if value else 0
+    places = digits - 1 - math.floor(math.log10(abs(value))) if value else 0
     return f"{round(value, places):,.{max(places, 0)}f}".replace(",", " ")
 
 
@@ -41,24 +44,18 @@ def table(head, rows):
 
 def ratios(cases):
     def cells(stores):
-        return [number(stores[it][key] / stores["etcd"][key], 2) for key in ("rate", "cpu") for it in ("sled", "fjall")]
+        rates = [number(stores[it]["rate"]) if it in stores else "" for it in COLOURS]
+        others = [stores.get(it) for it in ("etcd", "Redis")]
+        return rates + [number(stores["sled"]["rate"] / other["rate"], 2) if other else "" for other in others]
 
-    head = ["divided by etcd's", "rate, sled", "rate, fjall", "CPU, sled", "CPU, fjall"]
+    head = ["per second", *COLOURS, "sled ÷ etcd", "sled ÷ Redis"]
     return table(head, [[label(case["load"]), *cells(case["stores"])] for case in cases])
 
 
-def figures(cases):
-    rows = [
-        ["" if place else label(case["load"]), name, *(number(found[key]) for key in COLUMNS)]
-        for case in cases
-        for place, (name, found) in enumerate(case["stores"].items())
-    ]
-    return table(["load", "store", *COLUMNS.values()], rows)
-
-
 def footprints(parts):
-    small, million = parts["small"], parts["million"]
-    return {"new": small["starts"], "10 000 keys": small["footprints"], "1 000 000 keys": million["footprints"]}
+    filled = [parts[name] for name in ("small", "many") if name in parts]
+    by_keys = {f"{number(part['cases'][0]['load']['keys'])} keys": part["footprints"] for part in filled}
+    return {"new": parts["small"]["starts"]} | by_keys
 
 
 def nodes(parts):
@@ -119,44 +116,56 @@ def machine(versions):
     )
 
 
-def write(docs, parts, versions):
-    cases = [case for part in ("small", "million", "sizes") for case in parts[part]["cases"]]
+def write(docs, parts):
+    if "small" not in parts:
+        return
+    cases = [case for part in ("small", "many", "sizes") if part in parts for case in parts[part]["cases"]]
     cases.sort(key=lambda case: {"put": 0, "get": 1}.get(case["load"]["mix"], 2))
     (docs / "performance.svg").write_text(plot(cases, parts))
     blocks = [
         BEGIN,
-        machine(versions),
         ratios(cases),
-        "![Rate, latency, CPU time, memory and disk use of each store, as in the tables below](performance.svg)",
-        "<details><summary>The data behind the plot</summary>",
-        figures(cases),
-        "</details>",
+        "![Rate, latency, CPU time, memory and disk use of each store](performance.svg)",
         nodes(parts),
-        disturbances(parts["background"]),
+        *([disturbances(parts["background"])] if "background" in parts else []),
     ]
     replace(docs / "performance.md", blocks)
 
 
-def write_applications(
-    docs: Path, loads: list[dict[str, Any]], sizes: dict[str, dict[str, float]], versions: dict[str, str]
-) -> None:
+def write_applications(docs: Path, parts: dict[str, Any]) -> None:
     rows = []
-    for load in loads:
+    for load in parts["applications"]:
         ours, theirs = (load["stores"][name]["rate"] for name in ("sled", "etcd"))
         rows.append([load["name"], str(load["connections"]), number(ours), number(theirs), number(ours / theirs, 2)])
     rates = table(["load", "connections", "kvstore, per second", "etcd, per second", "ratio"], rows)
-    growth = [[count, number(cpu["put"]), number(cpu["get"])] for count, cpu in sizes.items()]
-    cpu = table(["nodes, with 16 connections each", "CPU per put, us", "CPU per get, us"], growth)
-    replace(docs / "performance.md", [APPLICATIONS, machine(versions), rates, cpu])
+    replace(docs / "performance.md", [APPLICATIONS, rates])
 
 
-def write_distance(docs: Path, operations: dict[str, dict[str, float]], versions: dict[str, str]) -> None:
-    stores = ["kvstore", "etcd"]
+def write_nodes(docs: Path, parts: dict[str, Any]) -> None:
+    clusters, rows = parts["nodes"], []
+    columns = {"messages": "{:.1f}".format, "bytes": number, "syncs": "{:.1f}".format, "cpu": number}
+    for load in clusters["3"]:
+        costs = [cluster[load] for cluster in clusters.values()]
+        cells = [" / ".join(show(cost[key]) for cost in costs) for key, show in columns.items()]
+        rows.append([load, *cells, number(costs[-1]["cpu"] / costs[0]["cpu"], 2)])
+    head = [f"with {' / '.join(clusters)} nodes", "messages", "bytes", "syncs", "CPU, us", "CPU, 30 ÷ 3 nodes"]
+    replace(docs / "performance.md", [NODES, table(head, rows)])
+
+
+def write_zones(docs: Path, parts: dict[str, Any]) -> None:
+    clusters = parts["zones"]
+    rows = [[load, *(number(cluster[load]) for cluster in clusters.values())] for load in clusters["3"]]
+    replace(docs / "performance.md", [ZONES, table(["between zones", *(f"{count} nodes" for count in clusters)], rows)])
+
+
+def write_distance(docs: Path, parts: dict[str, Any]) -> None:
+    stores, operations = ["kvstore", "etcd"], parts["distance"]
     rows = [[name, *(f"{trips[it]:.2f}" if it in trips else "" for it in stores)] for name, trips in operations.items()]
-    replace(docs / "performance.md", [DISTANCE, machine(versions), table(["latency in round trips", *stores], rows)])
+    replace(docs / "performance.md", [DISTANCE, table(["latency in round trips", *stores], rows)])
 
 
-def write_stalls(docs: Path, stalls: dict[str, Any], versions: dict[str, str]) -> None:
+def write_stalls(docs: Path, parts: dict[str, Any]) -> None:
+    stalls = parts["stalls"]
     outages, rows = stalls["etcd_outages_millis"], []
     outage = statistics.median(outages)
     for name, found in stalls["faults"].items():
@@ -169,7 +178,7 @@ def write_stalls(docs: Path, stalls: dict[str, Any], versions: dict[str, str]) -
         f"With its leader paused, etcd completes no put for {number(outage)} ms "
         f"(the median of {len(outages)} runs, from {number(min(outages))} to {number(max(outages))} ms)."
     )
-    replace(docs / "performance.md", [STALLS, machine(versions), etcd, table(head, rows)])
+    replace(docs / "performance.md", [STALLS, etcd, table(head, rows)])
 
 
 def replace(page: Path, blocks: list[str]) -> None:
@@ -177,3 +186,13 @@ def replace(page: Path, blocks: list[str]) -> None:
     text = page.read_text()
     begin = text.index(blocks[0])
     page.write_text(text[:begin] + "\n\n".join([*blocks, text[text.index(END, begin) :]]))
+
+
+WRITERS = {
+    "applications": write_applications,
+    "nodes": write_nodes,
+    "zones": write_zones,
+    "distance": write_distance,
+    "stalls": write_stalls,
+    **dict.fromkeys(["small", "sizes", "background", "many"], write),
+}

@@ -1,8 +1,8 @@
 """`make bench-peers`: kvstore with each engine, etcd and Redis under the same loads, taking turns.
 
 Arguments name parts; without one all run. What a part measured is kept under target/bench-peers, and `report` writes
-each block of docs/performance.md whose parts are there. PROGRAMS names a directory with kvctl, kvnode and drive, instead
-of building them. A failed operation ends the run, unless a fault was injected for it.
+its block of docs/performance.md as soon as it has ended. PROGRAMS names a directory with kvctl, kvnode and drive, instead
+of building them. A failed operation ends its part, unless a fault was injected for it. The other parts still run.
 """
 
 import json
@@ -14,14 +14,16 @@ import sys
 import tempfile
 import threading
 import time
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import report
-from loads import DEFAULT, ROUNDS, STORES, fill, job, measure, running, start
+from loads import DEFAULT, ROUNDS, STORES, fill, job, measure, running
+from nodes import nodes
 from stores import PROGRAMS, ROOT, WORK, Etcd, Kvstore, Redis, output, unpack
 
-MILLION = 1_000_000
+MANY_KEYS = 300_000
 
 # What applications do: a label, the task of `drive`, and the connections.
 TASKS = [
@@ -59,8 +61,8 @@ def compare(stores, rounds=1, **load):
 def lose_a_node(store):
     """The longest time without a put through the other nodes; clients give a request up after a second."""
     node = store.dearest()
-    threading.Timer(2, os.kill, (store.pids[node], signal.SIGKILL)).start()
-    return json.loads(output(*job(store, mix="put", connections=16, seconds=6, timeout=1, pids=[])))["gaps"][node]
+    threading.Timer(1, os.kill, (store.pids[node], signal.SIGKILL)).start()
+    return json.loads(output(*job(store, mix="put", connections=16, seconds=5, timeout=1, pids=[])))["gaps"][node]
 
 
 def small():
@@ -95,37 +97,15 @@ def lock_handovers(store: Kvstore | Etcd, contenders: int = 8, seconds: float = 
 
 def applications() -> list[dict[str, object]]:
     rows: list[dict[str, object]] = []
-    brief = {"seconds": 1, "warmup": 0.3}
     with running("sled", "etcd") as stores:
         for store in stores:
             fill(store, size=256, keys=20_000)
         for name, task, connections in TASKS:
-            found = compare(stores, ROUNDS, task=task, connections=connections, size=256, keys=20_000, **brief)
+            found = compare(stores, ROUNDS, task=task, connections=connections, size=256, keys=20_000)
             rows.append({"name": name, "connections": connections, "stores": found["stores"]})
         handovers = {store.name: lock_handovers(store) for store in stores}
         rows.append({"name": "lock hand-overs, `kvctl lock` and `etcdctl lock`", "connections": 8, "stores": handovers})
-        for keys in (10_000, 300_000):
-            for store in stores:
-                fill(store, keys=keys)
-            for mix in ("put", "get"):
-                found = compare(stores, ROUNDS, mix=mix, keys=keys, **brief)
-                rows.append({"name": f"{mix}, 1 KiB, {report.number(keys)} keys", "connections": 64, "stores": found["stores"]})
     return rows
-
-
-def nodes() -> dict[int, dict[str, float]]:
-    """The CPU time of an operation as the cluster grows, with 16 connections to each node."""
-    found = {}
-    for count in (3, 6, 12):
-        with tempfile.TemporaryDirectory(dir=WORK) as folder:
-            store = Kvstore(Path(folder), "sled", count)
-            try:
-                start(store)
-                fill(store)
-                found[count] = {mix: measure(store, mix=mix, connections=16 * count)["cpu"] for mix in ("put", "get")}
-            finally:
-                store.stop()
-    return found
 
 
 def sizes():
@@ -138,12 +118,12 @@ def sizes():
     return {"cases": cases}
 
 
-def million():
+def many():
     with running("sled", "fjall", "etcd") as stores, ThreadPoolExecutor() as pool:
-        list(pool.map(lambda store: fill(store, keys=MILLION), stores))
+        list(pool.map(lambda store: fill(store, keys=MANY_KEYS), stores))
         os.sync()
-        compare(stores, mix="get", keys=MILLION, seconds=10)
-        cases = [compare(stores, ROUNDS, mix=mix, keys=MILLION, seconds=3) for mix in ("get", "put")]
+        compare(stores, mix="get", keys=MANY_KEYS, seconds=3)
+        cases = [compare(stores, ROUNDS, mix=mix, keys=MANY_KEYS) for mix in ("get", "put")]
         return {"cases": cases, "footprints": {store.name: store.footprint() for store in stores}}
 
 
@@ -160,7 +140,7 @@ def disturbed(store):
     """The p99 of the clients of two nodes: alone, and beside each kind of other work."""
 
     def p99():
-        return measure(store, mix="mixed:50", seconds=3, endpoints=store.endpoints[:2], pids=[])["p99"]
+        return measure(store, mix="mixed:50", seconds=1.5, endpoints=store.endpoints[:2], pids=[])["p99"]
 
     fill(store, keys=30_000)
     found, alone = {}, []
@@ -194,8 +174,12 @@ def in_namespace(script: str) -> object:
     with tempfile.NamedTemporaryFile(dir=WORK) as results:
         # Not `subprocess.run`: after Ctrl-C it would kill the part, which still has to stop its nodes.
         if subprocess.Popen([*unshare, sys.executable, "-B", Path(__file__).with_name(script), results.name]).wait():
-            sys.exit(f"{script} failed")
+            raise RuntimeError(f"{script} failed")
         return json.load(results)
+
+
+def zones() -> object:
+    return in_namespace("zones.py")
 
 
 def distance() -> object:
@@ -207,24 +191,30 @@ def stalls() -> object:
 
 
 def main(names):
-    # The million last: deleting it keeps the disk busy for a while.
-    parts = {part.__name__: part for part in (applications, nodes, distance, stalls, small, sizes, background, million)}
+    # Many keys last: deleting them keeps the disk busy for a while.
+    parts = {part.__name__: part for part in (applications, small, nodes, zones, distance, stalls, sizes, background, many)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     versions = unpack()
     build()
     files = {name: WORK / f"{name}.json" for name in parts}
+    failed = []
     for name in names or parts:
-        files[name].write_text(json.dumps(parts[name]()))
-    measured = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
-    if {"applications", "nodes"} <= set(measured):
-        report.write_applications(ROOT / "docs", measured["applications"], measured["nodes"], versions)
-    if "distance" in measured:
-        report.write_distance(ROOT / "docs", measured["distance"], versions)
-    if "stalls" in measured:
-        report.write_stalls(ROOT / "docs", measured["stalls"], versions)
-    if {"small", "sizes", "background", "million"} <= set(measured):
-        report.write(ROOT / "docs", measured, versions)
+        files[name].unlink(missing_ok=True)
+    for name in names or parts:
+        began = time.monotonic()
+        try:
+            files[name].write_text(json.dumps(parts[name]()))
+            measured = {part: json.loads(file.read_text()) for part, file in files.items() if file.exists()}
+            report.WRITERS[name](ROOT / "docs", measured)
+            if len(measured) == len(parts):
+                report.replace(ROOT / "docs/performance.md", [report.MACHINE, report.machine(versions)])
+        except Exception:
+            traceback.print_exc()
+            failed.append(name)
+        print(f"{name} took {time.monotonic() - began:.0f} s", flush=True)
+    if failed:
+        sys.exit(f'some tables were not renewed; repeat their parts with: make bench-peers PARTS="{" ".join(failed)}"')
 
 
 if __name__ == "__main__":

@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -18,9 +17,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from loads import ROUNDS, SIX_NODES, job, running
+from loads import ROUNDS, SIX_NODES, job, preloading_faults, running
 from network import Namespace
-from stores import WORK, Kvstore, Store, output
+from stores import Kvstore, Store, output
 
 WARMUP_SECONDS = 1.0
 LEAD_SECONDS = 0.3
@@ -139,10 +138,7 @@ def measure_scenario(scenario: Scenario, namespace: Namespace, seconds: float) -
 def main(results: str, seconds: str = "5", selection: str = "") -> None:
     namespace = Namespace()
     outages = [etcd_outage_millis() for _ in range(0 if selection else ROUNDS)]
-    with tempfile.TemporaryDirectory(dir=WORK) as directory:
-        library = f"{directory}/faults.so"
-        output("cc", "-shared", "-fPIC", "-O", "-o", library, Path(__file__).with_name("faults.c"))
-        os.environ.update(LD_PRELOAD=library, HUNG_DISKS=directory)
+    with preloading_faults():
         selected = [scenario for scenario in SCENARIOS if selection in scenario.name]
         faults = {scenario.name: measure_scenario(scenario, namespace, float(seconds)) for scenario in selected}
     Path(results).write_text(json.dumps({"etcd_outages_millis": outages, "faults": faults}))
