@@ -59,8 +59,9 @@ bench: build ## puts and gets of 1 KiB at 1, 16 and 64 connections on a cluster 
 bench-backup: build ## time and memory of backups of 10^5 and 10^6 keys, plain and compressed with encryption
 	python3 -B kvctl/benches/backup.py
 
-bench-clients: build ## concurrent gets of the Python client beside a loop, and lock hand-overs beside etcdctl
-	KVNODE="$(CURDIR)/target/release/kvnode" KVCTL="$(CURDIR)/target/release/kvctl" PYTHONPATH=kvnode/client/python/src \
+bench-clients: $(if $(PROGRAMS),,build) ## concurrent gets beside a loop, lock hand-overs beside etcdctl; PROGRAMS=DIR has kvnode and kvctl
+	programs="$$(cd "$(or $(PROGRAMS),target/release)" && pwd)" && \
+		KVNODE="$$programs/kvnode" KVCTL="$$programs/kvctl" PYTHONPATH=kvnode/client/python/src \
 		"$$(sh .ci/python.sh --interpreter)" -B kvnode/client/python/tests/benchmark.py
 
 bench-verify: build ## CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources

@@ -90,6 +90,9 @@ run() {
         previous=$(sh .ci/previous.sh)
         [ -n "$previous" ] || return 0
         KVSTORE_SOURCES=$previous/source KVCTL=$previous/kvctl KVNODE=$PWD/target/debug/kvnode sh .ci/python.sh
+        for kvnode in "$previous/kvnode" "$PWD/target/debug/kvnode"; do
+            KVSTORE_PREVIOUS=$previous KVNODE=$kvnode sh .ci/python.sh tests/test_upgrade.py
+        done
         export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" NEXTEST_TEST_THREADS=1
         ;;
     # All that no other part has, so that no test that tries a sample is forgotten here.

@@ -70,6 +70,7 @@ impl JobHandle {
     }
 
     pub(crate) fn run(&mut self, spec: &JobSpec) {
+        self.resume_guard();
         self.send(spec);
     }
 
@@ -83,8 +84,13 @@ impl JobHandle {
 
     /// Begins to stop the job, with SIGKILL after `grace`.
     pub(crate) fn stop(&mut self, grace: Duration) {
-        let _already_gone = kill(Pid::from_raw(self.guard.id().cast_signed()), Signal::SIGCONT);
+        self.resume_guard();
         self.send(&GuardRequest::Stop { grace });
+    }
+
+    /// The guard may have been suspended with kvctl's process group, and kvctl resumed alone.
+    fn resume_guard(&self) {
+        let _already_gone = kill(Pid::from_raw(self.guard.id().cast_signed()), Signal::SIGCONT);
     }
 
     fn send(&mut self, message: &impl serde::Serialize) {

@@ -16,11 +16,24 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
 import kvstore
 from nodes import KVCTL, Cluster, eventually
 
 GETS = 2000
+
+
+class Contention(NamedTuple):
+    handovers_per_second: float
+    median_gap_ms: float
+    longest_wait_seconds: float
+    # Of the tool and its job, without the servers.
+    cpu_ms_per_turn: float
+
+
+def children_cpu_seconds() -> float:
+    return os.times().children_user + os.times().children_system
 
 
 async def gets_per_second(is_concurrent: bool) -> float:
@@ -50,8 +63,7 @@ def start_etcd(cluster: Cluster, stack: ExitStack) -> list[str]:
     return command
 
 
-def contend(tool: list[str], workers: int, turns: int, hold: float) -> tuple[float, float, float]:
-    """Returns the hand-overs per second, the median milliseconds between two jobs, and the longest wait in seconds."""
+def contend(tool: list[str], workers: int, turns: int, hold: float) -> Contention:
     command = [*tool, "lock", "locks/benchmark", "--", "sh", "-c", f"date +%s.%N; sleep {hold}; date +%s.%N"]
 
     def take_turn(_: int) -> tuple[float, float, float]:
@@ -59,32 +71,36 @@ def contend(tool: list[str], workers: int, turns: int, hold: float) -> tuple[flo
         began, ended = map(float, subprocess.check_output(command, stdin=subprocess.DEVNULL).split())
         return began, ended, began - asked
 
-    started = time.monotonic()
+    started, cpu_before = time.monotonic(), children_cpu_seconds()
     with ThreadPoolExecutor(workers) as pool:
         jobs = sorted(pool.map(take_turn, range(workers * turns)))
     gaps = [later[0] - earlier[1] for earlier, later in itertools.pairwise(jobs)]
     assert min(gaps) > 0, "two jobs ran at once"
-    return len(jobs) / (time.monotonic() - started), 1000 * statistics.median(gaps), max(job[2] for job in jobs)
+    rate, cpu = len(jobs) / (time.monotonic() - started), (children_cpu_seconds() - cpu_before) / len(jobs)
+    return Contention(rate, 1000 * statistics.median(gaps), max(job[2] for job in jobs), 1000 * cpu)
 
 
 def measure(etcdctl: list[str], rounds: int) -> list[float]:
-    samples = [[asyncio.run(gets_per_second(mode)) for mode in (True, False)] for _ in range(rounds)]
+    samples = [[asyncio.run(gets_per_second(mode)) for mode in (True, False)] for _ in range(2 * rounds + 1)]
     gathered, looped = map(statistics.median, zip(*samples, strict=True))
     ratios = [gathered / looped]
     print(f"{GETS} gets: gather {gathered:.0f}/s, loop {looped:.0f}/s; ratio {ratios[-1]:.2f}")
-    for workers, turns, hold in ((12, 10, 0), (40, 3, 0), (12, 3, 0.1)):
+    for workers, turns, hold in ((12, 10, 0), (40, 3, 0), (12, 2, 0.1)):
         runs = [[contend(tool, workers, turns, hold) for tool in ([str(KVCTL), "-q"], etcdctl)] for _ in range(rounds)]
         ours, theirs = (sorted(results)[rounds // 2] for results in zip(*runs, strict=True))
         ratios.append(ours[0] / theirs[0])
         print(f"{workers} workers that hold a lock for {hold} s: ratio {ratios[-1]:.2f}")
-        for name, (rate, gap, wait) in (("kvctl", ours), ("etcdctl", theirs)):
-            print(f"  {name:8}{rate:6.1f} hand-overs/s, {gap:.1f} ms between jobs, longest wait {wait:.2f} s")
+        for name, (rate, gap, wait, cpu) in (("kvctl", ours), ("etcdctl", theirs)):
+            print(
+                f"  {name:8}{rate:6.1f} hand-overs/s, {gap:.1f} ms between jobs, longest wait {wait:.2f} s, "
+                f"{cpu:.1f} ms of CPU a turn"
+            )
     return ratios
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
     rounds = parser.parse_args().rounds
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         cluster = Cluster(Path(directory), has_fake_clock=False)
