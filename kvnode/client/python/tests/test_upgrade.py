@@ -24,7 +24,9 @@ key, wait, script = sys.argv[1:]
 assert kvstore.__file__.startswith(os.environ["PYTHONPATH"])
 with kvstore.Client() as kv:
     lock = kv.lock(key)
-    if not lock.acquire(timeout=float(wait)):
+    try:
+        lock.acquire(timeout=float(wait))
+    except kvstore.LockTimeout:
         sys.exit({HELD})
     subprocess.run(script, shell=True, check=True, env=os.environ | dict(KVCTL_FENCING_TOKEN=lock.token))
     lock.release()
