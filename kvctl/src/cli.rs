@@ -148,6 +148,31 @@ pub struct Detach {
     pub arguments: Vec<OsString>,
 }
 
+/// The part of the grammar that `kvctl lock` needs.
+#[derive(Parser)]
+struct LockCli {
+    #[command(flatten)]
+    global: GlobalArgs,
+    #[command(subcommand)]
+    command: LockCommand,
+}
+
+#[derive(Subcommand)]
+enum LockCommand {
+    Lock(lock::LockArgs),
+}
+
+/// Parses a command line. Building the whole grammar would be a large part of the work of `kvctl lock`, so that command
+/// uses it only for help and errors.
+pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    if arguments.iter().any(|argument| argument == "lock")
+        && let Ok(LockCli { global, command: LockCommand::Lock(lock) }) = LockCli::try_parse_from(arguments)
+    {
+        return Ok(Cli { global, command: Command::Lock(lock) });
+    }
+    Cli::try_parse_from(arguments)
+}
+
 /// Returns the complete grammar. It is built on first use, because most commands print no advice.
 pub(crate) fn grammar() -> &'static clap::Command {
     static GRAMMAR: std::sync::OnceLock<clap::Command> = std::sync::OnceLock::new();
@@ -167,6 +192,18 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+
+    #[test]
+    fn lock_is_parsed_as_by_the_whole_grammar() {
+        for line in
+            ["-q lock a --ttl 2s -o json -- b -q", "lock --show a", "lock a", "lock -h", "--context lock kv get lock"]
+        {
+            let arguments: Vec<OsString> = ["kvctl"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+            let describe =
+                |parsed: Result<Cli, clap::Error>| format!("{:?}", parsed.map_err(|error| error.to_string()));
+            assert_eq!(describe(parse(&arguments)), describe(Cli::try_parse_from(&arguments)));
+        }
+    }
 
     fn help(path: &[&str]) -> String {
         let mut command = Cli::command().term_width(100);

@@ -32,8 +32,6 @@ pub mod units;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
-
 use crate::cli::{Cli, Command};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -53,7 +51,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
         _ => {}
     }
-    let cli = match Cli::try_parse_from(arguments) {
+    let cli = match cli::parse(&arguments) {
         Ok(cli) => cli,
         Err(error) => {
             // clap also reports `--help` and `--version` as errors. A closed pipe is ignored.

@@ -16,7 +16,8 @@ from typing import Any, Protocol, TypeVar, cast
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, None]]
 
-MAX_CONCURRENT_CALLS = 64
+INITIAL_CONCURRENT_CALLS, MAX_CONCURRENT_CALLS = 8, 64
+SLOT_GROWTH_SECONDS = 0.05
 # How soon a background thread that waits for a socket notices that it was cancelled.
 CANCEL_CHECK_SECONDS = 0.5
 
@@ -65,13 +66,38 @@ def _select(sockets: Sequence[Selectable], seconds: float) -> None:
         selector.select(seconds)
 
 
+class _CallSlots(asyncio.Semaphore):
+    """The limit on the concurrent calls of one event loop, which grows while calls wait.
+
+    Each slot needs a connection, whose handshake costs the CPU time of about ten calls. That pays only if the loop
+    would otherwise be idle, so the limit doubles in that case, and grows slowly in any other.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(INITIAL_CONCURRENT_CALLS)
+        self.loop, self._limit, self._is_growth_due = loop, INITIAL_CONCURRENT_CALLS, False
+
+    def schedule_growth(self) -> None:
+        if not self._is_growth_due and self._limit < MAX_CONCURRENT_CALLS and self.locked():
+            self._is_growth_due = True
+            self.loop.call_later(SLOT_GROWTH_SECONDS, self._grow, time.process_time())
+
+    def _grow(self, cpu_seconds_before: float) -> None:
+        was_idle = time.process_time() - cpu_seconds_before < SLOT_GROWTH_SECONDS / 4
+        for _ in range(min(self._limit if was_idle else 1, MAX_CONCURRENT_CALLS - self._limit)):
+            self._limit += 1
+            self.release()
+        self._is_growth_due = False
+        self.schedule_growth()
+
+
 class Asyncio:
     def __init__(self) -> None:
         self._pid = os.getpid()
         self._waiters: dict[asyncio.Event, Callable[[], object]] = {}
         # Each task, and whether it is a cleanup.
         self._tasks: dict[asyncio.Task[None], bool] = {}
-        self._slots: tuple[asyncio.AbstractEventLoop, asyncio.Semaphore] | None = None
+        self._slots: _CallSlots | None = None
 
     async def wait_for_sockets(self, sockets: Sequence[Selectable], seconds: float) -> None:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
@@ -111,9 +137,10 @@ class Asyncio:
     @asynccontextmanager
     async def call_slot(self, seconds: float) -> AsyncIterator[bool]:
         loop, is_acquired = asyncio.get_running_loop(), False
-        if not self._slots or self._slots[0] is not loop:
-            self._slots = loop, asyncio.Semaphore(MAX_CONCURRENT_CALLS)
-        slots = self._slots[1]
+        if not self._slots or self._slots.loop is not loop:
+            self._slots = _CallSlots(loop)
+        slots = self._slots
+        slots.schedule_growth()
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(seconds) if slots.locked() else nullcontext():
