@@ -32,8 +32,9 @@ use protocol::quorum::Consistency;
 use protocol::record::{Record, Version};
 use protocol::register;
 use protocol::stamp::Stamp;
-use protocol::watch::confirmation::Confirmed;
+use protocol::watch::confirmation::ConfirmedPage;
 use protocol::watch::feed::{FeedPage, FeedStart};
+use protocol::watch::filter::KeyFilter;
 
 /// The priority of a request. Under load, later classes wait and are refused first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,9 +92,9 @@ pub enum PeerRequest {
         /// How long to wait for a first key.
         wait_millis: u32,
     },
-    /// Like `Changes`, but the node also confirms the entries that are still current. Requires wire version 5.
+    /// Like `Changes`, but with a filter, and the node confirms the current entries. Requires wire version 5.
     #[doc(hidden)]
-    ConfirmedChanges { since: FeedStart, wait_millis: u32 },
+    ConfirmedChanges { since: FeedStart, wait_millis: u32, filter: KeyFilter },
     /// The segment hashes of the partitions whose root hash differs from the caller's. Requires wire version 3.
     Digests {
         /// Epoch of the caller.
@@ -105,6 +106,12 @@ pub enum PeerRequest {
     Pace,
     /// Requests the node's report on its own health. Requires wire version 4.
     Report,
+    /// Like `Report`, and announces that the caller's own report has changed. Requires wire version 5.
+    #[doc(hidden)]
+    ReportChanged,
+    /// An API request for the receiving node, as JSON that `api` defines. Requires wire version 5.
+    #[doc(hidden)]
+    Relay(Bytes),
     /// A message about atomic updates, encoded by `wire::update`. Requires wire version 4.
     Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.
@@ -214,13 +221,16 @@ pub enum PeerReply {
     Changes(FeedPage),
     /// A page of the change feed and its confirmations, in reply to `ConfirmedChanges`.
     #[doc(hidden)]
-    ConfirmedChanges(FeedPage, Confirmed),
+    ConfirmedChanges(ConfirmedPage),
     /// Partition digests, in reply to `Digests`.
     Digests(Vec<(PartitionId, PartitionDigest)>),
     /// To `Pace`: the pause, as a multiple of the time that a page took.
     Pace(u8),
     /// The health report, in reply to `Report`, as JSON that `node::status` defines.
     Report(Bytes),
+    /// The response to a `Relay` request. The refusal `NotReplica` means that the API did not get the request.
+    #[doc(hidden)]
+    Relay(Bytes),
     /// The encoded reply to an `Update` request.
     Update(Bytes),
     /// The peer's membership state, in reply to `GossipExchange`.

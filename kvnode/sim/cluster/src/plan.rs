@@ -18,6 +18,12 @@ use crate::themes;
 /// The nodes. The letter is the zone, and a node is identified by its index here.
 pub(crate) const NODE_NAMES: [&str; 6] = ["a1", "b1", "c1", "c2", "a2", "b2"];
 
+/// Continues [`NODE_NAMES`] for large clusters, with a node for each zone in turn.
+pub(crate) fn node_name(index: usize) -> String {
+    let generated = || format!("{}{}", ["a", "b", "c"][index % 3], index / 3 + 1);
+    NODE_NAMES.get(index).map_or_else(generated, |name| (*name).to_owned())
+}
+
 /// One fault or operator action. A `usize` is an index into [`NODE_NAMES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScenarioStep {
@@ -117,6 +123,8 @@ pub(crate) struct Workload {
     pub(crate) timings: &'static [Timing],
     /// The first two watchers move between nodes. Each further one is pinned to its own node.
     pub(crate) watchers: usize,
+    /// The number of further watchers, each of one key. All of them move between nodes.
+    pub(crate) key_watchers: usize,
 }
 
 /// The complete description of one run.
@@ -211,6 +219,7 @@ impl Plan {
             hold_millis: &[2, 300, 3000, 15_000, 45_000, 600_000],
             timings: pick::<&[Timing]>(&mut random, &[&[Right], &[Right, Untimed], &[Right, Wrong, Untimed, Behind]]),
             watchers: pick(&mut random, &[0, 2, 2 + members]),
+            key_watchers: if seed.is_multiple_of(2) { 0 } else { 4 },
         };
         let (partitions, has_short_hints) = (pick(&mut random, &[2, 4, 8]), random.random_ratio(1, 5));
         let has_successor = random.random_ratio(1, 8);
@@ -397,7 +406,7 @@ fn draw_ambush(random: &mut StdRng) -> Ambush {
                 AmbushFault::KillAll,
                 AmbushFault::Pause,
                 AmbushFault::Isolate,
-                AmbushFault::HangDisk,
+                AmbushFault::Disk(Fault::Hung),
             ],
         ),
         millis: pick(random, &[10, 1500, 4000, 8000]),

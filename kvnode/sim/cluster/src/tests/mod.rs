@@ -1,10 +1,13 @@
 //! A sample of seeds, determinism, the background jobs, and a test of the checks themselves.
 
 mod corruption;
+mod operation_costs;
 mod regressions;
 mod safeguards;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
+mod scale;
+mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,6 +43,7 @@ const IDLE: Workload = Workload {
     hold_millis: &[600_000],
     timings: &[Timing::Right],
     watchers: 0,
+    key_watchers: 0,
 };
 
 /// A plan for three nodes, and a spare if the steps add it.
