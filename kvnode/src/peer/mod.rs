@@ -106,6 +106,9 @@ pub enum PeerRequest {
     Pace,
     /// Requests the node's report on its own health. Requires wire version 4.
     Report,
+    /// Like `Report`, and announces that the caller's own report has changed. Requires wire version 5.
+    #[doc(hidden)]
+    ReportChanged,
     /// An API request for the receiving node, as JSON that `api` defines. Requires wire version 5.
     #[doc(hidden)]
     Relay(Bytes),

@@ -48,6 +48,7 @@ const MANY: u8 = 31;
 const DECIDE: u8 = 22;
 const CONFIRMED_CHANGES: u8 = 23;
 const RELAY: u8 = 29;
+const REPORT_CHANGED: u8 = 30;
 
 /// Appends a request. On error `out` holds a partial message, which the caller must truncate.
 pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
@@ -84,8 +85,8 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
             out.put_u8(PACE);
             Ok(())
         }
-        PeerRequest::Report => {
-            out.put_u8(REPORT);
+        PeerRequest::Report | PeerRequest::ReportChanged => {
+            out.put_u8(if matches!(request, PeerRequest::Report) { REPORT } else { REPORT_CHANGED });
             Ok(())
         }
         PeerRequest::Relay(body) => {
@@ -137,6 +138,7 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         DIGESTS => Ok(PeerRequest::Digests { epoch: decode_epoch(reader)?, roots: decode_roots(reader)? }),
         PACE => Ok(PeerRequest::Pace),
         REPORT => Ok(PeerRequest::Report),
+        REPORT_CHANGED => Ok(PeerRequest::ReportChanged),
         RELAY => Ok(PeerRequest::Relay(reader.rest())),
         UPDATE => Ok(PeerRequest::Update(reader.rest())),
         GOSSIP_EXCHANGE => Ok(PeerRequest::GossipExchange(reader.rest())),

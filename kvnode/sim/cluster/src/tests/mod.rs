@@ -1,10 +1,12 @@
 //! A sample of seeds, determinism, the background jobs, and a test of the checks themselves.
 
 mod corruption;
+mod operation_costs;
 mod regressions;
 mod safeguards;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
+mod scale;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
