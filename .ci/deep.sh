@@ -26,7 +26,7 @@
 #   health      each health condition on real nodes, ended by its advice (root) 4  kvnode/api/src/health, kvnode/src/node/status
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
-#   dist        what `make dist` packs, on a machine without a compiler     3  .ci/dist
+#   dist        what `make dist` packs, on a clean machine; Compose, DNS    6  .ci/dist, infra/compose
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock

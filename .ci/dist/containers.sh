@@ -1,0 +1,13 @@
+#!/bin/sh
+# `containers.sh DIRECTORY`: runs the image and the compose.yaml that `make dist` put there, without a container engine.
+# Docker Compose validates and expands the file. Needs root, and docker-compose 2 or later or micromamba to install it.
+set -eu
+dist=$(cd "$1" && pwd)
+cd "$(dirname "$0")/../.."
+PATH=$PWD/target/compose/bin:$PATH
+command -v docker-compose >/dev/null ||
+    micromamba create --yes --quiet --prefix "$PWD/target/compose" --override-channels --channel conda-forge docker-compose=5.5.1
+project=$(unshare --net docker-compose --file "$dist/compose.yaml" --profile tools config --format json)
+# The namespaces have no route to the outside, and all of their processes end with the first one.
+exec unshare --net --mount --pid --fork --kill-child --mount-proc \
+    python3 -B .ci/dist/containers.py "$dist"/kvnode-*.oci.tar "$project"
