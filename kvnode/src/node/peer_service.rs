@@ -62,7 +62,7 @@ impl PeerService for Node {
             }
             PeerRequest::Pace => respond(PeerReply::Pace(repair.throttle.pause_factor())),
             PeerRequest::Report => {
-                respond(PeerReply::Report(report::encode_local_report(&self.groups.status, from.id)))
+                respond(PeerReply::Report(report::encode_local_report(&self.groups.status, from.id)));
             }
             PeerRequest::ReportChanged => {
                 health::note_changed_report(&self.groups.status, from.id);
