@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use crate::commands::{
-    aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, inventory,
-    kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
+    aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, helm_hook,
+    inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
 };
 use crate::exit_code;
 pub use crate::settings::GlobalArgs;
@@ -136,6 +136,9 @@ pub enum Command {
     /// Runs a command and stops it in time; used by `lock` and `kv watch`
     #[command(name = "__guard", hide = true)]
     Guard,
+    /// Prepares or rolls out a revision; used by the Helm chart
+    #[command(name = "__helm-hook", hide = true)]
+    HelmHook(helm_hook::HelmHookArgs),
 }
 
 /// The daemon to execute in place of this process.
@@ -146,6 +149,31 @@ pub struct Detach {
     /// The command's arguments.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub arguments: Vec<OsString>,
+}
+
+/// The part of the grammar that `kvctl lock` needs.
+#[derive(Parser)]
+struct LockCli {
+    #[command(flatten)]
+    global: GlobalArgs,
+    #[command(subcommand)]
+    command: LockCommand,
+}
+
+#[derive(Subcommand)]
+enum LockCommand {
+    Lock(lock::LockArgs),
+}
+
+/// Parses a command line. Building the whole grammar would be a large part of the work of `kvctl lock`, so that command
+/// uses it only for help and errors.
+pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
+    if arguments.iter().any(|argument| argument == "lock")
+        && let Ok(LockCli { global, command: LockCommand::Lock(lock) }) = LockCli::try_parse_from(arguments)
+    {
+        return Ok(Cli { global, command: Command::Lock(lock) });
+    }
+    Cli::try_parse_from(arguments)
 }
 
 /// Returns the complete grammar. It is built on first use, because most commands print no advice.
@@ -167,6 +195,18 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+
+    #[test]
+    fn lock_is_parsed_as_by_the_whole_grammar() {
+        for line in
+            ["-q lock a --ttl 2s -o json -- b -q", "lock --show a", "lock a", "lock -h", "--context lock kv get lock"]
+        {
+            let arguments: Vec<OsString> = ["kvctl"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+            let describe =
+                |parsed: Result<Cli, clap::Error>| format!("{:?}", parsed.map_err(|error| error.to_string()));
+            assert_eq!(describe(parse(&arguments)), describe(Cli::try_parse_from(&arguments)));
+        }
+    }
 
     fn help(path: &[&str]) -> String {
         let mut command = Cli::command().term_width(100);

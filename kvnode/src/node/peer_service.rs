@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use protocol::id::{EpochNumber, NodeId};
 use protocol::register::{ReplicaRefusal, ReplicaRequest};
-use protocol::watch::feed::{FeedPage, FeedStart};
+use protocol::watch::feed::FeedStart;
+use protocol::watch::filter::KeyFilter;
 
 use super::coordinator::{dispatch, updates};
 use super::groups::Groups;
@@ -18,7 +19,7 @@ use super::repair::anti_entropy;
 use super::replica::scans::ScanKind;
 use super::replica::{confirmation, fence, pages, shared_message};
 use super::ring::{bootstrap, change};
-use super::status::report;
+use super::status::{health, report};
 use crate::admission::{PAGE_BYTES, TransferKind};
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
@@ -49,15 +50,9 @@ impl PeerService for Node {
             PeerRequest::WriteMany { epoch, records } => fence::write_many(replica, epoch, records, respond),
             PeerRequest::Scan(request) => self.scan(ScanKind::Records, request, deadline, respond),
             PeerRequest::ScanVotes(request) => self.scan(ScanKind::Votes, request, deadline, respond),
-            PeerRequest::Changes { since, wait_millis } => {
-                self.handle_feed_poll(since, wait_millis, move |page| respond(PeerReply::Changes(page)));
-            }
-            PeerRequest::ConfirmedChanges { since, wait_millis } => {
-                let replica = Arc::clone(replica);
-                self.handle_feed_poll(since, wait_millis, move |page| {
-                    let confirmed = confirmation::confirm(&replica, &page);
-                    respond(PeerReply::ConfirmedChanges(page, confirmed));
-                });
+            PeerRequest::Changes { since, wait_millis } => self.handle_feed_poll(since, wait_millis, None, respond),
+            PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {
+                self.handle_feed_poll(since, wait_millis, Some((from.id, filter)), respond);
             }
             PeerRequest::Digests { epoch, roots } => {
                 anti_entropy::handle_digest_request(repair, epoch, roots, deadline, respond);
@@ -66,11 +61,19 @@ impl PeerService for Node {
                 updates::handle_peer_message(&self.groups.coordinator, from.id, body, deadline, respond);
             }
             PeerRequest::Pace => respond(PeerReply::Pace(repair.throttle.pause_factor())),
-            PeerRequest::Report => respond(PeerReply::Report(report::encode_local_report(&self.groups.status))),
+            PeerRequest::Report => {
+                respond(PeerReply::Report(report::encode_local_report(&self.groups.status, from.id)));
+            }
+            PeerRequest::ReportChanged => {
+                health::note_changed_report(&self.groups.status, from.id);
+                self.handle(from, PeerRequest::Report, deadline, respond);
+            }
             PeerRequest::GossipExchange(bytes) => respond(match members.gossip.handle_exchange(&bytes) {
                 Ok(reply) => PeerReply::GossipExchange(reply),
                 Err(_) => PeerReply::Refused(ReplicaRefusal::StoreFailed),
             }),
+            // `server` passes these to the API, once that is open.
+            PeerRequest::Relay(_) => respond(PeerReply::Refused(ReplicaRefusal::NotReplica)),
             PeerRequest::FetchEpoch => {
                 let bytes = replica.ring().map(|ring| ring.to_bytes()).unwrap_or_default();
                 respond(PeerReply::Epoch(bytes));
@@ -106,12 +109,23 @@ impl Node {
         shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
     }
 
-    fn handle_feed_poll(&self, since: FeedStart, wait_millis: u32, respond: impl FnOnce(FeedPage) + Send + 'static) {
+    fn handle_feed_poll(
+        &self,
+        since: FeedStart,
+        wait_millis: u32,
+        filter: Option<(NodeId, KeyFilter)>,
+        respond: Responder,
+    ) {
         let (members, replica) = (Arc::clone(&self.groups.members), Arc::clone(&self.groups.replica));
         let until = clock::monotonic_now() + Duration::from_millis(u64::from(wait_millis)).min(MAX_POLL_WAIT);
         self.groups.parts.tasks.spawn("changes", async move {
             let is_stopping = || members.is_draining();
-            respond(replica.feed.next(since, replica.epoch_number(), until, is_stopping).await);
+            respond(match filter {
+                Some((follower, filter)) => PeerReply::ConfirmedChanges(
+                    confirmation::next_confirmed_page(&replica, (follower, &filter), since, until).await,
+                ),
+                None => PeerReply::Changes(replica.feed.next(since, replica.epoch_number(), until, is_stopping).await),
+            });
         });
     }
 

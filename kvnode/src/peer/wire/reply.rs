@@ -9,7 +9,7 @@ use protocol::record::Record;
 use protocol::register::{ReplicaRefusal, ReplicaReply};
 use protocol::stamp::Stamp;
 
-use super::changes::{decode_confirmed, decode_page, put_confirmed, put_page};
+use super::changes::{decode_confirmed_page, decode_page, put_confirmed_page, put_page};
 use super::digests::{decode_digests, put_digests};
 use super::proposal::{decode_accepted, decode_ballot, put_accepted, put_ballot};
 use super::record::{
@@ -47,6 +47,7 @@ const UPDATE: u8 = 22;
 const MANY: u8 = 32;
 // From wire version 5 on.
 const CONFIRMED_CHANGES: u8 = 23;
+const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
 
@@ -90,10 +91,9 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
             out.put_u8(CHANGES);
             return put_page(out, page);
         }
-        PeerReply::ConfirmedChanges(page, confirmed) => {
+        PeerReply::ConfirmedChanges(page) => {
             out.put_u8(CONFIRMED_CHANGES);
-            put_page(out, page)?;
-            put_confirmed(out, *confirmed);
+            return put_confirmed_page(out, page);
         }
         PeerReply::Digests(digests) => {
             out.put_u8(DIGESTS);
@@ -104,6 +104,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
         PeerReply::Update(body) => put_opaque(out, UPDATE, body),
+        PeerReply::Relay(body) => put_opaque(out, RELAY, body),
         PeerReply::Epoch(body) => put_opaque(out, EPOCH, body),
         PeerReply::RingCommit(body) => put_opaque(out, RING_COMMIT, body),
         PeerReply::Refused(refusal) => {
@@ -125,12 +126,13 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         WRITTEN_MANY => Ok(PeerReply::WrittenMany),
         SCANNED => decode_scan_reply(reader),
         CHANGES => decode_page(reader).map(PeerReply::Changes),
-        CONFIRMED_CHANGES => Ok(PeerReply::ConfirmedChanges(decode_page(reader)?, decode_confirmed(reader)?)),
+        CONFIRMED_CHANGES => decode_confirmed_page(reader).map(PeerReply::ConfirmedChanges),
         DIGESTS => decode_digests(reader).map(PeerReply::Digests),
         PACE => reader.u8("rest").map(PeerReply::Pace),
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),
         REPORT => Ok(PeerReply::Report(reader.rest())),
         UPDATE => Ok(PeerReply::Update(reader.rest())),
+        RELAY => Ok(PeerReply::Relay(reader.rest())),
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),
         REFUSED => decode_refusal(reader).map(PeerReply::Refused),

@@ -305,6 +305,14 @@ fn golden_reports_of_version_4() {
 }
 
 #[test]
+fn golden_report_notice_of_version_5() {
+    let mut request = BytesMut::new();
+    encode_request(&mut request, &PeerRequest::ReportChanged).expect("small");
+    assert_eq!(format!("{request:x}"), "1e");
+    assert_eq!(decode_request(request.freeze()), Ok(PeerRequest::ReportChanged));
+}
+
+#[test]
 fn versions_are_negotiated_down_to_a_common_one() {
     for (theirs, expected) in [
         (1..=1, Some(1)),
@@ -493,4 +501,15 @@ fn golden_shared_messages() {
     // Only requests to a replica can be inside, so messages do not nest.
     request_bytes[3] = request_bytes[0];
     assert_eq!(decode_request(request_bytes.freeze()), Err(Malformed { what: "request tag" }));
+}
+
+#[test]
+fn golden_relays_of_version_5() {
+    let (request, reply) = (PeerRequest::Relay("{}".into()), PeerReply::Relay("{}".into()));
+    let mut out = BytesMut::new();
+    encode_request(&mut out, &request).expect("small");
+    encode_reply(&mut out, &reply).expect("small");
+    assert_eq!(&out[..], b"\x1d{}\x1d{}");
+    assert_eq!(decode_request(out.split_to(3).freeze()), Ok(request));
+    assert_eq!(decode_reply(out.freeze()), Ok(reply));
 }
