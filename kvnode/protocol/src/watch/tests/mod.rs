@@ -13,10 +13,12 @@ use world::{WatchWeakness, WatchWorld, WorldLayout};
 
 /// Number of random schedules: enough to detect every injected defect.
 const SEEDS: u64 = 2_000;
+const LARGE_CLUSTER_SEEDS: u64 = 400;
 
 /// Describes the first schedule in which a watcher ends with a wrong value, or gets values out of order.
 fn first_violation(layout: WorldLayout, weakness: WatchWeakness) -> Option<String> {
-    (0..SEEDS).find_map(|seed| {
+    let seeds = if layout == WorldLayout::Large { LARGE_CLUSTER_SEEDS } else { SEEDS };
+    (0..seeds).find_map(|seed| {
         WatchWorld::new(seed, layout, weakness).run().err().map(|wrong| format!("seed {seed}: {wrong}"))
     })
 }

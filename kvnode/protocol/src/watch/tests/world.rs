@@ -235,7 +235,41 @@ impl WatchWorld {
             }
         }
         self.heal();
-        for _ in 0..2000 {
+        self.settle()?;
+        if self.layout == WorldLayout::Large {
+            self.write_while_polls_stall()?;
+            self.settle()?;
+        }
+        Ok(())
+    }
+
+    /// Changes the feeds or the watchers, and then writes every key once more before any poll returns. Random events
+    /// rarely keep a write from all three feeds, and a later write hides the loss.
+    fn write_while_polls_stall(&mut self) -> Result<(), String> {
+        match self.random.random_range(0..3) {
+            0 => (0..self.epochs.len()).for_each(|_| self.change_ring()),
+            1 => {
+                self.replicas.iter_mut().for_each(|replica| replica.is_up = false);
+                self.heal();
+            }
+            // The last client watches the prefix, and keeps its server polling all nodes.
+            _ => (0..self.clients.len() - 1).for_each(|number| self.leave(number)),
+        }
+        (0..60).try_for_each(|_| self.watch())?;
+        KEYS.into_iter().for_each(|name| self.write_key(key(name)));
+        while !self.writes.is_empty() {
+            self.deliver();
+        }
+        Ok(())
+    }
+
+    /// Runs without faults, and checks the clients. The large cluster takes longer, so it stops once they are right.
+    fn settle(&mut self) -> Result<(), String> {
+        let is_large = self.layout == WorldLayout::Large;
+        for step in 1..=if is_large { 8000 } else { 2000 } {
+            if is_large && step % 400 == 0 && self.check_clients().is_ok() {
+                break;
+            }
             match self.random.random_range(0..4) {
                 0 => self.poll(),
                 1 => self.read(),
@@ -263,8 +297,12 @@ impl WatchWorld {
     }
 
     fn write(&mut self) {
-        self.issued += 1;
         let key = key(KEYS.choose(&mut self.random).expect("there are keys"));
+        self.write_key(key);
+    }
+
+    fn write_key(&mut self, key: Key) {
+        self.issued += 1;
         let stamp = Stamp { time: self.issued, writer: 1, rmw: 0 };
         let left = self.holders(&key);
         self.writes.push(InFlightWrite { key, stamp, since: self.now, left, holders: BTreeSet::new() });
@@ -504,7 +542,7 @@ impl WatchWorld {
                 match (verdict, &client.scope) {
                     _ if self.weakness == WatchWeakness::NoReadAfterGap => {}
                     (Some(KeyFeedsVerdict::Read), WatchScope::Key(key)) => {
-                        client.pending_step = Some(ViewerStep::Read(key.clone()))
+                        client.pending_step = Some(ViewerStep::Read(key.clone()));
                     }
                     (Some(KeyFeedsVerdict::Unreachable), _) => self.leave(number),
                     _ => {}

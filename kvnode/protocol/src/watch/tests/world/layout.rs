@@ -30,15 +30,15 @@ impl WorldLayout {
     }
 
     pub(super) fn can_filter(self, index: usize) -> bool {
-        self == Self::Large && index != 4
+        self == Self::Large && index != 8
     }
 
     pub(super) fn scopes(self) -> Vec<WatchScope> {
         match self {
             Self::Small => vec![WatchScope::Prefix("".into()); 2],
             Self::Large => {
-                let keys = ["a", "a", "b"].map(|name| WatchScope::Key(key(name)));
-                keys.into_iter().chain([WatchScope::Prefix("b".into())]).collect()
+                let keys = ["a", "a", "b", "c"].map(|name| WatchScope::Key(key(name)));
+                keys.into_iter().chain([WatchScope::Prefix("c".into())]).collect()
             }
         }
     }
