@@ -10,6 +10,7 @@ from collections.abc import Callable
 import kvstore
 import pytest
 from conftest import Connect
+from kvstore._drivers import Asyncio
 from nodes import PATIENCE, Cluster, eventually
 from proxy import Proxy
 
@@ -97,3 +98,25 @@ def test_timeout_covers_name_resolution(
         connect(f"localhost:{proxy.server_port}", timeout=0.1).put(key, "")
     may_resolve.set()
     assert connect(f"localhost:{proxy.server_port}").get(key) is None
+
+
+def test_a_burst_starts_with_few_calls_and_grows_to_the_limit() -> None:
+    async def burst() -> None:
+        driver, running = Asyncio(), []
+
+        async def call() -> None:
+            async with driver.call_slot(PATIENCE) as is_admitted:
+                running.append(is_admitted)
+                driver.notify()
+                await asyncio.Event().wait()
+
+        for _ in range(100):
+            driver.spawn(call)
+        await asyncio.sleep(0)
+        assert len(running) == 8
+        assert await driver.wait(lambda: len(running) >= 64, PATIENCE)
+        await asyncio.sleep(0.2)
+        assert running == 64 * [True]
+        await driver.close(0)
+
+    asyncio.run(burst())
