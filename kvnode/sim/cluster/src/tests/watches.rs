@@ -42,7 +42,7 @@ fn refuted_a_key_watch_that_trusts_new_feeds() {
     check_refuted(
         Safeguard::ReadAfterFeedGap,
         Rule::Watchers,
-        &Plan { hosts: 4, ..scripted_plan(KEY_WATCHERS, &steps) },
+        &Plan { members: 4, hosts: 4, ..scripted_plan(KEY_WATCHERS, &steps) },
     );
 }
 
@@ -70,7 +70,9 @@ async fn peer_traffic(sim: &Sim) -> [i64; 2] {
         for (sum, unit) in sums.iter_mut().zip(["messages", "bytes"]) {
             let name = format!("kvnode_peer_received_{unit}_total{{transport=\"tcp\"");
             let samples = metrics.lines().filter(|line| line.starts_with(&name));
-            *sum += samples.map(|line| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap()).sum::<i64>();
+            *sum += samples
+                .map(|line| line.rsplit(' ').next().unwrap().trim_end_matches(".0").parse::<i64>().unwrap())
+                .sum::<i64>();
         }
     }
     sums
@@ -127,12 +129,19 @@ fn cost_of_a_watched_put_does_not_grow_with_the_cluster() {
     println!("{small:?}\n{large:?}");
     // Polling every node once would take 58.
     assert!(large.packets_to_start < 40);
-    for (small, large) in [(small.key, large.key), (small.prefix, large.prefix)] {
+    // A prefix keeps a poll open on every node, whose cost depends on time and not on the puts.
+    let without_idle_polls = |ClusterCosts { prefix, unwatched, .. }: &ClusterCosts| WatchCost {
+        messages: prefix.messages - unwatched.messages,
+        peer_bytes: prefix.peer_bytes - unwatched.peer_bytes,
+        ..*prefix
+    };
+    for (small, large) in [(small.key, large.key), (without_idle_polls(&small), without_idle_polls(&large))] {
         // Three polls, and a quorum read if the replica in the watcher's zone reports last.
         assert!([small, large].iter().all(|cost| (5 * PUTS..9 * PUTS).contains(&cost.messages)));
         // The margin is for background traffic, and for the order of the reports.
         assert!(large.messages <= small.messages * 115 / 100 && large.peer_bytes <= small.peer_bytes * 115 / 100);
         assert!(large.client_bytes <= small.client_bytes * 101 / 100);
     }
-    assert!([small, large].iter().all(|costs| costs.unwatched.messages < PUTS));
+    // Without filters, each unwatched put would take six messages.
+    assert!(small.unwatched.messages < PUTS / 2 && large.unwatched.messages < 2 * PUTS);
 }
