@@ -70,21 +70,25 @@ class _CallSlots(asyncio.Semaphore):
     """The limit on the concurrent calls of one event loop, which grows while calls wait.
 
     Each slot needs a connection, whose handshake costs the CPU time of about ten calls. That pays only if the loop
-    would otherwise be idle, so the limit doubles in that case, and grows slowly in any other.
+    would otherwise be idle, so the limit doubles in that case. In a busy process it grows by one if calls are slow.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(INITIAL_CONCURRENT_CALLS)
         self.loop, self._limit, self._is_growth_due = loop, INITIAL_CONCURRENT_CALLS, False
+        self.finished_calls = 0
 
     def schedule_growth(self) -> None:
         if not self._is_growth_due and self._limit < MAX_CONCURRENT_CALLS and self.locked():
-            self._is_growth_due = True
-            self.loop.call_later(SLOT_GROWTH_SECONDS, self._grow, time.process_time())
+            self._is_growth_due, self.finished_calls = True, 0
+            self.loop.call_later(SLOT_GROWTH_SECONDS, self._grow, now(), time.process_time())
 
-    def _grow(self, cpu_seconds_before: float) -> None:
-        was_idle = time.process_time() - cpu_seconds_before < SLOT_GROWTH_SECONDS / 4
-        for _ in range(min(self._limit if was_idle else 1, MAX_CONCURRENT_CALLS - self._limit)):
+    def _grow(self, scheduled_at: float, cpu_seconds_before: float) -> None:
+        # A late timer means that the process has waited for a CPU.
+        late_seconds = now() - scheduled_at - SLOT_GROWTH_SECONDS
+        was_idle = late_seconds + time.process_time() - cpu_seconds_before < SLOT_GROWTH_SECONDS / 4
+        are_calls_slow = self.finished_calls < 2 * self._limit
+        for _ in range(min(self._limit if was_idle else int(are_calls_slow), MAX_CONCURRENT_CALLS - self._limit)):
             self._limit += 1
             self.release()
         self._is_growth_due = False
@@ -148,6 +152,7 @@ class Asyncio:
             yield is_acquired
         finally:
             if is_acquired:
+                slots.finished_calls += 1
                 slots.release()
 
     def spawn(self, work: Work, is_cleanup: bool = False) -> Task:
