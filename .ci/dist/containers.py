@@ -15,7 +15,7 @@ import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from signal import SIGKILL, SIGTERM
+from signal import SIGINT, SIGKILL, SIGTERM
 
 from container_host import Container, ContainerHost, Service, address, forward_port, shell
 
@@ -86,6 +86,9 @@ class ComposeProject:
     def __init__(self, host: ContainerHost, services: dict[str, Service]) -> None:
         self.host, self.services = host, services
         self.nodes: dict[str, Container] = {}
+        for name in NODES:
+            # With the default, each repair of a debug build takes most of a minute on a busy machine.
+            services[name]["environment"]["KVNODE_PARTITIONS"] = "16"
         [self.alias] = services["a1"]["networks"]["default"]["aliases"]
 
     def make_credentials(self) -> None:
@@ -157,7 +160,7 @@ def check_dashboard(project: ComposeProject, endpoint: str) -> None:
     browser.open(link, timeout=30).close()
     for name in ["looks", "loads"]:
         assert len(json.load(browser.open(f"{link.split('?')[0]}{name}.json", timeout=30))[name]) == len(NODES), name
-    Container(service, 0, process, Path()).stop(SIGTERM)
+    Container(service, 0, process, Path()).stop(SIGINT)
 
 
 def check_commands(project: ComposeProject, endpoint: str) -> None:
