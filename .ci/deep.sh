@@ -27,6 +27,7 @@
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        what `make dist` packs, on a machine without a compiler     3  .ci/dist
+#   kubernetes  the Helm chart on a real control plane, under load (root)  15  infra/kubernetes, kvctl/src/cluster/kubernetes
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
@@ -126,6 +127,10 @@ run() {
         sh .ci/dist.sh target/debug target/dist-tried
         $bounded sh .ci/dist/try.sh target/dist-tried
         ;;
+    kubernetes)
+        cargo test --workspace --locked --test it --no-run
+        sh .ci/kubernetes.sh deep
+        ;;
     advisories) sh .ci/deny.sh advisories ;;
     esac
     marked "$1"
@@ -136,7 +141,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -154,6 +159,7 @@ for part; do
     hosts) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
     opentofu) needed="terraform micromamba" ;;
+    kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;

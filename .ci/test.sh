@@ -10,9 +10,9 @@ step() { printf '\n== %s  (minute %s)\n' "$1" "$((($(date +%s) - begun) / 60))";
 step "formatting"
 cargo fmt --all --check
 cargo fmt --check --manifest-path kvnode/fuzz/Cargo.toml
-step "build with lints; meanwhile licences, playbooks, scripts, terraform/ and the test machines' root directory"
+step "build with lints; meanwhile licences, playbooks, scripts, the chart, terraform/ and the test machines' root directory"
 sh .ci/deny.sh && sh .ci/playbooks.sh && sh .ci/clients.sh python && sh .ci/hosts.sh && sh .ci/lint.sh &&
-    sh .ci/terraform.sh static mock checkov &
+    sh .ci/kubernetes.sh chart && sh .ci/terraform.sh static mock checkov &
 # Always the whole workspace: with other features the SDK would be compiled again.
 cargo test --workspace --all-targets --locked --no-run
 wait $!

@@ -28,6 +28,7 @@ jobs:
       - uses: hashicorp/setup-terraform@v3
         with:
           terraform_wrapper: false
+      - uses: mamba-org/setup-micromamba@v2
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest

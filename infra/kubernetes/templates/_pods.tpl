@@ -1,0 +1,121 @@
+{{/* The parts that the chart's pods share. */}}
+
+{{/* Quotes a container's argument. The kubelet would otherwise expand $(NAME) in it. */}}
+{{- define "kvstore.argument" -}}
+{{ replace "$" "$$" . | quote }}
+{{- end }}
+
+{{/* The user's settings as flags. Unlike a misspelt variable, a misspelt flag is an error. */}}
+{{- define "kvstore.settings" -}}
+- --container
+{{- range $key, $value := .Values.settings }}
+{{- if not (kindIs "invalid" $value) }}
+{{- range ternary $value (list $value) (kindIs "slice" $value) }}
+- {{ include "kvstore.argument" (printf "--%s=%s" $key (ternary . (toJson .) (kindIs "string" .))) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "kvstore.container" -}}
+{{- with .Values.image -}}
+{{- $tag := ternary .tag (toJson .tag) (kindIs "string" .tag) }}
+{{- if not .tag }}{{ $tag = $.Chart.AppVersion }}{{ end -}}
+image: {{ print .repository (ternary (print ":" $tag) (print "@" .digest) (empty .digest)) | quote }}
+imagePullPolicy: {{ .pullPolicy }}
+{{- end }}
+securityContext: {{ toJson .Values.securityContext }}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end }}
+
+{{- define "kvstore.pod" -}}
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ COMPONENT). The start of a Job's pod template, up to the first fields of its spec. */}}
+{{- define "kvstore.jobPod" -}}
+{{- $root := first . -}}
+metadata:
+  labels:
+    {{- include "kvstore.releaseSelector" $root | nindent 4 }}
+    app.kubernetes.io/component: {{ last . }}
+    {{- with merge dict $root.Values.jobs.podLabels $root.Values.commonLabels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+  {{- with $root.Values.jobs.podAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  {{- include "kvstore.pod" $root | nindent 2 }}
+  {{- with $root.Values.nodeSelector }}
+  nodeSelector: {{ toJson . }}
+  {{- end }}
+  restartPolicy: Never
+  # As process 1, kvctl ignores SIGTERM. It is safe to kill at any time.
+  terminationGracePeriodSeconds: 1
+{{- end }}
+
+{{- define "kvstore.jobContainer" -}}
+{{ include "kvstore.container" . }}
+resources: {{ toJson .Values.jobs.resources }}
+{{- end }}
+
+{{- define "kvstore.clientEnv" -}}
+- {name: KVCTL_ENDPOINT, value: "https://{{ include "kvstore.serviceHost" . }}:{{ .Values.service.port }}"}
+- {name: KVCTL_CA_FILE, value: /etc/kvstore/ca.crt}
+- {name: KVCTL_TOKEN_FILE, value: /etc/kvstore/token}
+{{- end }}
+
+{{/* Takes (list $ TOKEN). It ends with the sources, so that the caller can add some. */}}
+{{- define "kvstore.clientVolume" -}}
+- name: credentials
+  projected:
+    defaultMode: 288 # 0440
+    sources:
+      - secret:
+          name: {{ include "kvstore.tlsSecret" (first .) | quote }}
+          items: [{key: ca.crt, path: ca.crt}]
+      - secret:
+          name: {{ (get (include "kvstore.tokens" (first .) | fromJson) (last .)).secret | quote }}
+          items: [{key: token, path: token}]
+{{- end }}
+
+{{/* Takes (list $ JOB). The spec of the prepare or rollout Job; it ends within the pod's spec. */}}
+{{- define "kvstore.hookJob" -}}
+{{- $root := first . -}}
+backoffLimit: 3
+ttlSecondsAfterFinished: 86400
+podFailurePolicy:
+  rules:
+    - action: Ignore
+      onPodConditions: [{type: DisruptionTarget, status: "True"}]
+    # Bad values, no progress, and a refusal. Another attempt would end the same way.
+    - action: FailJob
+      onExitCodes: {operator: In, values: [2, 12, 13]}
+template:
+  {{- include "kvstore.jobPod" . | nindent 2 }}
+    serviceAccountName: {{ include "kvstore.name" $root }}-{{ last . }}
+    containers:
+      - name: {{ last . }}
+        {{- include "kvstore.jobContainer" $root | nindent 8 }}
+        command: [kvctl, __helm-hook, {{ last . }}]
+        args:
+          - {{ include "kvstore.argument" (include "kvstore.release" $root | fromYaml | toJson) }}
+{{- end }}
+
+{{/* Takes (list $ COMPONENTS). Jobs call the Kubernetes API and S3, whose addresses the chart cannot know. */}}
+{{- define "kvstore.jobPolicy" -}}
+podSelector:
+  matchLabels:
+    {{- include "kvstore.releaseSelector" (first .) | nindent 4 }}
+  matchExpressions:
+    - {key: app.kubernetes.io/component, operator: In, values: {{ toJson (last .) }}}
+policyTypes: [Ingress, Egress]
+egress: [{}]
+{{- end }}

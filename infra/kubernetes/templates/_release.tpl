@@ -1,0 +1,121 @@
+{{/* Names and lists that follow from the values. Structured results are JSON or YAML. */}}
+
+{{- define "kvstore.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{- define "kvstore.releaseSelector" -}}
+app.kubernetes.io/name: kvstore
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "kvstore.nodeSelector" -}}
+{{ include "kvstore.releaseSelector" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
+{{- define "kvstore.labels" -}}
+{{ include "kvstore.releaseSelector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ SUFFIX). It ends with the labels, so that the caller can add some. */}}
+{{- define "kvstore.metadata" -}}
+{{- $root := first . -}}
+name: {{ print (include "kvstore.name" $root) (last .) | quote }}
+namespace: {{ $root.Release.Namespace | quote }}
+labels:
+  {{- include "kvstore.labels" $root | nindent 2 }}
+{{- end }}
+
+{{/* Maps each zone's name in kvstore to its label value, which allows more characters. */}}
+{{- define "kvstore.zones" -}}
+{{- $zones := dict }}
+{{- range .Values.zones }}
+{{- $_ := set $zones (regexReplaceAll "[._]" (toString . | lower) "-") (toString .) }}
+{{- end }}
+{{- $zones | default (dict "any" "") | toJson }}
+{{- end }}
+
+{{- define "kvstore.nodes" -}}
+{{- $nodes := list }}
+{{- range $zone, $_ := include "kvstore.zones" . | fromJson }}
+{{- range until (int $.Values.nodesPerZone) }}
+{{- $nodes = append $nodes (printf "%s-%s-%d" (include "kvstore.name" $) $zone .) }}
+{{- end }}
+{{- end }}
+{{- toJson $nodes }}
+{{- end }}
+
+{{- define "kvstore.serviceHost" -}}
+{{ include "kvstore.name" . }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "kvstore.peersHost" -}}
+{{ include "kvstore.name" . }}-peers.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* The names in the nodes' certificate. The wildcards let a cluster grow without a new one. */}}
+{{- define "kvstore.hosts" -}}
+{{- $name := include "kvstore.name" . }}
+{{- $hosts := list "*.kvnode.internal" "localhost" $name (printf "%s.%s" $name .Release.Namespace) }}
+{{- range list (include "kvstore.serviceHost" .) (print "*." (include "kvstore.peersHost" .)) }}
+{{- $hosts = concat $hosts (list . (printf "%s.%s" . $.Values.clusterDomain)) }}
+{{- end }}
+{{- concat $hosts (.Values.tls.extraHosts | default list) | uniq | toJson }}
+{{- end }}
+
+{{- define "kvstore.tlsSecret" -}}
+{{- $suffix := ternary "-certificate" "-tls" .Values.tls.certManager.enabled }}
+{{- .Values.tls.existingSecret | default (print (include "kvstore.name" .) $suffix) }}
+{{- end }}
+
+{{/* The user's tokens and the chart's own, each with its Secret. */}}
+{{- define "kvstore.tokens" -}}
+{{- $tokens := dict "admin" (dict "role" "admin") }}
+{{- if .Values.backup.enabled }}{{ $_ := set $tokens "backup" (dict "role" "read") }}{{ end }}
+{{- if .Values.monitoring.podMonitor }}{{ $_ := set $tokens "metrics" (dict "role" "metrics") }}{{ end }}
+{{- range $key, $token := .Values.tokens }}
+{{- if kindIs "map" $token }}
+{{- $_ := set $tokens $key (merge (deepCopy $token) (get $tokens $key | default dict)) }}
+{{- end }}
+{{- end }}
+{{- range $key, $token := $tokens }}
+{{- $_ := set $token "generate" (not $token.existingSecret) }}
+{{- $_ := set $token "secret" ($token.existingSecret | default (printf "%s-token-%s" (include "kvstore.name" $) $key)) }}
+{{- end }}
+{{- toJson $tokens }}
+{{- end }}
+
+{{/* The input of the Jobs; see kvctl/src/cluster/kubernetes/release.rs. */}}
+{{- define "kvstore.release" -}}
+{{- $name := include "kvstore.name" . -}}
+namespace: {{ .Release.Namespace | quote }}
+{{- /* Argo CD would prune objects that have the instance label and are not in the chart. */}}
+labels: {{ merge (dict "kvstore/cluster" $name) (.Values.commonLabels | default dict) | toJson }}
+selector: app.kubernetes.io/name=kvstore,app.kubernetes.io/instance={{ .Release.Name }},app.kubernetes.io/component=node
+nodes: {{ include "kvstore.nodes" . }}
+apiPort: 8080
+replicas: {{ int .Values.ring.replicas }}
+partitions: {{ int .Values.ring.partitions }}
+acceptZoneOutage: {{ .Values.acceptZoneOutage | default false }}
+soakSeconds: {{ int .Values.rollout.soakSeconds }}
+progressDeadlineSeconds: {{ int .Values.rollout.progressDeadlineSeconds }}
+record: {{ $name }}-ring
+hosts: {{ include "kvstore.hosts" . }}
+caSecret: {{ $name }}-ca
+tls:
+  secret: {{ include "kvstore.tlsSecret" . | quote }}
+  generate: {{ not (or .Values.tls.existingSecret .Values.tls.certManager.enabled) }}
+gossip:
+  secret: {{ .Values.gossip.existingSecret | default (print $name "-gossip") | quote }}
+  generate: {{ not .Values.gossip.existingSecret }}
+tokenFileSecret: {{ $name }}-tokens
+adminSecret: {{ (include "kvstore.tokens" . | fromJson).admin.secret | quote }}
+tokens: {{ include "kvstore.tokens" . }}
+{{- end }}
