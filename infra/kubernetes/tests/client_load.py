@@ -106,7 +106,7 @@ def check_ledger() -> None:
     with closing(ServiceClient()) as client:
         wait_for("the Service", lambda: client.call("GET", "/readyz")[0] == 200)
         while True:
-            status, body = client.call("GET", f"/v1/kv?prefix=shop/&values=true&limit=1000&timeout=10s{cursor}")
+            status, body = client.call("GET", f"/v1/kv?prefix=shop/&values=true&limit=100&timeout=10s{cursor}")
             assert status == 200, body
             page = json.loads(body)
             stored |= {item["text"]: base64.b64decode(item["value"]).decode() for item in page["items"]}

@@ -69,7 +69,7 @@ def container_command(pod: Object, container: Object, directory: Path) -> list[s
         root, image = unpack_image(archive, archive.stat().st_mtime_ns)
     variables, ids = declared_variables(pod, container), pod["spec"]["securityContext"]
     start = ["exec", "env", "-i", *image["Env"], "HOME=/", *(f"{name}={value}" for name, value in variables.items())]
-    start += ["setpriv", "--no-new-privs", "--bounding-set=-all,+setuid,+sys_chroot"]
+    start += ["setpriv", "--no-new-privs", "--bounding-set=-all,+setuid,+sys_chroot,+dac_read_search"]
     start += [f"--regid={ids['runAsGroup']}", f"--groups={ids['fsGroup']}"]
     start += ["unshare", f"--root={root}", f"--wd={image['WorkingDir']}", f"--setuid={ids['runAsUser']}"]
     inside = "\n".join(map(shlex.join, [*mount_commands(root, directory, container), start])) + ' "$@"'

@@ -362,6 +362,26 @@ def restore_after_losing_all_volumes() -> None:
     check_ledger()
 
 
+def force_recovery() -> None:
+    kvctl("repair")
+    kubectl("delete pvc,pods -l kvstore/zone,kvstore/zone!=a")
+    survivor = RUN / "pods" / node_pods()["kv-a-0"]["metadata"]["uid"] / "kvnode.sh"
+    command = ["sh", str(survivor), "kvctl", "ring", "force-recover", "--yes"]
+    # The command is refused until both empty nodes have found the survivor.
+    wait_for("the recovery", lambda: subprocess.run(command, capture_output=True).returncode == 0)
+    await_healthy()
+    check_ledger()
+
+
+def replace_dead_zone() -> None:
+    with planned():
+        kubectl(f"drain -l {ZONE_LABEL}=c --force --timeout=5m")
+        upgrade("zones={a,b,c,d},rollout.progressDeadlineSeconds=60", error="still waiting: kv-c-0 is not up")
+        upgrade("zones={a,b,d}")
+    await_healthy()
+    kubectl(f"uncordon -l {ZONE_LABEL}=c")
+
+
 def uninstall() -> None:
     helm("uninstall", "kv")
     kubectl("delete pvc,secrets,configmaps -l kvstore/cluster=kv")
@@ -419,6 +439,8 @@ STEPS = (
     reinstall_with_helm_3,
     change_volume_size,
     restore_after_losing_all_volumes,
+    force_recovery,
+    replace_dead_zone,
     uninstall,
     rendered_manifests_with_cert_manager,
 )
