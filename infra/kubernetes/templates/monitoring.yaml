@@ -23,6 +23,7 @@ spec:
       relabelings:
         - {action: replace, targetLabel: job, replacement: kvnode}
         - {action: replace, targetLabel: node, sourceLabels: [__meta_kubernetes_pod_name]}
+        - {action: replace, targetLabel: node_zone, sourceLabels: [__meta_kubernetes_pod_label_kvstore_zone]}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
         - {action: replace, targetLabel: kvstore_cluster, replacement: {{ quote $cluster }}}
 {{- end }}

@@ -102,7 +102,8 @@ def under_load(*, may_fail: bool = False) -> Iterator[ClientLoad]:
 
 
 def check_ledger() -> None:
-    stored, cursor = {}, ""
+    stored: dict[str, str] = {}
+    cursor = ""
     with closing(ServiceClient()) as client:
         wait_for("the Service", lambda: client.call("GET", "/readyz")[0] == 200)
         while True:

@@ -81,5 +81,5 @@ def container_command(pod: Object, container: Object, directory: Path) -> list[s
     return [
         "sh",
         str(script),
-        *(expand(it, variables) for it in container.get("command", image["Entrypoint"]) + arguments),
+        *(expand(it, variables) for it in (container.get("command") or image["Entrypoint"]) + arguments),
     ]

@@ -4,10 +4,12 @@
 //! members and runs the model. `actors` keeps who changed the ring. `reclaim` reports on the return of disk space.
 //! `slowness` detects slow disks and peers, and `credentials` keeps what each node has loaded. No other group
 //! depends on this one. `relay` sends an API request to the peer that it is meant for.
+//! `exchange` tracks which reports are outdated.
 
 mod actors;
 mod backups;
 mod credentials;
+mod exchange;
 pub(super) mod health;
 pub(super) mod metrics;
 pub(super) mod reclaim;
