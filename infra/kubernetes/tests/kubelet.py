@@ -152,7 +152,10 @@ class PodWorker:
     def supervise(self, container: Object, phase: str) -> int:
         command = container_command(self.pod, container, self.directory)
         with (LOGS / f"{namespace_of(self.pod)}.{name_of(self.pod)}.{container['name']}.log").open("a") as log:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            # As under a real runtime. In one session, all nodes would share one CPU share with the control plane.
+            process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
         state, prober = {"running": {"startedAt": timestamp()}}, Prober(container, self.address)
         reported, refreshed = None, time.monotonic()
         while process.poll() is None:
