@@ -301,7 +301,7 @@ where
     fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
         loop {
             if self.written == self.writing.len() {
-                match self.refill(cx, now) {
+                match self.refill(cx) {
                     Refill::Taken => {}
                     Refill::Nothing => return self.flush(cx, now),
                     Refill::Later => return Ok(IoStep::More),
@@ -322,7 +322,7 @@ where
         }
     }
 
-    fn refill(&mut self, cx: &mut Context<'_>, now: Instant) -> Refill {
+    fn refill(&mut self, cx: &Context<'_>) -> Refill {
         self.written = 0;
         self.writing.clear();
         if self.writing.capacity() > KEPT_BUFFER_BYTES {
@@ -339,14 +339,10 @@ where
         self.coalesced = false;
         std::mem::swap(&mut self.writing, &mut queue.outgoing);
         drop(queue);
-        if let (Some(busy), false) = (self.handler.busy_tick(), self.timer_is_busy) {
-            self.timer_is_busy = true;
-            self.timer = Box::pin(clock::sleep_until(now + busy));
-            // Poll once to register the waker. If the timer is already due, the next poll handles it.
-            if self.timer.as_mut().poll(cx).is_ready() {
-                self.timer = Box::pin(std::future::ready(()));
-                cx.waker().wake_by_ref();
-            }
+        if self.handler.busy_tick().is_some() && !self.timer_is_busy {
+            // The handler chooses the next tick, so that all connections can share one wake-up.
+            self.timer = Box::pin(std::future::ready(()));
+            cx.waker().wake_by_ref();
         }
         Refill::Taken
     }

@@ -35,6 +35,9 @@ struct ScheduleState {
     deferred: Outbox,
     /// The time of the timer task's next sweep; `None` while the task is not running.
     sweep_at: Option<Instant>,
+    last_start: Option<Instant>,
+    /// Whether the last operation started so soon after another that operations share their timer's wake-ups.
+    is_busy: bool,
 }
 
 /// Drops the operations if the task is dropped before its end. They refer to the schedule, and would never be freed.
@@ -63,6 +66,7 @@ impl OperationSchedule {
     /// Registers an operation and returns its slot. Call it on the runtime, or while another operation is registered.
     pub(super) fn add(self: &Arc<Self>, operation: Arc<dyn OperationCallbacks>, now: Instant, due: Instant) -> usize {
         let mut state = self.state.lock();
+        state.is_busy = state.last_start.replace(now).is_some_and(|last| now < last + SHORTEST_SLEEP);
         let slot = state.free.pop().unwrap_or(state.slots.len());
         if slot == state.slots.len() {
             state.slots.push(None);
@@ -97,6 +101,13 @@ impl OperationSchedule {
         let removed = state.slots.get_mut(slot).and_then(Option::take);
         if removed.is_some() {
             state.free.push(slot);
+        }
+        let is_idle = !state.is_busy && state.free.len() == state.slots.len();
+        let idle_until = state.last_start.map(|last| last + LONGEST_SLEEP);
+        if is_idle && state.sweep_at < idle_until {
+            // The hedge timer would otherwise wake the process once more for every operation.
+            state.sweep_at = idle_until;
+            self.changed.notify_one();
         }
         drop(state);
     }
