@@ -38,6 +38,9 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
         let afresh =
             format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
         ring.iter().try_for_each(|ring| steps::check_values(release, ring)).map_err(|error| error.hint(afresh))?;
+        if ring.is_none() {
+            steps::check_first_installation(release, &observe::list_pods(&api, &[]).await?)?;
+        }
         credentials::ensure(&api, ring.is_some()).await?;
         record::save_desired(&api).await.map(|()| Outcome::Done)
     })
@@ -46,7 +49,7 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     repeat(session, release, async || {
         // cert-manager issues a certificate only after this Job, which needs it only to remove nodes.
         let keeps_nodes = record::load(&api).await?.ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes));
-        if keeps_nodes && api.find_secret(&release.tls.secret).await?.is_none() {
+        if keeps_nodes && api.find_secret(&release.tls.secret).await?.is_none_or(|tls| tls.text("ca.crt").is_err()) {
             return Ok(Outcome::Done);
         }
         let nodes = NodeConnector::load(&api).await?;

@@ -93,7 +93,7 @@ impl NodeConnector {
 pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> Result<ObservedRelease, CommandError> {
     let sets = api.list("statefulsets").await?;
     let is_reconciled = sets.iter().all(|set| set["status"]["observedGeneration"] == set["metadata"]["generation"]);
-    let mut pods: Vec<_> = api.list("pods").await?.iter().map(|pod| parse_pod(pod, &sets)).collect();
+    let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
     join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
     let mut observed = ObservedRelease { record: record::load(api).await?, pods, is_reconciled, conditions: None };
@@ -101,6 +101,11 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
         observed.conditions = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok().map(|health| health.conditions);
     }
     Ok(observed)
+}
+
+/// Lists the pods without contacting their nodes. Only pods of the StatefulSets `sets` can be outdated.
+pub(super) async fn list_pods(api: &KubernetesApi<'_>, sets: &[Value]) -> Result<Vec<ObservedPod>, CommandError> {
+    Ok(api.list("pods").await?.iter().map(|pod| parse_pod(pod, sets)).collect())
 }
 
 fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {

@@ -56,6 +56,16 @@ pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(),
     Ok(())
 }
 
+/// A renamed release finds no record, and would replace its running cluster with an empty one.
+pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) -> Result<(), CommandError> {
+    let Some(pod) = pods.iter().find(|pod| pod.is_ready && !release.nodes.contains(&pod.name)) else { return Ok(()) };
+    Err(refusal(format!(
+        "{} is serving, but is in neither these values nor the ConfigMap {}",
+        pod.name, release.record
+    ))
+    .hint("restore the previous fullnameOverride, zones and nodesPerZone"))
+}
+
 /// The next step before Helm applies a revision: move the data off the nodes that it removes.
 pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
     let Some((_, ring)) = observed.newest_ring() else {

@@ -10,7 +10,7 @@ use super::credentials::token_entry;
 use super::observe::{ObservedPod, ObservedRelease};
 use super::record::ReleaseRecord;
 use super::release::Release;
-use super::steps::{Step, next_rollout_step, next_shrink_step};
+use super::steps::{Step, check_first_installation, next_rollout_step, next_shrink_step};
 use crate::error::CommandError;
 use crate::provider::nodes::forecast::tests::{change, ring};
 
@@ -157,6 +157,12 @@ fn impossible_values_are_refused() {
     );
     check(next_shrink_step(&Release { partitions: 32, ..release(THREE) }, &observed), "refuse: the replicas and");
     check(next_rollout_step(&release(THREE), &cluster(FOUR, THREE)), "refuse: the ring has data on d0");
+}
+
+#[test]
+fn a_running_release_cannot_be_renamed() {
+    assert!(check_first_installation(&release(&["x0"]), &cluster(THREE, THREE).pods).is_err());
+    assert!(check_first_installation(&release(THREE), &cluster(THREE, FOUR).pods).is_ok());
 }
 
 #[test]
