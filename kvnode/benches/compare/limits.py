@@ -13,6 +13,7 @@ import json
 import os
 import random
 import resource
+import signal
 import ssl
 import statistics
 import sys
@@ -34,7 +35,7 @@ MIN_KEPT = 0.7
 MAX_QUEUE_SLOWDOWN = 2
 ROUNDS = 2
 # The quiet client's gets per second on each node. It sends as many puts.
-QUIET_RATE = 20
+QUIET_RATE = 10
 KINDS = ("get", "put")
 
 
@@ -100,9 +101,9 @@ def quiet_request(store: Store, kind: str, key: str) -> tuple[str, str, bytes | 
 class QuietClient:
     """Has one connection for gets and one for puts to each node."""
 
-    def __init__(self, store: Store, token: str | None, nodes: int) -> None:
+    def __init__(self, store: Store, token: str | None) -> None:
         self.store = store
-        self.clients = {(kind, node): Client(store, node, token) for kind in KINDS for node in range(nodes)}
+        self.clients = {(kind, node): Client(store, node, token) for kind in KINDS for node in range(3)}
         for (kind, node), client in self.clients.items():
             client.must(*quiet_request(store, "put", f"quiet/{kind}/{node}"))
 
@@ -185,7 +186,7 @@ def peak_mib(pid: int) -> int:
 def run_floods(names: list[str], nodes: int, seconds: float, missed: list[str]) -> list[str]:
     with running("sled", "etcd") as (store, etcd):
         tokens = [create_token(store, "busy"), create_token(store, "alone", "--pacing", "off")]
-        quiet, on_etcd = QuietClient(store, create_token(store, "quiet"), 3), QuietClient(etcd, None, 3)
+        quiet, on_etcd = QuietClient(store, create_token(store, "quiet")), QuietClient(etcd, None)
         filler = Client(store, 0, tokens[1])
         for first in range(0, 1000, 100):
             filler.must("POST", "/v1/batch?timeout=30s", puts("small/", range(first, first + 100)))
@@ -245,6 +246,8 @@ def main() -> None:
     options = parser.parse_args()
     if set(options.parts) - set(parts):
         parser.error(f"the parts are: {' '.join(parts)}")
+    # The nodes are detached, so they must be stopped after SIGTERM too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     machine = report.machine(unpack())
     build()

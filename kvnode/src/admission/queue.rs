@@ -11,6 +11,8 @@ use super::window::{MIN_WINDOW, Window};
 
 /// A request that has run this long probably waits for a replica, and no longer counts against the window.
 pub(super) const STALL_TIME: Duration = Duration::from_millis(250);
+/// The same for a request that fills a window by itself, and can take that long on a slow node.
+const LARGE_STALL_TIME: Duration = Duration::from_secs(1);
 /// The assumed size of responses until one has been seen. It makes a flood begin with four requests.
 const FIRST_RESPONSE_ESTIMATE: usize = MIN_WINDOW / 4;
 /// Larger results count as this size, so that one long count does not distort the estimates for long.
@@ -39,6 +41,12 @@ struct RunningRequest {
     estimate: usize,
 }
 
+impl RunningRequest {
+    fn has_stalled(&self, now: Duration) -> bool {
+        now >= self.began + if self.estimate < MIN_WINDOW { STALL_TIME } else { LARGE_STALL_TIME }
+    }
+}
+
 impl<W> Default for TurnQueue<W> {
     fn default() -> Self {
         let (window, waiting, running, stalled) = Default::default();
@@ -57,7 +65,7 @@ impl<W> TurnQueue<W> {
     /// Starts the first waiting request if the window has any room, and returns its waker and its estimated work. Call
     /// it until it returns `None` after each change, and from time to time while requests wait.
     pub(super) fn start_next(&mut self, now: Duration) -> Option<(W, usize)> {
-        while let Some(stalled) = self.running.first_entry().filter(|oldest| now >= oldest.get().began + STALL_TIME) {
+        while let Some(stalled) = self.running.first_entry().filter(|oldest| oldest.get().has_stalled(now)) {
             let (id, request) = stalled.remove_entry();
             self.running_work -= request.estimate;
             self.stalled.insert(id, request);
@@ -169,10 +177,10 @@ mod tests {
         assert_eq!(start_all(&mut queue, MS), [3]);
         queue.cancel(3);
         assert_eq!(start_all(&mut queue, MS), [4]);
-        assert!(start_all(&mut queue, STALL_TIME).is_empty());
-        assert_eq!(start_all(&mut queue, STALL_TIME + MS), [5]);
-        queue.finish(4, 0, STALL_TIME + MS);
-        assert!(start_all(&mut queue, STALL_TIME + MS).is_empty(), "a stalled request makes room only once");
+        assert!(start_all(&mut queue, LARGE_STALL_TIME).is_empty());
+        assert_eq!(start_all(&mut queue, LARGE_STALL_TIME + MS), [5]);
+        queue.finish(4, 0, LARGE_STALL_TIME + MS);
+        assert!(start_all(&mut queue, LARGE_STALL_TIME + MS).is_empty(), "a stalled request makes room only once");
     }
 
     #[test]

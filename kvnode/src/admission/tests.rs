@@ -106,11 +106,14 @@ async fn a_token_takes_turns_only_beside_another_one_and_if_both_have_pacing_on(
 }
 
 #[tokio::test]
-async fn a_request_that_hangs_does_not_block_its_token() {
+async fn requests_that_hang_do_not_block_their_token() {
     let capacity = NodeCapacity::new(1000, 100);
     let busy = capacity.open_account();
     assert_eq!(write_refusal(&capacity.open_account()).await, None);
-    let _hanging = start_large(&busy, RequestCost::Bulk, Duration::ZERO).await.expect("the window is empty");
+    let (mut hanging, now) = ([(); 4].map(|()| AdmissionTicket::new(Arc::clone(&busy))), clock::monotonic_now());
+    for ticket in &mut hanging {
+        ticket.start(RequestCost::Bulk, now, now).await.expect("the first window holds four requests");
+    }
     assert!(start_large(&busy, RequestCost::Bulk, Duration::from_secs(30)).await.is_ok());
 }
 

@@ -11,8 +11,8 @@ use std::time::Duration;
 pub(crate) const OPERATION_WORK: usize = 4 << 10;
 /// The smallest window has enough small operations to share messages and syncs.
 pub(super) const MIN_WINDOW: usize = 64 * OPERATION_WORK;
-/// A request counts as delayed if it takes twice as long as the fastest of its size, plus this.
-const LATENCY_SLACK: Duration = Duration::from_millis(2);
+/// A request counts as delayed if it takes twice as long as the fastest of its size, plus this allowance for jitter.
+const LATENCY_SLACK: Duration = Duration::from_millis(5);
 /// The window is cut this often. Otherwise, the delay that it causes would come to count as the normal latency.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// Each size class holds requests with four times the work of the one before.

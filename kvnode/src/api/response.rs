@@ -17,6 +17,9 @@ use super::limits::MAX_SMALL_VALUE_BYTES;
 use super::session::ConnectionSession;
 use crate::runtime::tasks::Tasks;
 
+/// A long response yields to other tasks whenever it has encoded this much.
+const ENCODING_SLICE_BYTES: usize = 256 << 10;
+
 /// A response with its whole body in memory.
 pub type HttpResponse = Response<Full<Bytes>>;
 
@@ -27,7 +30,33 @@ pub(super) fn header_value(text: String) -> HeaderValue {
 
 /// A JSON response that must not be cached.
 pub(super) fn json(status: StatusCode, document: &impl Serialize) -> HttpResponse {
+    encoded_json(status, serde_json::to_vec(document).expect("invariant: API bodies serialize"))
+}
+
+/// A JSON response with status 200, in which `items` fill the document's first field, an empty array. It yields between
+/// large items, because encoding megabytes at once would delay every other request.
+pub(super) async fn json_with_items<T: Serialize>(
+    document: &impl Serialize,
+    items: impl IntoIterator<Item = T>,
+) -> HttpResponse {
     let mut body = serde_json::to_vec(document).expect("invariant: API bodies serialize");
+    let array_end = body.iter().position(|byte| *byte == b']').expect("invariant: the first field is an array");
+    let (rest, mut yielded_at) = (body.split_off(array_end), 0);
+    for item in items {
+        if body.len() > array_end {
+            body.push(b',');
+        }
+        serde_json::to_writer(&mut body, &item).expect("invariant: API bodies serialize");
+        if body.len() - yielded_at >= ENCODING_SLICE_BYTES {
+            yielded_at = body.len();
+            tokio::task::yield_now().await;
+        }
+    }
+    body.extend(rest);
+    encoded_json(StatusCode::OK, body)
+}
+
+fn encoded_json(status: StatusCode, mut body: Vec<u8>) -> HttpResponse {
     // The memory budget counts only the length, and a slow client may hold the body for a long time.
     if body.len() > MAX_SMALL_VALUE_BYTES {
         body.shrink_to_fit();
@@ -82,5 +111,25 @@ impl ResponseEvents {
     /// Takes the events out of a response.
     pub(super) fn take(response: &HttpResponse) -> Option<EventStream> {
         Self::of(response)?.0.lock().take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn large_items_yield_and_give_the_same_json() {
+        let document = |items: &[String]| serde_json::json!({ "items": items, "next": "]" });
+        for (count, length, yields) in [(0, 0, 0), (3, 10, 0), (3, ENCODING_SLICE_BYTES, 3)] {
+            let (items, empty) = (vec!["v".repeat(length); count], document(&[]));
+            let mut encoding = Box::pin(json_with_items(&empty, &items));
+            assert!((0..yields).all(|_| encoding.as_mut().now_or_never().is_none()));
+            let body = encoding.now_or_never().expect("no more yields").into_body().collect().await.expect("in memory");
+            assert_eq!(body.to_bytes(), document(&items).to_string());
+        }
     }
 }

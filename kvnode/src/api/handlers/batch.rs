@@ -26,7 +26,7 @@ use crate::api::limits::{
     BATCH_CONCURRENCY, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS, MAX_RESPONSE_MEMORY_BYTES,
 };
 use crate::api::problem::{ApiError, INVALID_BODY, KEY_ABSENT, TOO_LARGE};
-use crate::api::response::{HttpResponse, json};
+use crate::api::response::{HttpResponse, json_with_items};
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::Role;
 use crate::api::types::{BatchOperation, BatchRequest, BatchResponse, BatchResult};
@@ -104,7 +104,8 @@ pub(super) async fn batch<S: NodeService>(
     if let Some(prefix) = prefix {
         audit::describe_deletes(parts, &prefix, &results);
     }
-    Ok(session.outbox.track_reserved(json(StatusCode::OK, &BatchResponse { results }), ticket))
+    let response = json_with_items(&BatchResponse { results: Vec::new() }, results).await;
+    Ok(session.outbox.track_reserved(response, ticket))
 }
 
 /// The progress of one operation of a batch.

@@ -32,7 +32,7 @@ use super::{media, outcome};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::limits::{MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS, MAX_RESPONSE_MEMORY_BYTES};
 use crate::api::problem::ApiError;
-use crate::api::response::{HttpResponse, header_value, json};
+use crate::api::response::{HttpResponse, header_value, json, json_with_items};
 use crate::api::types::{CommonPrefix, CountDocument, DelimitedListDocument, ListDocument, ListItem, times};
 use crate::api::{KV_EPOCH, key_text};
 use crate::metrics::Operation;
@@ -72,7 +72,7 @@ pub(super) async fn list<S: NodeService>(
         deadline: started + requested.timeout,
     };
     if requested.is_empty() {
-        return Ok(respond(api, &build_listing(&shape, WalkResult::default(), fields, false)));
+        return Ok(with_cluster_id(api, encode_listing(&shape, WalkResult::default(), fields, false).await));
     }
     let item_bytes = RESERVED_BYTES_PER_KEY + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
     let admitted_by = started + requested.timeout / 2;
@@ -94,14 +94,13 @@ pub(super) async fn list<S: NodeService>(
     ticket.note_response(read_bytes.load(Ordering::Relaxed));
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
     let epoch = HeaderValue::from(found.epoch);
-    let mut response = respond(api, &build_listing(&shape, found, fields, requested.has_plus_sign));
+    let mut response = with_cluster_id(api, encode_listing(&shape, found, fields, requested.has_plus_sign).await);
     response.headers_mut().insert(KV_EPOCH, epoch);
     Ok(response)
 }
 
 /// A listing carries the cluster id, because backups need it and a load balancer may forward only key requests.
-fn respond<S: NodeService>(api: &Api<S>, listing: &Listing) -> HttpResponse {
-    let mut response = json(StatusCode::OK, listing);
+fn with_cluster_id<S: NodeService>(api: &Api<S>, mut response: HttpResponse) -> HttpResponse {
     if let Some(id) = api.node.cluster_id() {
         response.headers_mut().insert(KV_CLUSTER, header_value(id.to_string()));
     }
@@ -117,8 +116,8 @@ pub(super) enum Listing {
     Count(CountDocument),
 }
 
-/// Builds the response body. `has_plus` is set if a bound contained a `+`, which may explain an empty result.
-fn build_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> Listing {
+/// Builds the response. `has_plus` is set if a bound contained a `+`, which may explain an empty result.
+async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
     let WalkResult { items, mut prefixes, count, next, .. } = found;
     let is_empty = items.is_empty() && prefixes.is_empty() && count == 0 && next.is_none();
     let hint = (is_empty && has_plus).then(|| "a + in the query is a plus sign; a space is %20".to_owned());
@@ -129,12 +128,15 @@ fn build_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, ha
     let common =
         |prefix: Vec<u8>| CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() };
     match shape {
-        ListingShape::Keys => Listing::Keys(ListDocument { items, next, hint }),
+        ListingShape::Keys => {
+            json_with_items(&Listing::Keys(ListDocument { items: Vec::new(), next, hint }), items).await
+        }
         ListingShape::Delimited(_) => {
             let prefixes = prefixes.into_iter().map(common).collect();
-            Listing::Delimited(DelimitedListDocument { items, prefixes, next, hint })
+            let document = DelimitedListDocument { items: Vec::new(), prefixes, next, hint };
+            json_with_items(&Listing::Delimited(document), items).await
         }
-        ListingShape::Count => Listing::Count(CountDocument { count, next, hint }),
+        ListingShape::Count => json(StatusCode::OK, &Listing::Count(CountDocument { count, next, hint })),
     }
 }
 
@@ -188,17 +190,15 @@ impl ItemFields {
 }
 
 /// Returns the items that fit into one response, and the first key that does not.
-fn fit_page(records: Vec<(Key, Record)>, fields: ItemFields) -> (Vec<ListItem>, Option<Bytes>) {
-    let (mut items, mut value_bytes) = (Vec::with_capacity(records.len()), 0);
-    for (key, record) in records {
-        let length = if fields.values { record.value_bytes() } else { 0 };
-        if !items.is_empty() && value_bytes + length > MAX_ANSWER_VALUE_BYTES {
-            return (items, Some(key.to_bytes()));
-        }
-        value_bytes += length;
-        items.extend(build_item(&key, record, fields));
-    }
-    (items, None)
+fn fit_page(records: Vec<(Key, Record)>, fields: ItemFields) -> (impl Iterator<Item = ListItem> + Send, Option<Bytes>) {
+    let mut value_bytes = 0;
+    let fitting = records.iter().take_while(|(_, record)| {
+        value_bytes += if fields.values { record.value_bytes() } else { 0 };
+        value_bytes <= MAX_ANSWER_VALUE_BYTES
+    });
+    let count = fitting.count().max(1);
+    let cut = records.get(count).map(|(key, _)| key.to_bytes());
+    (records.into_iter().take(count).filter_map(move |(key, record)| build_item(&key, record, fields)), cut)
 }
 
 fn build_item(key: &Key, record: Record, fields: ItemFields) -> Option<ListItem> {
@@ -254,7 +254,7 @@ mod tests {
                 Value { bytes: Bytes::from_static(b"zip"), content_type, expires_at: Some(1_700_000_000_000_042) };
             let record = Record { stamp: Stamp { time: 1, writer: 10, rmw: 0 }, content: Content::Value(value) };
             let items = vec![(Key::parse(b"\xff".to_vec()).expect("a key"), record)];
-            let (items, _) = fit_page(items, fields);
+            let items: Vec<_> = fit_page(items, fields).0.collect();
             let start = r#"{"key":"%FF","etag":"\"1-a-0\"""#;
             let end = r#","expires_at":"2023-11-14T22:13:20.000042Z","version":"0000000000000001000000000000000a0000000000"}"#;
             let text = serde_json::to_string(&items[0]).expect("JSON");
