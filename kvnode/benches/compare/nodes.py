@@ -9,7 +9,7 @@ from loads import ROUNDS, fill, measure, running
 from stores import Store
 
 SIZES = {3: "sled", 6: "sled-6", 30: "sled-30"}
-DATA = {"size": 256, "keys": 300}
+DATA = {"size": 256, "keys": 100}
 LOADS: dict[str, dict[str, object]] = {
     "put": {"mix": "put"},
     "put, one client": {"mix": "put", "connections": 1},

@@ -1,9 +1,9 @@
 //! The order in which endpoints are tried, and when the list of nodes is read again. Time is an argument.
 //!
 //! An endpoint that failed or stayed silent goes last until it responds again. The others keep the client's own order,
-//! so clients do not pile up on one node after a rolling restart.
+//! so clients do not pile up on one node after a rolling restart. A call on one key may prefer that key's replica.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,8 @@ pub(super) const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// The interval between refreshes after a failure or a ring change.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+/// The most keys whose replica is remembered: about 1 MiB. A full table is cleared, which only costs extra hops.
+const MAX_LOCATED_KEYS: usize = 16 * 1024;
 
 /// A client's order among equally healthy endpoints.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +32,8 @@ pub(super) struct EndpointTable {
     is_direct: Option<bool>,
     /// For each endpoint that was tried: when it failed, or `None` if it has responded since.
     failures: BTreeMap<String, Option<Instant>>,
+    /// The endpoint that a node named in `Kv-Replica`, by the hash of the key.
+    replicas: HashMap<u64, String>,
     latency: Duration,
     epoch: u64,
     refreshed_at: Instant,
@@ -43,6 +47,7 @@ impl EndpointTable {
             members: Vec::new(),
             is_direct: None,
             failures: BTreeMap::new(),
+            replicas: HashMap::new(),
             latency: Duration::ZERO,
             epoch: 0,
             refreshed_at: now,
@@ -51,20 +56,24 @@ impl EndpointTable {
     }
 
     pub(super) fn ordered(&self, order: EndpointOrder) -> Vec<String> {
+        self.ordered_for(order, None)
+    }
+
+    /// Puts the replica of `key` first among the endpoints that are as healthy and as favoured.
+    pub(super) fn ordered_for(&self, order: EndpointOrder, key: Option<&str>) -> Vec<String> {
+        let replica = key.and_then(|key| self.replicas.get(&hash_of(key)));
         let discovered = self.members.iter().filter(|member| !self.configured.contains(member));
         let mut all: Vec<String> = self.configured.iter().chain(discovered).cloned().collect();
         match order {
             EndpointOrder::From(first) => all.rotate_left(first % self.configured.len()),
-            EndpointOrder::Random(seed) => all.sort_by_cached_key(|endpoint| {
-                let mut hasher = DefaultHasher::new();
-                (seed, endpoint).hash(&mut hasher);
-                hasher.finish()
-            }),
+            EndpointOrder::Random(seed) => all.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
         // The application's choice of nodes stands until one of them is replaced.
         let is_choice_intact = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
         let favoured = if is_choice_intact { &self.configured } else { &self.members };
-        all.sort_by_cached_key(|endpoint| (self.failed_at(endpoint), !favoured.contains(endpoint)));
+        all.sort_by_cached_key(|endpoint| {
+            (self.failed_at(endpoint), !favoured.contains(endpoint), Some(endpoint) != replica)
+        });
         all
     }
 
@@ -89,6 +98,17 @@ impl EndpointTable {
         self.latency = ((weight - 1) * self.latency + latency.min(MAX_HEDGE_DELAY)) / weight;
         self.is_outdated |= epoch > self.epoch;
         self.epoch = self.epoch.max(epoch);
+    }
+
+    /// Ignores an address that is not a known endpoint, such as a node behind a load balancer.
+    pub(super) fn record_replica(&mut self, key: &str, address: &str) {
+        let endpoint = format!("https://{address}");
+        if self.configured.contains(&endpoint) || self.members.contains(&endpoint) {
+            if self.replicas.len() >= MAX_LOCATED_KEYS {
+                self.replicas.clear();
+            }
+            self.replicas.insert(hash_of(key), endpoint);
+        }
     }
 
     pub(super) fn record_failure(&mut self, endpoint: &str, now: Instant) {
@@ -125,6 +145,12 @@ impl EndpointTable {
             self.members = members;
         }
     }
+}
+
+fn hash_of(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 #[cfg(test)]

@@ -166,7 +166,7 @@ impl Client {
     }
 
     /// Makes the client rank its endpoints at random, so that many clients spread over the nodes. It then also follows
-    /// replaced nodes if it was given only one.
+    /// replaced nodes if it was given only one, and sends reads and conditional writes straight to a key's replica.
     #[must_use]
     pub fn balanced(self) -> Self {
         Self { order: EndpointOrder::Random(rand::random()), ..self }

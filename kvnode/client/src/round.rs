@@ -10,11 +10,12 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use http::header;
-use kvnode_api::headers::{KV_EPOCH, KV_ISSUED, KV_SESSION};
+use kvnode_api::headers::{KV_EPOCH, KV_ISSUED, KV_LOCATE, KV_REPLICA, KV_SESSION};
 
 use super::Client;
 use super::call::{ApiCall, AttemptError};
-use super::endpoints::MAX_HEDGE_DELAY;
+use super::credentials::PoolKind;
+use super::endpoints::{EndpointOrder, MAX_HEDGE_DELAY};
 use super::error::root_cause;
 use crate::clock;
 
@@ -43,7 +44,8 @@ pub(super) struct Round<'a> {
 
 impl<'a> Round<'a> {
     pub(super) fn new(client: &'a Client, target: &'a str, call: &'a ApiCall, deadline: Instant) -> Self {
-        let untried = VecDeque::from(client.table().ordered(client.order));
+        let key = client.key_to_locate(call);
+        let untried = VecDeque::from(client.table().ordered_for(client.order, key));
         let spare = untried.front().filter(|_| untried.len() == 1 && client.may_be_balanced).cloned();
         let delay = if call.is_bulk() { BULK_HEDGE_DELAY } else { client.table().hedge_delay() };
         let hedge_delay = if spare.is_some() { delay.max(MAX_HEDGE_DELAY) } else { delay.min(client.timeout / 4) };
@@ -68,6 +70,10 @@ impl<'a> Round<'a> {
             Ok(response) if !matches!(response.status().as_u16(), 502..=504) => {
                 let epoch = response.headers().get(KV_EPOCH).and_then(|value| value.to_str().ok()?.parse().ok());
                 self.client.table().record_response(&endpoint, now - started, epoch.unwrap_or(0));
+                let replica = response.headers().get(KV_REPLICA).and_then(|value| value.to_str().ok());
+                if let Some((key, address)) = self.client.key_to_locate(self.call).zip(replica) {
+                    self.client.table().record_replica(key, address);
+                }
                 self.has_response = true;
             }
             _ if started < self.deadline => self.client.table().record_failure(&endpoint, now),
@@ -124,6 +130,14 @@ impl Client {
             || (call.is_idempotent() && self.issue_time.is_some() && has_time())
     }
 
+    /// Returns the encoded key of a call that may go straight to a replica. It must be hedged soon, or one hung node
+    /// would hold up every client. Locks keep their connection, and an explicit order of endpoints stands.
+    fn key_to_locate<'a>(&self, call: &'a ApiCall) -> Option<&'a str> {
+        let key = call.path_and_query.strip_prefix("/v1/kv/")?.split('?').next()?;
+        let may_choose = matches!((self.order, self.pool), (EndpointOrder::Random(_), PoolKind::Application));
+        (may_choose && !call.is_bulk() && self.may_hedge(call)).then_some(key)
+    }
+
     /// Sends one request, and waits for the head of its response.
     pub(super) async fn attempt(&self, url: &str, call: &ApiCall, deadline: Instant) -> ResponseHead {
         let now = clock::monotonic_now();
@@ -131,8 +145,10 @@ impl Client {
             return Err(AttemptError::NotSent("the deadline had already passed".to_owned()));
         }
         let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
-        let sending =
-            self.credentials.send(self.pool, &call.method, url, |request| complete_request(request, call, issued));
+        let locates = self.key_to_locate(call).is_some();
+        let sending = self
+            .credentials
+            .send(self.pool, &call.method, url, |request| complete_request(request, call, issued, locates));
         match clock::until(deadline, sending).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.is_connect() || error.is_builder() => {
@@ -151,7 +167,11 @@ fn complete_request(
     mut request: reqwest::RequestBuilder,
     call: &ApiCall,
     issued: Option<u64>,
+    locates: bool,
 ) -> reqwest::RequestBuilder {
+    if locates {
+        request = request.header(KV_LOCATE, "true");
+    }
     if let Some(content_type) = &call.content_type {
         request = request.header(header::CONTENT_TYPE, content_type);
     }

@@ -47,6 +47,8 @@ class Proxy(ThreadingHTTPServer):
         # The first `once` rule applies to the next write and is then dropped.
         self.once: list[Rule] = []
         self.always: Rule = lambda _: None
+        # The endpoint to name in `Kv-Replica`, as if the node did not hold the key.
+        self.replica: str | None = None
         self.connections: list[socket.socket] = []
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 
@@ -85,6 +87,8 @@ class _Handler(BaseHTTPRequestHandler):
                 exchange.then()
             if exchange.status is None:
                 self.send_response_only(response.status)
+                if proxy.replica and self.headers.get("Kv-Locate") == "true":
+                    self.send_header("Kv-Replica", proxy.replica.removeprefix("https://"))
                 for name, value in response.getheaders():
                     if name.lower() == "kv-time":
                         if exchange.time_shift is not None:

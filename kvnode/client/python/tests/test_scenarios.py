@@ -115,6 +115,36 @@ def test_call_is_hedged(start: Start, proxies: list[Proxy], key: str, command: s
     assert agent(command, key, seconds=BEFORE_A_RETRY) == expected == agent("get", key)
 
 
+def test_hedged_calls_go_to_the_named_replica(start: Start, proxies: list[Proxy], key: str) -> None:
+    agent = start(*proxies)
+    for proxy, replica in zip(proxies, reversed(proxies), strict=True):
+        proxy.replica = replica.endpoint
+
+    def receivers(command: str) -> list[Proxy]:
+        for proxy in proxies:
+            proxy.seen.clear()
+        assert not agent(command, key).startswith("error")
+        return [proxy for proxy in proxies if any(key in each.target for each in proxy.seen)]
+
+    def is_routed() -> bool:
+        """Each proxy names the other, so routed calls alternate. A hedge on a slow machine spoils a try."""
+        put, get, second_put, increment, second_get = map(receivers, ["put", "get", "put", "increment", "get"])
+        return put == second_put and get == second_get and get + increment in (proxies, proxies[::-1])
+
+    eventually(is_routed)
+    named = proxies[1 - proxies.index(receivers("get")[0])]
+    named.always = hang
+    assert agent("get", key, seconds=BEFORE_A_RETRY) == "2"
+    eventually(lambda: named not in receivers("get"))
+
+
+def test_named_replica_must_be_an_endpoint(start: Start, proxies: list[Proxy], key: str) -> None:
+    balancer, hidden = proxies
+    agent, balancer.replica = start(balancer), hidden.endpoint
+    assert [agent("get", key), agent("get", key)] == ["absent", "absent"]
+    assert not hidden.seen
+
+
 def test_silent_endpoint_is_avoided_until_it_recovers(start: Start, proxies: list[Proxy], key: str) -> None:
     agent = start(*proxies)
     silent = last_used(proxies, agent, key)

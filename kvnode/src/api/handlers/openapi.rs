@@ -283,7 +283,8 @@ impl Modify for BearerToken {
     info(title = "kvnode",
         description = "A leaderless, quorum-replicated, linearizable key-value store. Every request may carry \
             `X-Request-Id` and `traceparent`, which are echoed in the response. Every response has `Kv-Time`, \
-            the node's time in whole seconds since 1970",
+            the node's time in whole seconds since 1970. A request for one key with `Kv-Locate: true` gets \
+            `Kv-Replica`, the address of a node in the same zone that holds the key, if this node does not",
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")),
     paths(
         super::kv::get, super::kv::put, super::kv::delete, super::update::post, super::list::list, super::batch::batch,

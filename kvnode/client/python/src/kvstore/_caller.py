@@ -156,6 +156,10 @@ class Caller:
         may_hedge = call.is_read or (call.may_repeat and self._time.seconds_at(now()) is not None)
         # An attempt that cannot be hedged must end early enough to leave time for the other endpoints.
         silence_limit = max(progress.timeout / 3, MIN_HEDGED_ATTEMPT_SECONDS if may_hedge else 0)
+        # Only a call that is hedged soon goes straight to a replica, or one hung node would hold up every client.
+        key = call.encoded_key if may_hedge and not call.is_bulk and not call.uses_lock_pool else None
+        if key:
+            call.headers["Kv-Locate"] = "true"
         attempts = Round(
             self.driver,
             self.endpoints,
@@ -165,11 +169,14 @@ class Caller:
             hedge_seconds=min(hedge_seconds, progress.timeout / 4),
             may_hedge=may_hedge,
             is_stream=call.is_stream,
+            key_to_locate=key,
         )
         refusal = None
         try:
             while exchange := await attempts.next_result():
                 reply = self._conclude(call, exchange, progress)
+                if key and reply and (replica := reply.headers.get("kv-replica")):
+                    self.endpoints.record_replica(key, replica)
                 if self._has_newer_credentials(exchange):
                     attempts.untried.insert(0, exchange.endpoint)
                 elif reply and reply.is_result:

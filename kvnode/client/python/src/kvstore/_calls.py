@@ -68,6 +68,13 @@ class Call:
         limit = MAX_SMALL_BATCH_BYTES if self.path == "/v1/batch" else MAX_SMALL_BODY_BYTES
         return (self.path == "/v1/kv" and not self.is_stream) or len(self.body or b"") > limit
 
+    @property
+    def encoded_key(self) -> str | None:
+        """The key of a call on one key."""
+        if not self.path.startswith("/v1/kv/"):
+            return None
+        return self.path.removeprefix("/v1/kv/") or quote(raw(self.query.get("key") or ""))
+
     def target(self) -> str:
         pairs = [f"{name}={quote(raw(value), safe='')}" for name, value in self.query.items() if value is not None]
         return self.path + ("?" + "&".join(pairs) if pairs else "")

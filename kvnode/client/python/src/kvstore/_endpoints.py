@@ -12,6 +12,8 @@ from collections.abc import Sequence
 MIN_HEDGE_SECONDS, MAX_HEDGE_SECONDS = 0.25, 1.0
 # The list of nodes is read at the first interval after a failure or a ring change, and otherwise at the second.
 MIN_REFRESH_SECONDS, MAX_REFRESH_SECONDS = 1.0, 15.0
+# The most keys whose replica is remembered. A full table is cleared, which only costs extra hops.
+MAX_LOCATED_KEYS = 16 * 1024
 
 
 class Endpoints:
@@ -23,17 +25,22 @@ class Endpoints:
         self._seed = random.SystemRandom().random()
         self._failed_at: dict[str, float] = {}
         self._responsive: set[str] = set()
+        # The endpoint that a node named in `Kv-Replica`, by the hash of the key.
+        self._replicas: dict[int, str] = {}
         self._latency = 0.0
         self._epoch = 0
         self._refreshed_at, self._is_outdated = now, True
 
-    def ordered(self) -> list[str]:
+    def ordered(self, key: str | None = None) -> list[str]:
+        """Puts the replica of `key` first among the endpoints that are as healthy and as favoured."""
+        replica = self._replicas.get(hash(key)) if key else None
         # The application's choice of nodes stands until one of them is replaced.
         is_choice_intact, pid = set(self._configured) <= set(self._members), os.getpid()
 
-        def rank(endpoint: str) -> tuple[float, bool, int]:
+        def rank(endpoint: str) -> tuple[float, bool, bool, int]:
             is_reserve = endpoint not in (self._configured if is_choice_intact else self._members)
-            return self._failed_at.get(endpoint, -math.inf), is_reserve, hash(f"{self._seed} {pid} {endpoint}")
+            failed_at = self._failed_at.get(endpoint, -math.inf)
+            return failed_at, is_reserve, endpoint != replica, hash(f"{self._seed} {pid} {endpoint}")
 
         return sorted({*self._configured, *self._members}, key=rank)
 
@@ -53,6 +60,13 @@ class Endpoints:
         self._latency += (min(seconds, MAX_HEDGE_SECONDS) - self._latency) / (2 if seconds > self._latency else 8)
         if epoch.isdecimal() and int(epoch) > self._epoch:
             self._epoch, self._is_outdated = int(epoch), True
+
+    def record_replica(self, key: str, address: str) -> None:
+        """Ignores an address that is not a known endpoint, such as a node behind a load balancer."""
+        if (endpoint := f"https://{address}") in self._configured or endpoint in self._members:
+            if len(self._replicas) >= MAX_LOCATED_KEYS:
+                self._replicas.clear()
+            self._replicas[hash(key)] = endpoint
 
     def record_failure(self, endpoint: str, now: float) -> None:
         self._failed_at[endpoint], self._is_outdated = now, True

@@ -25,11 +25,12 @@ class Round:
         hedge_seconds: float,
         may_hedge: bool,
         is_stream: bool,
+        key_to_locate: str | None,
     ) -> None:
         self._driver, self._endpoints, self._start = driver, endpoints, start
         self._deadline, self._silence_limit = deadline, silence_limit
         self._may_hedge, self._is_stream = may_hedge, is_stream
-        self.untried = endpoints.ordered()
+        self.untried = endpoints.ordered(key_to_locate)
         # A single endpoint may be a load balancer, where a second connection reaches another node.
         self._spare = self.untried.copy() if len(self.untried) == 1 else []
         spare_seconds = min(MAX_HEDGE_SECONDS, (deadline - now()) / 3) if self._spare else 0
