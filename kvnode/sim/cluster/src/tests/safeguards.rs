@@ -11,10 +11,16 @@ const MAX_SEEDS: u64 = 200;
 const READERS: Workload = Workload { clients: 4, read_percent: 100, most_pause_millis: 100, ..IDLE };
 pub(super) const SECOND: ScenarioStep = WaitMillis(1000);
 
+/// Returns the seeds to try. `KVSIM_FIRST_SEED` shifts them, which shows whether a plan finds its fault only by luck.
+fn seeds() -> std::ops::Range<u64> {
+    let first = std::env::var("KVSIM_FIRST_SEED").map_or(0, |text| text.parse().expect("KVSIM_FIRST_SEED is a number"));
+    first..first + MAX_SEEDS
+}
+
 #[track_caller]
 pub(super) fn check_refuted(safeguard: Safeguard, rule: Rule, plan: &Plan) {
     // A seed may break another rule first.
-    let mut plans = (0..MAX_SEEDS).map(|seed| Plan { seed, ..plan.clone() });
+    let mut plans = seeds().map(|seed| Plan { seed, ..plan.clone() });
     let mut found = std::iter::from_fn(|| refute(safeguard, &mut plans)).inspect(|found| println!("{found:?}"));
     let breaks_rule = found.any(|(_, violations)| violations.iter().any(|violation| violation.rule == rule));
     assert!(breaks_rule, "no seed breaks {rule:?} only without {safeguard:?}");
@@ -51,7 +57,7 @@ fn refuted_a_returning_node_that_serves_its_late_writes() {
     let returns = [Resume(C2), Disk(C2, Fault::None), WaitMillis(20_000), Add(C2), AwaitStableRing];
     let plan = Plan { members: 4, hosts: 4, ..scripted_plan(IDLE, &[stalls, leaves, returns].concat()) };
     let is_late = |plan: &Plan| assert_passes(plan.clone()).contains_key("deleted values stored by a removed node");
-    let plans = (0..MAX_SEEDS).map(|seed| Plan { seed, ..plan.clone() }).filter(is_late);
+    let plans = seeds().map(|seed| Plan { seed, ..plan.clone() }).filter(is_late);
     let (_, violations) = refute(Safeguard::EmptiedOnReturn, plans).expect("a late write that is served");
     assert!(violations[0].rule == Rule::Deleted && violations[0].text.contains("c2 serves"), "{violations:?}");
 }

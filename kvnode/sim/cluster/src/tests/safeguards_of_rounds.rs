@@ -95,7 +95,7 @@ fn refuted_a_scan_that_overtakes_queued_votes() {
     let after_own_vote = ambush(AmbushTrigger::Accept, 0, AmbushFault::Isolate, UNTIL_THE_END);
     // a1 and b1 each sync a promise and a vote, and the slow b1 is last.
     let before_epoch = ambush(AmbushTrigger::RingVote, 3, AmbushFault::Disk(Fault::HungSyncs), UNTIL_THE_END);
-    let after_epoch = ambush(AmbushTrigger::Epoch, 0, AmbushFault::Disk(Fault::Hung), 2000);
+    let after_epoch = ambush(AmbushTrigger::Epoch, 0, AmbushFault::Disk(Fault::Hung), 4000);
     let held = [PutCold(A1), SECOND, after_own_vote, SwapCold(C1), Kill(C1), WaitMillis(9000)];
     let queued = [Disk(B1, Fault::Slow), before_epoch, Add(C2), Heal, Cut(C1, A1), WaitMillis(500)];
     let copied = [after_epoch, Disk(B1, Fault::None), AwaitStableRing];

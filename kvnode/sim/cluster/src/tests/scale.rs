@@ -22,7 +22,8 @@ fn check_growth(size: ClusterSize) {
     // In each direction: one to every peer, and one more to each of the other replicas of its partitions.
     let needed_connections = 2 * (size.nodes - 1 + 2 * large.partitions.1);
     assert!((2 * (size.nodes - 1)..=needed_connections).contains(&large.idle.connections));
-    assert!(large.tombstone_gc.connections <= needed_connections + 4, "only the GC leaders contact every node");
+    // Only the two leaders of the GC, and the nodes from which its epochs are fetched, talk to all others.
+    assert!(large.tombstone_gc.connections <= needed_connections + 10);
     for detection in [large.power_cut, large.full_disk, large.wrong_clock] {
         assert!(detection < Duration::from_secs(8));
     }
