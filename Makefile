@@ -62,6 +62,7 @@ bench-backup: build ## time and memory of backups of 10^5 and 10^6 keys, plain a
 bench-clients: $(if $(PROGRAMS),,build) ## concurrent gets beside a loop, lock hand-overs beside etcdctl; PROGRAMS=DIR has kvnode and kvctl
 	programs="$$(cd "$(or $(PROGRAMS),target/release)" && pwd)" && \
 		KVNODE="$$programs/kvnode" KVCTL="$$programs/kvctl" PYTHONPATH=kvnode/client/python/src \
+		python3 -B kvnode/benches/compare/clients.py \
 		"$$(sh .ci/python.sh --interpreter)" -B kvnode/client/python/tests/benchmark.py
 
 bench-verify: build ## CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources
