@@ -45,7 +45,7 @@ metadata:
   labels:
     {{- include "kvstore.releaseSelector" $root | nindent 4 }}
     app.kubernetes.io/component: {{ last . }}
-    {{- with merge dict $root.Values.jobs.podLabels $root.Values.commonLabels }}
+    {{- with merge dict ($root.Values.jobs.podLabels | default dict) ($root.Values.commonLabels | default dict) }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- with $root.Values.jobs.podAnnotations }}

@@ -64,7 +64,7 @@ labels:
 {{- define "kvstore.hosts" -}}
 {{- $name := include "kvstore.name" . }}
 {{- $hosts := list "*.kvnode.internal" "localhost" $name (printf "%s.%s" $name .Release.Namespace) }}
-{{- range list (include "kvstore.serviceHost" .) (print "*." (include "kvstore.peersHost" .)) }}
+{{- range list (include "kvstore.serviceHost" .) (include "kvstore.peersHost" .) (print "*." (include "kvstore.peersHost" .)) }}
 {{- $hosts = concat $hosts (list . (printf "%s.%s" . $.Values.clusterDomain)) }}
 {{- end }}
 {{- concat $hosts (.Values.tls.extraHosts | default list) | uniq | toJson }}

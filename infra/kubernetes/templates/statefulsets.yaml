@@ -30,7 +30,7 @@ spec:
       labels:
         {{- include "kvstore.nodeSelector" . | nindent 8 }}
         kvstore/zone: {{ quote $zone }}
-        {{- with merge dict .Values.podLabels .Values.commonLabels }}
+        {{- with merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- with .Values.podAnnotations }}
@@ -40,7 +40,7 @@ spec:
       {{- include "kvstore.pod" . | nindent 6 }}
       serviceAccountName: {{ quote $name }}
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
-      {{- with merge (ternary dict (dict .Values.topologyKey $label) (empty $label)) .Values.nodeSelector }}
+      {{- with merge (ternary dict (dict .Values.topologyKey $label) (empty $label)) (.Values.nodeSelector | default dict) }}
       nodeSelector: {{ toJson . }}
       {{- end }}
       affinity:

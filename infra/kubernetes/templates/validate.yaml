@@ -24,7 +24,7 @@
 {{- $problems = append $problems (printf "fullnameOverride: the StatefulSet %s-%s has more than 52 characters; set a shorter name" $name $zone) }}
 {{- end }}
 {{- end }}
-{{- if hasKey .Values.nodeSelector .Values.topologyKey }}
+{{- if hasKey (.Values.nodeSelector | default dict) .Values.topologyKey }}
 {{- $problems = append $problems (printf "nodeSelector: remove %s, which zones selects" .Values.topologyKey) }}
 {{- end }}
 {{- range $place, $labels := dict "commonLabels" .Values.commonLabels "podLabels" .Values.podLabels "jobs.podLabels" .Values.jobs.podLabels }}
@@ -41,7 +41,7 @@
 {{- $problems = append $problems (printf "settings.%s: the chart manages this setting; remove it, and see zones, ring, service and tls" $key) }}
 {{- end }}
 {{- end }}
-{{- if has "memory" (values (pick .Values.settings "storage-engine" "engine")) }}
+{{- if has "memory" (values (pick (.Values.settings | default dict) "storage-engine" "engine")) }}
 {{- $problems = append $problems "settings.storage-engine: memory loses a node's data at every restart; use sled or fjall" }}
 {{- end }}
 {{- range .Values.extraEnv }}

@@ -59,7 +59,7 @@ def helm(*arguments: str | Path, program: str | Path = "helm", error: str = "") 
 
 
 def upgrade(values: str = "", *flags: str, error: str = "") -> None:
-    helm("upgrade", "kv", CHART, "--reuse-values", "--wait", f"--set={values}", *flags, error=error)
+    helm("upgrade", "kv", CHART, "--reset-then-reuse-values", "--wait", f"--set={values}", *flags, error=error)
 
 
 def restart_value() -> str:

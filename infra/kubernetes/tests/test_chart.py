@@ -68,6 +68,10 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(render(""), render("{}"))
         self.assertEqual(specs("Secret"), {})
 
+    def test_a_key_without_entries_means_none(self) -> None:
+        empty = "{settings:, nodeSelector:, podLabels:, commonLabels:, tokens:, extraEnv:, jobs: {podLabels: }}"
+        self.assertEqual(render(empty), render(""))
+
     def test_each_zone_is_tied_to_its_label(self) -> None:
         for zone, label in {"eu-1a": "eu-1a", "rack-2-b": "Rack_2.b", "3": "3"}.items():
             pod = pod_templates(ALL_OPTIONS)[f"kv-{zone}"]["spec"]

@@ -193,6 +193,10 @@ impl<'a> StepExecutor<'a> {
         if !obstacles.is_empty() {
             return Err(CommandError::failed(receivers::describe(&obstacles)));
         }
+        // The requests above may have been slow, and a rollback may have started meanwhile.
+        if record::load(self.api).await?.desired.as_ref() != Some(&self.api.release.nodes) {
+            return Err(CommandError::failed("a later revision has other nodes"));
+        }
         let begun = client.change_ring(&request).await.map_err(|error| retryable(&error))?;
         self.has_changed_ring = true;
         Ok(describe_change(&begun, &[]))

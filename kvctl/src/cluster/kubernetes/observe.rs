@@ -27,6 +27,8 @@ pub(super) struct ObservedRelease {
     pub(super) is_reconciled: bool,
     /// The cluster's health conditions; `None` if no node reported them.
     pub(super) conditions: Option<Vec<Condition>>,
+    /// Whether some node is receiving partitions and making progress.
+    pub(super) is_copying: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -96,9 +98,12 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
     let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
     join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
-    let mut observed = ObservedRelease { record: record::load(api).await?, pods, is_reconciled, conditions: None };
+    let mut observed =
+        ObservedRelease { record: record::load(api).await?, pods, is_reconciled, conditions: None, is_copying: false };
     if let Some((pod, _)) = observed.newest_ring() {
-        observed.conditions = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok().map(|health| health.conditions);
+        let health = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok();
+        observed.is_copying = health.iter().flat_map(|health| &health.transfers).any(|transfer| !transfer.stalled);
+        observed.conditions = health.map(|health| health.conditions);
     }
     Ok(observed)
 }

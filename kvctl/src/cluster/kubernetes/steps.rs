@@ -193,9 +193,10 @@ fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'
 }
 
 fn transfer_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {
-    ring.change.as_ref().filter(|change| !change.held || !change.rebuilding.is_empty())?;
+    let change = ring.change.as_ref().filter(|change| !change.held || !change.rebuilding.is_empty())?;
     let stall = find_condition(observed, |condition| condition.kind == ConditionKind::Stalled);
-    Some(stall.map_or(Step::AwaitTransfer, Step::Wait))
+    let advice = if change.moving.is_empty() { "" } else { "; before a rollback, run: kvctl ring abort" };
+    Some(stall.filter(|_| !observed.is_copying).map_or(Step::AwaitTransfer, |stall| Step::Wait(stall + advice)))
 }
 
 /// Describes the first matching health condition. Unknown health counts as one.

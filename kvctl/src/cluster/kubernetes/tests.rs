@@ -40,6 +40,7 @@ fn cluster(members: &[&str], pods: &[&str]) -> ObservedRelease {
         record: ReleaseRecord { desired: Some(release(pods).nodes), ring: Some((&ring).into()) },
         pods: pods.iter().map(pod).collect(),
         is_reconciled: true,
+        is_copying: false,
         conditions: Some(Vec::new()),
     }
 }
@@ -129,7 +130,9 @@ fn pods_are_removed_only_after_their_data_has_moved() {
     edit_rings(&mut observed, |ring| ring.change = Some(change(&[(0, "d0", "a0")], &["d0"])));
     check(next_shrink_step(&smaller, &observed), "AwaitTransfer");
     observed.conditions = condition("stalled", "a0");
-    check(next_shrink_step(&smaller, &observed), "wait: stalled");
+    check(next_shrink_step(&smaller, &observed), "wait: stalled a0; before a rollback, run: kvctl ring abort");
+    observed.is_copying = true;
+    check(next_shrink_step(&smaller, &observed), "AwaitTransfer");
     observed.pods.iter_mut().for_each(|pod| pod.ring = None);
     check(next_shrink_step(&smaller, &observed), "wait: no node responds");
     check(next_shrink_step(&release(FOUR), &observed), "Done");
