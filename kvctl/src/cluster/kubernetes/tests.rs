@@ -10,7 +10,7 @@ use super::credentials::token_entry;
 use super::observe::{ObservedPod, ObservedRelease};
 use super::record::ReleaseRecord;
 use super::release::Release;
-use super::steps::{Step, next_rollout_step, next_shrink_step};
+use super::steps::{Step, check_first_installation, next_rollout_step, next_shrink_step};
 use crate::error::CommandError;
 use crate::provider::nodes::forecast::tests::{change, ring};
 
@@ -40,6 +40,7 @@ fn cluster(members: &[&str], pods: &[&str]) -> ObservedRelease {
         record: ReleaseRecord { desired: Some(release(pods).nodes), ring: Some((&ring).into()) },
         pods: pods.iter().map(pod).collect(),
         is_reconciled: true,
+        is_copying: false,
         conditions: Some(Vec::new()),
     }
 }
@@ -129,7 +130,9 @@ fn pods_are_removed_only_after_their_data_has_moved() {
     edit_rings(&mut observed, |ring| ring.change = Some(change(&[(0, "d0", "a0")], &["d0"])));
     check(next_shrink_step(&smaller, &observed), "AwaitTransfer");
     observed.conditions = condition("stalled", "a0");
-    check(next_shrink_step(&smaller, &observed), "wait: stalled");
+    check(next_shrink_step(&smaller, &observed), "wait: stalled a0; before a rollback, run: kvctl ring abort");
+    observed.is_copying = true;
+    check(next_shrink_step(&smaller, &observed), "AwaitTransfer");
     observed.pods.iter_mut().for_each(|pod| pod.ring = None);
     check(next_shrink_step(&smaller, &observed), "wait: no node responds");
     check(next_shrink_step(&release(FOUR), &observed), "Done");
@@ -157,6 +160,12 @@ fn impossible_values_are_refused() {
     );
     check(next_shrink_step(&Release { partitions: 32, ..release(THREE) }, &observed), "refuse: the replicas and");
     check(next_rollout_step(&release(THREE), &cluster(FOUR, THREE)), "refuse: the ring has data on d0");
+}
+
+#[test]
+fn a_running_release_cannot_be_renamed() {
+    assert!(check_first_installation(&release(&["x0"]), &cluster(THREE, THREE).pods).is_err());
+    assert!(check_first_installation(&release(THREE), &cluster(THREE, FOUR).pods).is_ok());
 }
 
 #[test]
