@@ -44,7 +44,7 @@ pub(crate) fn check(
     let (line, promptness, took) = (&request.line, &sim.promptness, began.elapsed());
     let is_batch = line.ends_with("/v1/batch");
     let is_covered = (is_batch || line.contains("/v1/kv")) && !line.contains("consistency=all");
-    if !is_covered || promptness.expected_since[node].get().is_none_or(|since| since > began) {
+    if !is_covered || promptness.expected_since.get(node).and_then(Cell::get).is_none_or(|since| since > began) {
         return;
     }
     sim.count("requests with a bounded wait", 1);

@@ -64,7 +64,7 @@ fn put(bytes: usize) -> SimRequest {
     SimRequest::new("PUT /v1/kv/key").body("v".repeat(bytes))
 }
 
-/// Returns the key's replica in the first zone and another node of that zone, as `Kv-Replica` tells them apart.
+/// Returns the key's replica in the first zone and another node of that zone, as `Kv-Replica` shows them.
 async fn entry_nodes(cluster: &LargeCluster) -> [usize; 2] {
     let (mut replicas, mut others) = (Vec::new(), Vec::new());
     for node in cluster.members().filter(|node| node_name(*node).starts_with('a')) {
@@ -92,6 +92,7 @@ async fn all_costs(cluster: &LargeCluster) -> Vec<OperationCost> {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn only_listings_cost_more_on_thirty_nodes_than_on_six() {
     let [six, thirty] = [6, 30].map(|nodes| run(nodes, all_costs));
     for (costs, listed_nodes) in [(&six, 4), (&thirty, 20)] {
