@@ -30,6 +30,7 @@ install_helm_3() { install helm kubernetes-helm=3.14.4; }
 pack_image() { IMAGE_ONLY=1 sh .ci/dist.sh target/debug "$directory/image"; }
 enter() {
     namespaces=/proc/$(cat "$directory/pid")/ns
+    [ -e "$namespaces/../root$KUBECONFIG" ] || { echo "no control plane is running; start one: sh $0 serve" >&2; exit 1; }
     nsenter --net="$namespaces/net" --mount="$namespaces/mnt" --pid="$namespaces/pid_for_children" env --chdir="$PWD" "$@"
 }
 
