@@ -46,6 +46,10 @@ async fn total(cluster: &LargeCluster, texts: &[&str]) -> u64 {
 }
 
 async fn cost(cluster: &LargeCluster, node: usize, request: &SimRequest) -> OperationCost {
+    // A proposal grows until it lists the key's last eight conditional writes.
+    for _ in 0..10 {
+        send(cluster, node, request).await;
+    }
     let syncs_before = total(cluster, &["kvnode_log_syncs_total"]).await;
     let (mut messages, mut bytes) = (u64::MAX, u64::MAX);
     for _ in 0..REPETITIONS {
