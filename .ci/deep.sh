@@ -7,7 +7,7 @@
 #   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
 #   histories   a minute of kills and pauses, counters raised 1 000 times  6  kvnode/src/node
 #   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
-#   kvsim       the daemon simulated: 10 000 seeds, and days of uptime    60  kvnode
+#   kvsim       the daemon simulated: 10 000 seeds, days, 99 nodes        63  kvnode
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling}

@@ -43,6 +43,7 @@ fn costs_of_a_node_stay_level_at_99_nodes() {
 
 /// Node a1 has eight peers that it observes or that observe it, so some of these links join no neighbours.
 #[test]
+#[ignore = "deep: kvsim"]
 fn every_node_reports_any_broken_link() {
     let scenario = async |cluster: &LargeCluster| {
         for other in cluster.members().skip(1) {
@@ -58,6 +59,7 @@ fn every_node_reports_any_broken_link() {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn every_node_reports_a_node_that_stalls_repeatedly() {
     let scenario = async |cluster: &LargeCluster| {
         cluster.await_healthy().await?;
