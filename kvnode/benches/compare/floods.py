@@ -108,13 +108,10 @@ def send_flood(name: str, endpoints: list[str], ca_file: str, tokens: list[str],
         head = f"{flood.target.format(number)} HTTP/1.1\r\nhost: node\r\ncontent-length: {len(body)}\r\n"
         requests = [f"{head}authorization: Bearer {token}\r\n\r\n".encode() + body for token in tokens]
         clients[stream.fileno()] = repeat_request(stream, requests, state)
-        if flood.reads:
-            poller.register(stream, select.EPOLLOUT)
-        else:
-            next(clients[stream.fileno()])
+        poller.register(stream, select.EPOLLOUT | (0 if flood.reads else select.EPOLLONESHOT))
     while os.getppid() == parent:
         for descriptor, event in poller.poll(1):
-            if (awaited := next(clients[descriptor])) != event:
+            if (awaited := next(clients[descriptor])) != event and flood.reads:
                 poller.modify(descriptor, awaited)
 
 

@@ -192,6 +192,7 @@ def run_floods(names: list[str], nodes: int, seconds: float, missed: list[str]) 
             filler.must("POST", "/v1/batch?timeout=30s", puts("small/", range(first, first + 100)))
         for number in range(16):
             filler.must("PUT", f"/v1/kv/large/{number:07}?timeout=30s", os.urandom(1_000_000))
+        os.sync()
         reference, floods = Results(), {}
         for turn, name in enumerate(names):
             # The machine's speed drifts, so etcd gets several turns.
