@@ -163,6 +163,7 @@ for part; do
     aws | locks) needed=faketime ;;
     opentofu) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
+    dist) needed=$(command -v docker-compose || echo micromamba) ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;

@@ -66,9 +66,8 @@ async fn repair_node(
     deadline: Option<Instant>,
     task: &ProgressTask,
 ) -> Result<Option<NodeRepair>, CommandError> {
-    let start =
-        async { Ok::<_, kvclient::Error>((client.cluster().await?.this_node.started, client.repair().await?.number)) };
-    let (started, requested) = match start.await {
+    let start = async { Ok::<_, kvclient::Error>((client.cluster().await?.this_node, client.repair().await?.number)) };
+    let (before, requested) = match start.await {
         Err(error) if is_unreachable(&error) => {
             session.ui.note(format!("cannot reach {name}: {error}"));
             return Ok(None);
@@ -85,8 +84,8 @@ async fn repair_node(
             continue;
         };
         last_response = clock::monotonic_now();
-        // The process id does not show a restart: in a container it is always 1.
-        if cluster.this_node.started != started {
+        // In a container the process id is always 1, and old releases report no start time.
+        if cluster.this_node.started != before.started || cluster.this_node.pid != before.pid {
             // The node restarted and lost the repair request.
             return Ok(None);
         }
