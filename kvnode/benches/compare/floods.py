@@ -35,6 +35,8 @@ class Flood:
     connections: int
     body: Callable[[int], bytes] = lambda _: b""
     reads: bool = True
+    # One for floods whose turn alone leaves seconds of work behind, which would count against the next turn.
+    rounds: int = 2
 
 
 FLOODS = {
@@ -43,12 +45,12 @@ FLOODS = {
     "get-large": Flood("gets of 1 MB", "GET /v1/kv/large/0000001", 64),
     "list-short": Flood("listings of 10 values", "GET /v1/kv?prefix=small/&limit=10&values=true", 64),
     "list": Flood("listings of 1 000 names", "GET /v1/kv?prefix=small/&limit=1000", 64),
-    "list-large": Flood("listings with 1 MB values", "GET /v1/kv?prefix=large/&values=true", 64),
+    "list-large": Flood("listings with 1 MB values", "GET /v1/kv?prefix=large/&values=true", 64, rounds=1),
     "view": Flood("`/v1/partitions`", "GET /v1/partitions", 64),
     "unread": Flood("responses that are never read", "GET /v1/kv?prefix=large/&values=true", 500, reads=False),
     "watchers": Flood("paused watchers", "GET /v1/kv?watch&prefix=large/", 1500, reads=False),
     "batch": Flood("batches of 100 puts", "POST /v1/batch", 64, lambda number: puts(f"flood/{number}/", range(100))),
-    "put-large": Flood("puts of 1 MB", "PUT /v1/kv/flood/large/{}", 64, lambda _: os.urandom(1_000_000)),
+    "put-large": Flood("puts of 1 MB", "PUT /v1/kv/flood/large/{}", 64, lambda _: os.urandom(1_000_000), rounds=1),
 }
 
 

@@ -33,7 +33,6 @@ from stores import ROOT, Etcd, Kvstore, Store, output, unpack
 MARKER = "<!-- `make bench-limits` writes from here -->"
 MIN_KEPT = 0.7
 MAX_QUEUE_SLOWDOWN = 2
-ROUNDS = 2
 # The quiet client's gets per second on each node. It sends as many puts.
 QUIET_RATE = 10
 KINDS = ("get", "put")
@@ -161,8 +160,9 @@ def measure_flood(name: str, endpoints: list[str], tokens: list[str], quiet: Qui
     """A node treats a token without pacing like one that is alone. So the flood uses one for its turns alone, instead
     of waiting until the nodes have forgotten the quiet token."""
     flood, results = FLOODS[name], Results()
+    seconds /= flood.rounds
     with flooding(name, endpoints, quiet.store.ca_file, tokens) as state:
-        for _ in range(ROUNDS):
+        for _ in range(flood.rounds):
             # Handshakes, and the backlog of the token without pacing, count for failures only.
             with quiet.sending(Results(failures=results.failures)):
                 switch_token(state, 0, flood.connections)
@@ -197,7 +197,7 @@ def run_floods(names: list[str], nodes: int, seconds: float, missed: list[str]) 
         for turn, name in enumerate(names):
             # The machine's speed drifts, so etcd gets several turns.
             if turn % 3 == 0:
-                measure_etcd(on_etcd, seconds, reference)
+                measure_etcd(on_etcd, seconds / 2, reference)
             floods[FLOODS[name].label] = measure_flood(name, store.endpoints[:nodes], tokens, quiet, seconds)
         peak = max(map(peak_mib, store.pids))
     floods["etcd under 64 writers"] = reference
@@ -241,7 +241,7 @@ def main() -> None:
     parts = [*FLOODS, "queue"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", default=parts, help=" ".join(parts))
-    parser.add_argument("--seconds", type=float, default=2.5, help="the length of a turn with the quiet client")
+    parser.add_argument("--seconds", type=float, default=5, help="the quiet client's time under each flood")
     parser.add_argument("--nodes", type=int, choices=[1, 2, 3], default=3, help="the number of flooded nodes")
     parser.add_argument("--deleted", type=int, nargs="+", default=[10_000, 100_000], help="deleted keys in the queue")
     options = parser.parse_args()

@@ -17,8 +17,8 @@ use super::limits::MAX_SMALL_VALUE_BYTES;
 use super::session::ConnectionSession;
 use crate::runtime::tasks::Tasks;
 
-/// A long response yields to other tasks whenever it has encoded this much.
-const ENCODING_SLICE_BYTES: usize = 256 << 10;
+/// A long response yields to other tasks once for each slice of this size, as often as when it is sent.
+const ENCODING_SLICE_BYTES: usize = 64 << 10;
 
 /// A response with its whole body in memory.
 pub type HttpResponse = Response<Full<Bytes>>;
@@ -47,8 +47,9 @@ pub(super) async fn json_with_items<T: Serialize>(
             body.push(b',');
         }
         serde_json::to_writer(&mut body, &item).expect("invariant: API bodies serialize");
-        if body.len() - yielded_at >= ENCODING_SLICE_BYTES {
-            yielded_at = body.len();
+        // Another request needs several turns of the event loop, and should not wait for a large item in each.
+        while body.len() - yielded_at >= ENCODING_SLICE_BYTES {
+            yielded_at += ENCODING_SLICE_BYTES;
             tokio::task::yield_now().await;
         }
     }
@@ -124,7 +125,7 @@ mod tests {
     #[tokio::test]
     async fn large_items_yield_and_give_the_same_json() {
         let document = |items: &[String]| serde_json::json!({ "items": items, "next": "]" });
-        for (count, length, yields) in [(0, 0, 0), (3, 10, 0), (3, ENCODING_SLICE_BYTES, 3)] {
+        for (count, length, yields) in [(0, 0, 0), (3, 10, 0), (3, 2 * ENCODING_SLICE_BYTES, 6)] {
             let (items, empty) = (vec!["v".repeat(length); count], document(&[]));
             let mut encoding = Box::pin(json_with_items(&empty, &items));
             assert!((0..yields).all(|_| encoding.as_mut().now_or_never().is_none()));
