@@ -62,7 +62,7 @@ class FloodState(ctypes.Structure):
 
 def repeat_request(stream: ssl.SSLSocket, requests: list[bytes], state: FloodState) -> Iterator[int]:
     """Yields the poll event that the connection waits for. `requests` has one request for each token."""
-    token, buffer = None, bytearray(16384)
+    token, buffer = -1, bytearray(16384)
     while True:
         if token != state.token:
             token = state.token

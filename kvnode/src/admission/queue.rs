@@ -1,7 +1,7 @@
 //! Decides when one token's requests of one kind start, while the node is shared with other tokens.
 //!
 //! A request starts at once if the running work is below the `window`, so a light token does not wait. A busy token's
-//! backlog waits here in order, where it is in nobody's way. The next request starts as soon as one ends, so the node is
+//! backlog waits here in order, and other tokens pass it. The next request starts as soon as one ends, so the node is
 //! never left idle. This is a state machine: the caller supplies the time, and wakes the requests that have started.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Detects whether more than one token uses the node.
 //!
-//! A token that is alone skips its queues. Every request asks, so the answer takes no lock, and a lone token writes to
+//! A token that is alone skips its queues. Every request asks, so the check takes no lock, and a lone token writes to
 //! shared memory only once a second. The next requests correct the result of a race. The caller supplies the time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
