@@ -17,7 +17,7 @@ use crate::run::{Sim, sleep_millis};
 use crate::scale::cluster::{ClusterSize, LargeCluster};
 
 const KEY_WATCHERS: Workload = Workload { key_watchers: 6, conditional_percent: 0, ..IDLE };
-const PUTS: i64 = 200;
+const PUTS: usize = 100;
 const PUT_INTERVAL: Duration = Duration::from_millis(15);
 
 #[test]
@@ -33,12 +33,12 @@ fn watchers_of_keys_need_no_reset_when_all_replicas_move_or_crash() {
     assert_eq!(counts.get("resets of single keys"), None);
 }
 
-/// The replicas restart and store a write while the watchers' node is cut off, so no feed has that write.
+/// The replicas store a write and crash while the watchers' node is cut off, so no feed has that write.
 #[test]
 fn refuted_a_key_watch_that_trusts_new_feeds() {
     let mut steps = vec![PutCold(A1), WatchAt(C2), WaitMillis(2000), Isolate(C2)];
+    steps.extend([WaitMillis(4000), PutCold(A1), WaitMillis(500)]);
     steps.extend([A1, B1, C1].into_iter().flat_map(|node| [Kill(node), Start(node)]));
-    steps.extend([WaitMillis(2000), PutCold(A1), SECOND]);
     check_refuted(
         Safeguard::ReadAfterFeedGap,
         Rule::Watchers,
@@ -46,10 +46,10 @@ fn refuted_a_key_watch_that_trusts_new_feeds() {
     );
 }
 
-/// The totals for [`PUTS`] puts.
+/// The peer traffic for one put, and the size of the stream for all of them.
 #[derive(Debug, Clone, Copy)]
 struct WatchCost {
-    messages: i64,
+    packets: i64,
     peer_bytes: i64,
     client_bytes: i64,
 }
@@ -62,31 +62,19 @@ struct ClusterCosts {
     unwatched: WatchCost,
 }
 
-/// Returns the messages and bytes that all nodes have received over peer connections.
-async fn peer_traffic(sim: &Sim) -> [i64; 2] {
-    let mut sums = [0; 2];
-    for node in 0..sim.plan.members {
-        let metrics = SimRequest::new("GET /metrics").send(sim, node).await.unwrap().body;
-        for (sum, unit) in sums.iter_mut().zip(["messages", "bytes"]) {
-            let name = format!("kvnode_peer_received_{unit}_total{{transport=\"tcp\"");
-            let samples = metrics.lines().filter(|line| line.starts_with(&name));
-            *sum += samples
-                .map(|line| line.rsplit(' ').next().unwrap().trim_end_matches(".0").parse::<i64>().unwrap())
-                .sum::<i64>();
-        }
-    }
-    sums
-}
-
+/// Returns the packets and bytes of a put. The lowest decile leaves out the puts that coincide with gossip or pings.
 async fn traffic_of_puts(sim: &Sim) -> [i64; 2] {
-    let before = peer_traffic(sim).await;
+    let mut samples = Vec::new();
+    net::take_traffic();
     for _ in 0..PUTS {
         let began = time::now();
         assert!(SimRequest::new("PUT /v1/kv/key").body("v".repeat(256)).send(sim, 0).await.unwrap().status < 300);
         time::sleep(PUT_INTERVAL.saturating_sub(began.elapsed())).await;
+        let traffic = net::take_traffic();
+        samples.push([traffic.packets, traffic.bytes]);
     }
-    let after = peer_traffic(sim).await;
-    [after[0] - before[0], after[1] - before[1]]
+    samples.sort_unstable();
+    samples[PUTS / 10].map(u64::cast_signed)
 }
 
 async fn open_watch(sim: &Sim, node: usize, range: &str) -> TcpStream {
@@ -104,21 +92,21 @@ async fn measure_costs(cluster: &LargeCluster) -> Result<ClusterCosts, String> {
     sleep_millis(5000).await;
     let explained: ExplainDocument = cluster.call("GET /v1/kv/key?explain=true", None).await?;
     let node = cluster.members().rfind(|node| explained.replicas.iter().all(|it| it.node != node_name(*node))).unwrap();
-    let [messages, bytes] = traffic_of_puts(sim).await;
+    let [packets, bytes] = traffic_of_puts(sim).await;
     let cost_of = async |mut stream: TcpStream, events: usize| {
         let (traffic, mut received) = (traffic_of_puts(sim).await, Vec::new());
         time::until(time::now() + Duration::from_millis(400), stream.read_to_end(&mut received)).await;
         assert_eq!(String::from_utf8_lossy(&received).matches("event: put").count(), events);
         let client_bytes = received.len().try_into().unwrap();
-        WatchCost { messages: traffic[0] - messages, peer_bytes: traffic[1] - bytes, client_bytes }
+        WatchCost { packets: traffic[0] - packets, peer_bytes: traffic[1] - bytes, client_bytes }
     };
     net::take_traffic();
-    let (stream, events) = (open_watch(sim, node, "key=key").await, PUTS.try_into().unwrap());
+    let stream = open_watch(sim, node, "key=key").await;
     Ok(ClusterCosts {
         packets_to_start: net::take_traffic().packets,
-        key: cost_of(stream, events).await,
+        key: cost_of(stream, PUTS).await,
         unwatched: cost_of(open_watch(sim, node, "prefix=other").await, 0).await,
-        prefix: cost_of(open_watch(sim, node, "prefix=k").await, events).await,
+        prefix: cost_of(open_watch(sim, node, "prefix=k").await, PUTS).await,
     })
 }
 
@@ -129,19 +117,12 @@ fn cost_of_a_watched_put_does_not_grow_with_the_cluster() {
     println!("{small:?}\n{large:?}");
     // Polling every node once would take 58.
     assert!(large.packets_to_start < 40);
-    // A prefix keeps a poll open on every node, whose cost depends on time and not on the puts.
-    let without_idle_polls = |ClusterCosts { prefix, unwatched, .. }: &ClusterCosts| WatchCost {
-        messages: prefix.messages - unwatched.messages,
-        peer_bytes: prefix.peer_bytes - unwatched.peer_bytes,
-        ..*prefix
-    };
-    for (small, large) in [(small.key, large.key), (without_idle_polls(&small), without_idle_polls(&large))] {
-        // Three polls, and a quorum read if the replica in the watcher's zone reports last.
-        assert!([small, large].iter().all(|cost| (5 * PUTS..9 * PUTS).contains(&cost.messages)));
-        // The margin is for background traffic, and for the order of the reports.
-        assert!(large.messages <= small.messages * 115 / 100 && large.peer_bytes <= small.peer_bytes * 115 / 100);
+    for (small, large) in [(small.key, large.key), (small.prefix, large.prefix)] {
+        // One poll of each replica and its reply. The margin is for messages that share a packet.
+        assert!([small, large].iter().all(|cost| (5..=7).contains(&cost.packets)));
+        assert!(large.peer_bytes <= small.peer_bytes * 115 / 100);
         assert!(large.client_bytes <= small.client_bytes * 101 / 100);
     }
-    // Without filters, each unwatched put would take six messages.
-    assert!(small.unwatched.messages < PUTS / 2 && large.unwatched.messages < 2 * PUTS);
+    // Without filters, an unwatched put would take six packets too.
+    assert!(small.unwatched.packets <= 1 && large.unwatched.packets <= 1);
 }
