@@ -46,6 +46,10 @@ async fn total(cluster: &LargeCluster, texts: &[&str]) -> u64 {
 }
 
 async fn cost(cluster: &LargeCluster, node: usize, request: &SimRequest) -> OperationCost {
+    // A proposal grows until it lists the key's last eight conditional writes.
+    for _ in 0..10 {
+        send(cluster, node, request).await;
+    }
     let syncs_before = total(cluster, &["kvnode_log_syncs_total"]).await;
     let (mut messages, mut bytes) = (u64::MAX, u64::MAX);
     for _ in 0..REPETITIONS {
@@ -64,7 +68,7 @@ fn put(bytes: usize) -> SimRequest {
     SimRequest::new("PUT /v1/kv/key").body("v".repeat(bytes))
 }
 
-/// Returns the key's replica in the first zone and another node of that zone, as `Kv-Replica` tells them apart.
+/// Returns the key's replica in the first zone and another node of that zone, as `Kv-Replica` shows them.
 async fn entry_nodes(cluster: &LargeCluster) -> [usize; 2] {
     let (mut replicas, mut others) = (Vec::new(), Vec::new());
     for node in cluster.members().filter(|node| node_name(*node).starts_with('a')) {
@@ -92,6 +96,7 @@ async fn all_costs(cluster: &LargeCluster) -> Vec<OperationCost> {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn only_listings_cost_more_on_thirty_nodes_than_on_six() {
     let [six, thirty] = [6, 30].map(|nodes| run(nodes, all_costs));
     for (costs, listed_nodes) in [(&six, 4), (&thirty, 20)] {
