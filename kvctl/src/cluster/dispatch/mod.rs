@@ -16,6 +16,7 @@ pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, refresh_cr
 pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, status, up};
 pub(crate) use operations::{
     drill, local_node_processes, logs, open_ssh_tunnels, open_tunnels, rolling_restart, shell, verify, with_ring_lock,
+    with_ring_lock_if_free,
 };
 pub(crate) use template::{initial_specification, required_edit, specification_in_vpc};
 

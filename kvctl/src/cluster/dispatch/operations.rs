@@ -43,6 +43,26 @@ pub(crate) async fn with_ring_lock<T>(
     if context.aws.is_some() { Box::pin(aws::with_ring_lock(session, &name, change)).await } else { change.await }
 }
 
+/// Runs an emergency change of the ring once, and only warns if it cannot get the lock. The holder may be waiting for
+/// the very rebalance that this change ends.
+pub(crate) async fn with_ring_lock_if_free<T>(
+    session: &Session,
+    change: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    let (mut change, mut has_started) = (Box::pin(change), false);
+    let locked = with_ring_lock(session, async {
+        has_started = true;
+        change.as_mut().await
+    });
+    match locked.await {
+        Err(error) if !has_started && error.exit() != Exit::Interrupted => {
+            session.ui.warn(format!("warning: continuing without the cluster's lock: {}", error.message()));
+            change.await
+        }
+        result => result,
+    }
+}
+
 /// Restarts the nodes of the current cluster one batch at a time.
 pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
     match detect_provider(session, None, &LayoutOptions::default())? {

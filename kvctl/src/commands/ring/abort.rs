@@ -3,7 +3,7 @@
 //! The ring records the aborted change and its nodes, and the next change continues from there.
 
 use super::TIMEOUT;
-use crate::cluster::dispatch::with_ring_lock;
+use crate::cluster::dispatch::with_ring_lock_if_free;
 use crate::cluster::ring::{change, members};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -14,15 +14,8 @@ use crate::session::Session;
 pub struct RingAbortArgs {}
 
 pub(super) async fn run(session: &Session, _abort: &RingAbortArgs) -> Result<Exit, CommandError> {
-    let abort = async || change::abort(&members::ring_client(session, TIMEOUT, "the ring").await?).await;
-    let (after, revert_command) = match with_ring_lock(session, async { Ok(abort().await) }).await {
-        // The command that waits for the rebalance holds the lock, and must not prevent its abort.
-        Err(error) if error.exit() != Exit::Interrupted => {
-            session.ui.warn(format!("warning: aborting without the cluster's lock: {}", error.message()));
-            abort().await?
-        }
-        aborted => aborted??,
-    };
+    let abort = async { change::abort(&members::ring_client(session, TIMEOUT, "the ring").await?).await };
+    let (after, revert_command) = with_ring_lock_if_free(session, abort).await?;
     if session.is_machine_readable() {
         session.ui.json(&after)?;
     } else if after.change.as_ref().is_some_and(|change| change.held) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvnode_api::types::RecoveryResponse;
 
 use super::TIMEOUT;
-use crate::cluster::dispatch::with_ring_lock;
+use crate::cluster::dispatch::with_ring_lock_if_free;
 use crate::cluster::ring::{members, recover};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -34,7 +34,8 @@ pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Ex
     if !args.dry_run {
         let what = format!("This permanently discards data that only {} held", recovery.lost.join(", "));
         session.ui.confirm(&what, &session.context()?.0)?;
-        recovery = with_ring_lock(session, recover::force(session, &client, recovery.lost, args.timeout)).await?;
+        recovery =
+            with_ring_lock_if_free(session, recover::force(session, &client, recovery.lost, args.timeout)).await?;
     }
     if session.is_machine_readable() {
         session.ui.json(&recovery)?;
