@@ -108,16 +108,23 @@ fn disks_that_ignore_syncs_fail_the_checks() {
 
 #[test]
 fn a_sample_of_seeds_passes() {
-    let mut reached = BTreeSet::new();
-    for seed in 0..30 {
+    let mut unreached = BTreeSet::from([
+        "accepted ring changes",
+        "ambushes",
+        "expired values reclaimed",
+        "tombstones dropped",
+        "watch events",
+    ]);
+    // One seed in ten drops tombstones, and any change to the daemon shifts which.
+    for seed in 0..80 {
         let outcome = run::execute(Plan::random(seed), TraceDetail::Nothing);
         assert_eq!(outcome.violations, [], "replay it with: cargo run -p kvsim-cluster -- replay {seed}");
-        reached.extend(outcome.counts.into_keys());
+        unreached.retain(|name| !outcome.counts.contains_key(*name));
+        if seed >= 29 && unreached.is_empty() {
+            return;
+        }
     }
-    for name in ["accepted ring changes", "ambushes", "expired values reclaimed", "tombstones dropped", "watch events"]
-    {
-        assert!(reached.contains(name), "no seed reached: {name}");
-    }
+    panic!("no seed reached {unreached:?}");
 }
 
 #[test]
