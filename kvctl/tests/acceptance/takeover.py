@@ -6,6 +6,7 @@ the programs of 0.3.0, and that with today's.
 
 import json
 import os
+import re
 import subprocess
 import sys
 import urllib.request
@@ -28,6 +29,12 @@ def assert_nodes_run(cluster: Cluster, kvnode: Path) -> None:
     expected = subprocess.check_output([kvnode, "--version"], text=True).split()[1]
     versions = [node["version"] for node in json.loads(cluster.run("top", "-n", "1", "-o", "json"))["nodes"]]
     assert versions == [expected] * 3, versions
+
+
+def assert_only_user_data_differs(report: str) -> None:
+    """Each instance was launched with the old daemon, which `verify` reports until the instance is replaced."""
+    nodes = re.findall(r"KV-EC2-005 +instance \S+-node-(\w+): user data is", report)
+    assert "FAIL  3 findings," in report and sorted(nodes) == ["a1", "b1", "c1"], report
 
 
 def create(old: Cluster) -> None:
@@ -75,7 +82,7 @@ def main() -> None:
         take_over(cluster, old.kvnode)
     scenario.data_is_intact(cluster)
     cluster.run("kv", "get", "greeting", "--token-file", "app.token")
-    scenario.verify(cluster)
+    assert_only_user_data_differs(cluster.run("verify", "all", exits=(10,)))
     print(f"{engine}: {len(cluster.written)} keys were written and read, and no request failed")
 
 
