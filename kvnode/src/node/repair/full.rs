@@ -24,7 +24,7 @@ use crate::runtime::clock;
 
 /// The pause between automatic repairs.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The retry delay if tombstone GC is waiting and a replica could not be read.
+/// The retry delay if a replica could not be read. Retries continue while tombstone GC is waiting.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How often to check whether a repair is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,6 +50,7 @@ impl NextRepair {
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let mut requests = repair.full_repair_requests.subscribe();
     let (mut due, mut completed) = (NextRepair { epoch: EpochNumber(0), at: clock::monotonic_now() }, 0);
+    let mut is_retry = false;
     loop {
         let _woken = clock::until(clock::monotonic_now() + POLL_INTERVAL, requests.changed()).await;
         let is_stable_member = |ring: &Arc<RingEpoch>| ring.is_stable() && ring.node(repair.id).is_some();
@@ -62,9 +63,10 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         }
         let is_urgent = desired != completed || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
         if repair_all(&repair, &ring, desired, is_urgent).await {
-            completed = desired;
-            let is_awaited = gc_horizon.is_pending() && repair.full_repair_view().unread > 0;
-            due.at = clock::monotonic_now() + if is_awaited { RETRY_DELAY } else { REPAIR_INTERVAL };
+            // A scheduled repair gets a second attempt, so that a reconnect at the wrong moment does not cost a day.
+            let may_retry = gc_horizon.is_pending() || (desired == completed && !is_retry);
+            (completed, is_retry) = (desired, may_retry && repair.full_repair_view().unread > 0);
+            due.at = clock::monotonic_now() + if is_retry { RETRY_DELAY } else { REPAIR_INTERVAL };
         }
     }
 }
