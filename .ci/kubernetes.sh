@@ -5,7 +5,7 @@
 #   deep           packs target/debug into an image, starts a control plane and runs all steps (root)
 #   serve          only starts the control plane, and keeps it running until Ctrl-C
 #   image          packs target/debug again, for the pods that start from now on
-#   steps NAME...  runs steps of tests/scenario.py against that control plane
+#   steps NAME...  runs steps of tests/chart_steps.py against that control plane
 #   run COMMAND... runs kubectl, helm or anything else against it
 set -eu
 cd "$(dirname "$0")/.."
@@ -51,13 +51,13 @@ deep | serve)
     pack_image
     set --
     # shellcheck disable=SC2086
-    [ "$command" = serve ] || set -- $bounded "$python" "$tests/scenario.py"
+    [ "$command" = serve ] || set -- $bounded "$python" "$tests/chart_steps.py"
     echo $$ >"$directory/pid"
     # The namespaces have no route to the outside, and all of their processes end with the first one.
     exec unshare --net --mount --pid --fork --kill-child --mount-proc "$python" "$tests/control_plane.py" "$@"
     ;;
 image) pack_image ;;
-steps) enter "$python" "$tests/scenario.py" "$@" ;;
+steps) enter "$python" "$tests/chart_steps.py" "$@" ;;
 run) enter "$@" ;;
 *) echo "there is no command $command; see the top of $0" >&2; exit 2 ;;
 esac

@@ -27,8 +27,7 @@ from pathlib import Path
 import report
 from floods import FLOODS, FloodState, batch, flooding, puts
 from loads import measure, running
-from run import build
-from stores import ROOT, Etcd, Kvstore, Store, output, unpack
+from stores import ROOT, Etcd, Kvstore, Store, build, output, unpack
 
 MARKER = "<!-- `make bench-limits` writes from here -->"
 MIN_KEPT = 0.7

@@ -21,7 +21,7 @@ from pathlib import Path
 import report
 from loads import DEFAULT, ROUNDS, STORES, fill, job, measure, running
 from nodes import nodes
-from stores import PROGRAMS, ROOT, WORK, Etcd, Kvstore, Redis, output, unpack
+from stores import ROOT, WORK, Etcd, Kvstore, Redis, build, output, unpack
 
 MANY_KEYS = 300_000
 
@@ -39,13 +39,6 @@ TASKS = [
     ("one counter by increment (etcd: compare-and-set)", "counter", 16),
     ("put until a watcher on another node has it", "watch", 1),
 ]
-
-
-def build():
-    """Builds the nodes as `make dist` does."""
-    line = "cargo build --profile dist --locked --no-default-features -p kvctl -p kvnode -p kvctl-load --bins"
-    if "PROGRAMS" not in os.environ:
-        output(*line.split(), "--target-dir", PROGRAMS.parent, cwd=ROOT, env=os.environ | {"RUSTFLAGS": ""})
 
 
 def compare(stores, rounds=1, **load):

@@ -30,6 +30,13 @@ def output(*command, **options):
     return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE, **options).stdout
 
 
+def build():
+    """Builds the nodes as `make dist` does."""
+    line = "cargo build --profile dist --locked --no-default-features -p kvctl -p kvnode -p kvctl-load --bins"
+    if "PROGRAMS" not in os.environ:
+        output(*line.split(), "--target-dir", PROGRAMS.parent, cwd=ROOT, env=os.environ | {"RUSTFLAGS": ""})
+
+
 def unpack():
     """The versions of the packages, by name."""
     PACKAGES.mkdir(parents=True, exist_ok=True)
