@@ -10,6 +10,7 @@ use certificates::write_private;
 use infra::network::Network;
 use infra::observed::ObservedCluster;
 use infra::resource::Kind;
+use infra::topology::NodeName;
 use infra::user_data::scripts;
 
 use super::failure::{self, CommandStage};
@@ -19,7 +20,7 @@ use super::target::{AwsConnection, AwsTarget};
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::aws::instances::InstanceList;
+use crate::provider::aws::instances::{InstanceError, InstanceList};
 use crate::provider::embedded;
 use crate::session::Session;
 use crate::state;
@@ -30,17 +31,36 @@ fn marker_file(target: &AwsTarget) -> PathBuf {
     target.dir.root().join(JOBS_PENDING_FILE)
 }
 
+/// A change of the jobs on running instances.
+#[must_use]
+pub(super) struct JobChange {
+    only_stops_jobs: bool,
+}
+
+impl JobChange {
+    /// Stops the jobs that were switched off, before the change takes their permissions away. A failure is left to
+    /// [`install`], because it must not prevent the repair of an instance.
+    pub(super) async fn stop_disabled(&self, session: &Session, target: &AwsTarget, connected: &AwsConnection) {
+        if self.only_stops_jobs {
+            let _repeated_by_install = Box::pin(send_command(session, target, connected)).await;
+        }
+    }
+}
+
 /// Records whether running instances must change their jobs. Call this before the saved specification is overwritten.
 ///
 /// # Errors
 /// The cluster's directory cannot be written.
-pub(super) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> Result<(), CommandError> {
-    let jobs = |network: &Network| (network.has_backups(), network.has_alerts());
+pub(super) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> Result<JobChange, CommandError> {
+    let jobs = |network: &Network| [network.has_backups(), network.has_alerts()];
     let before = read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default();
-    if before != jobs(&target.network) && observed.of(Kind::Instance).next().is_some() {
+    let after = jobs(&target.network);
+    let is_changed = before != after && observed.of(Kind::Instance).next().is_some();
+    if is_changed {
         write_private(&marker_file(target), b"").map_err(state::Error::from)?;
     }
-    Ok(())
+    let starts_a_job = before.into_iter().zip(after).any(|(was_on, is_on)| is_on && !was_on);
+    Ok(JobChange { only_stops_jobs: is_changed && !starts_a_job })
 }
 
 /// Brings the jobs of all instances up to date.
@@ -57,10 +77,7 @@ pub(super) async fn install(
         return Ok(());
     }
     share::lock().await?;
-    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
-    let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
-    let script = scripts::jobs_command(network, &connected.caller.account, connected.kvctl_sha256());
-    let missed = instances.install_jobs(&script).await;
+    let missed = send_command(session, target, connected).await?;
     if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings for backups and alerts have not reached these instances; to retry: kvctl cluster up"));
@@ -69,4 +86,17 @@ pub(super) async fn install(
         session.ui.warn(format!("the backup and metrics jobs of {node} were not checked: {}", error.why));
     }
     Ok(embedded::remove(&marker_file(target))?)
+}
+
+/// Sends the jobs' settings to all instances, and returns those that did not apply them.
+async fn send_command(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<Vec<(NodeName, InstanceError)>, CommandError> {
+    let network = &target.network;
+    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
+    let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
+    let script = scripts::jobs_command(network, &connected.caller.account, connected.kvctl_sha256());
+    Ok(instances.install_jobs(&script).await)
 }

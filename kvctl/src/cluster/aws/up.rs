@@ -110,7 +110,7 @@ pub(super) async fn run(
         AwsUpRun { session, target, connected: &connected, boots, began, timeout: options.timeout, max_risk, steps: 0 };
     change.choose_strategy(&observation.plan, options.saved_plan.is_some(), options.accept_outage).await?;
     observation.include_node_change(&change);
-    jobs::record_change(target, &observation.observed)?;
+    let job_change = jobs::record_change(target, &observation.observed)?;
     let failed = boots.find_failed(&observation.observed, &observation.plan).await;
     if observation.plan.is_empty() && !change.is_pending() && failed.is_empty() && observation.state.is_empty() {
         change.end()?;
@@ -134,6 +134,7 @@ pub(super) async fn run(
     change.begin()?;
     target.save_state_before_change(session, &connected.caller, AwsEngine::Sdk)?;
     share::record_up(&connected, observation.state.shares_secrets).await?;
+    job_change.stop_disabled(session, target, &connected).await;
     boots.retry_failed(&observation.observed, &failed).await?;
     if change.is_staged() {
         let engine = SdkEngine { binary: options.binary, timeout: options.timeout };

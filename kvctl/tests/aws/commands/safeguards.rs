@@ -130,6 +130,7 @@ fn jobs_are_switched_on_and_off_on_instances_of_an_earlier_release() {
 
     cluster.write_spec("backups: off");
     cluster.up_killed_at(crate::proxy::FaultEffect::KillBefore, "DeleteTopic");
+    assert_eq!(count_timers(&bed), [0, 0], "the jobs stop before they lose their permissions");
     assert_prints(&cluster.kvctl(UP_FILE, 0), &["off       backups, alerts, deletion_protection"]);
     assert_eq!((count_timers(&bed), count_alerts(&bed)), ([0, 0], (0, 0)));
     assert_eq!(bed.client().s3("HEAD", BUCKET, "").status, 200);

@@ -55,7 +55,7 @@ pub(crate) async fn run(
     }
     change.choose_strategy(&seen.plan, options.plan.is_some(), options.accept_outage).await?;
     driver.print_openings(&seen);
-    jobs::record_change(target, &seen.observed)?;
+    let job_change = jobs::record_change(target, &seen.observed)?;
     let boots = BootMonitor::new(session, target, &driver.connected, &seen.observed);
     let failed = boots.find_failed(&seen.observed, &seen.plan).await;
     driver.write_variables(seen.observed.of(Kind::Parameter).next().is_some())?;
@@ -78,6 +78,7 @@ pub(crate) async fn run(
     change.begin()?;
     target.save_state_before_change(session, &driver.connected.caller, AwsEngine::Terraform)?;
     share::record_up(&driver.connected, seen.state.shares_secrets).await?;
+    job_change.stop_disabled(session, target, &driver.connected).await;
     boots.retry_failed(&seen.observed, &failed).await?;
     if !change.is_staged() {
         boots.monitor_during(apply(&driver, &planned), |_| false).await?;
