@@ -6,6 +6,7 @@ metadata:
   {{- merge $hook $pod.metadata (include "kvstore.metadata" (list . "-test") | fromYaml) | toYaml | nindent 2 }}
 spec:
   {{- toYaml $pod.spec | nindent 2 }}
+  activeDeadlineSeconds: 120
   serviceAccountName: {{ include "kvstore.name" . | quote }}
   containers:
     - name: status

@@ -140,7 +140,7 @@ class PodWorker:
         (container,) = spec["containers"]
         while True:
             code = self.supervise(container, "Running")
-            if spec["restartPolicy"] == "Never" or self.is_deleted():
+            if not {"Always": True, "OnFailure": code != 0, "Never": False}[spec["restartPolicy"]] or self.is_deleted():
                 return container, code
             self.restarts += 1
             self.report(container, {"waiting": {"reason": "CrashLoopBackOff"}}, "Running")
