@@ -233,7 +233,7 @@ def run_queue(sizes: list[int], missed: list[str]) -> str:
     if max(medians) > MAX_QUEUE_SLOWDOWN * medians[0]:
         missed.append(f"queue: deleted keys make a cycle take {max(medians) / medians[0]:.1f} times as long")
     row = ["put, list the first key and delete it, median ms", *(report.number(median, 2) for median in medians)]
-    return str(report.table(["deleted keys before a queue's head", *map(report.number, sizes)], [row]))
+    return str(report.table(["deleted before a queue's head", *(f"{report.number(n)} keys" for n in sizes)], [row]))
 
 
 def main() -> None:

@@ -92,7 +92,7 @@ def measure(etcdctl: list[str], rounds: int) -> list[float]:
         print(f"{workers} workers that hold a lock for {hold} s: ratio {ratios[-1]:.2f}")
         for name, (rate, gap, wait, cpu) in (("kvctl", ours), ("etcdctl", theirs)):
             print(
-                f"  {name:8}{rate:6.1f} hand-overs/s, {gap:.1f} ms between jobs, longest wait {wait:.2f} s, "
+                f"  with {name:8}{rate:6.1f} hand-overs/s, {gap:.1f} ms between jobs, longest wait {wait:.2f} s, "
                 f"{cpu:.1f} ms of CPU a turn"
             )
     return ratios
