@@ -1,7 +1,7 @@
 //! Removes sensitive values from the findings and notes of a cluster's report.
 //!
 //! Numbers and short strings are replaced only as whole words. Replacing them within an id or an address would garble
-//! the report, and a reader who knows that address could tell the value.
+//! the report, and a reader who knows that address could infer the value.
 
 use std::net::IpAddr;
 

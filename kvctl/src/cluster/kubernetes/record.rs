@@ -1,6 +1,6 @@
 //! A ConfigMap that remembers a release's ring. Like the volumes, it outlives `helm uninstall`.
 //!
-//! Empty nodes cannot tell a first start from the loss of all volumes, but the record can. It also names the nodes of
+//! Only the record distinguishes a first start from the loss of all volumes. It also names the nodes of
 //! the latest revision, which keeps the Job of an earlier revision from undoing a change.
 
 use std::collections::BTreeSet;

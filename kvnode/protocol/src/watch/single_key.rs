@@ -47,7 +47,7 @@ pub enum KeyFeedsVerdict {
 /// Consider the holder that completes a write's quorum. If its feed is received then, it reports the write, or the feed
 /// fails or has a gap first. If not, the feed may start later. The key is read after each such *transition*, and after
 /// each new epoch. A holder that stays unreachable has no further transition, but its quorum includes a received feed.
-/// That feed reports the write, unless the write began before the last transition. One more read,
+/// The received feed reports the write, unless the write began before the last transition. One more read,
 /// [`MAX_WRITE_IN_FLIGHT`] later, finds such a write.
 #[derive(Debug)]
 pub struct KeyFeeds {
@@ -89,7 +89,7 @@ fn last_transition(sources: &FeedSources, key: &Key) -> (EpochNumber, u64) {
     (ring.number(), holders(ring, key).map(|node| sources.last_transition_of(node)).max().unwrap_or(0))
 }
 
-/// A state of a key, as far as a client can tell states apart.
+/// A state of a key, as far as a client can distinguish states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyState {
     pub stamp: Stamp,

@@ -1,4 +1,4 @@
-//! Tells a client which node of this zone holds a key, so that its next request for that key saves a hop.
+//! Reports which node of this zone holds a key, so that a client's next request for that key saves a hop.
 //!
 //! A request asks with `Kv-Locate`, and the response names the node in `Kv-Replica`. That is only advice, since any node
 //! serves any key.
