@@ -22,14 +22,17 @@ fn corruption_reason(opened: Result<Storage, OpenError>) -> Option<String> {
     }
 }
 
-/// Returns a store with ten records, a hint and a document.
+/// Returns a store with a hint, a document and ten records.
+///
+/// The last batch has a chunked value, and is therefore atomic like every batch on disk. A store in memory would take a
+/// row that is missing from any other last batch for an unfinished write.
 fn open_filled_store(memory: &MemoryStore) -> Storage {
     let storage = open_memory(memory);
+    storage.add_hint(NodeId::from_bits(1), PARTITION, &key("hint"), &value(1, "v"));
+    storage.put_document_blocking("document", Bytes::from_static(b"d")).unwrap();
     for number in 0..10 {
         write(&storage, &key(&format!("k{number}")), &value(1, vec![1; number * 1000])).unwrap();
     }
-    storage.add_hint(NodeId::from_bits(1), PARTITION, &key("hint"), &value(1, "v"));
-    storage.put_document_blocking("document", Bytes::from_static(b"d")).unwrap();
     storage
 }
 
