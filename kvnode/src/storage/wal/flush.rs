@@ -38,6 +38,8 @@ const FULL_LEVEL: u64 = 1_000_000;
 const FLUSH_DUE_LEVEL: u64 = FULL_LEVEL * 75 / 100;
 /// How much of the active half may fill during the flush of a full table.
 const FLUSH_SPREAD_LEVEL: u64 = FULL_LEVEL * 70 / 100;
+/// Smaller batches do not wait for a flush that lags, as long as the active half has room.
+const PACED_BATCH_BYTES: usize = 128 << 10;
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 /// Each pause counts as this many written bytes, so that an idle node also finishes its flush, in about 15 s at most.
 const BYTES_PER_PAUSE: u64 = 8 << 10;
@@ -117,6 +119,7 @@ impl Wal {
             (progress.loan, progress.has_reopened) = (None, false);
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
+        self.flushed_bytes.store(progress.passed_bytes, Ordering::Relaxed);
         self.record_fatal_error(outcome)
     }
 
@@ -222,19 +225,33 @@ impl Wal {
         }
     }
 
+    /// Predicts the level of the active half, which ends at `position` now, when the flush ends; `None` without a flush.
+    fn level_at_end_of_flush(&self, position: u64) -> Option<u64> {
+        let WalTables { active, frozen } = &*self.tables.read();
+        let WalLimits { half_bytes, table_bytes } = self.limits;
+        let left = (frozen.as_ref()?.bytes() as u64).saturating_sub(self.flushed_bytes.load(Ordering::Relaxed));
+        let filled = (FULL_LEVEL * position / half_bytes).max(FULL_LEVEL * active.bytes() as u64 / table_bytes);
+        Some(filled + FLUSH_SPREAD_LEVEL * left / table_bytes)
+    }
+
+    /// Makes a large batch wait until the flush can end before the active half is full. Many short waits replace one
+    /// long stall of all writes at the next switch.
+    pub(super) fn keep_pace_with_flush(&self, batch_bytes: usize) {
+        let lags = || self.level_at_end_of_flush(self.position.load(Ordering::Relaxed)) > Some(FULL_LEVEL);
+        // A step records its error, and the caller's next check reports it.
+        while batch_bytes >= PACED_BATCH_BYTES && lags() && self.flush_step().is_ok() {}
+    }
+
     /// Returns true, and counts a pause, if the flush is far enough ahead of the writers to delay its next step.
     pub(super) fn take_pause(&self) -> bool {
         let mut progress = self.flush.lock();
-        let WalTables { active, frozen: Some(frozen) } = self.tables.read().clone() else { return false };
-        let WalLimits { half_bytes, table_bytes } = self.limits;
         let position = self.position.load(Ordering::Relaxed).max(progress.pauses * BYTES_PER_PAUSE);
-        let filled = (FULL_LEVEL * position / half_bytes).max(FULL_LEVEL * active.bytes() as u64 / table_bytes);
-        let needed = FLUSH_SPREAD_LEVEL * (frozen.bytes() as u64).saturating_sub(progress.passed_bytes) / table_bytes;
+        let Some(level) = self.level_at_end_of_flush(position) else { return false };
         let is_urgent = progress.loan.is_some()
             || self.guard.is_below_hard_floor()
             || self.ended.get().is_some()
             || self.is_engine_down();
-        let may_rest = filled + needed < FLUSH_DUE_LEVEL && !is_urgent;
+        let may_rest = level < FLUSH_DUE_LEVEL && !is_urgent;
         progress.pauses += u64::from(may_rest);
         may_rest
     }

@@ -97,6 +97,8 @@ pub(super) struct Wal {
     position: AtomicU64,
     /// The number of the last entry that this process has synced, for the flusher too.
     synced: AtomicU64,
+    /// The bytes of the frozen table that the flush has passed, for writers: `flush` is locked during the engine's syncs.
+    flushed_bytes: AtomicU64,
     /// The number of the last entry that was replayed.
     replayed: u64,
     /// The first fatal error of the log, or [`Error::Closed`].
@@ -123,6 +125,7 @@ impl Wal {
             file_bytes: AtomicU64::new(files.bytes()),
             position: AtomicU64::new(files.position),
             synced: AtomicU64::new(0),
+            flushed_bytes: AtomicU64::new(0),
             replayed: files.number,
             files: Mutex::new(files),
             flush: Mutex::new(FlushProgress::new(mark)),
@@ -138,6 +141,7 @@ impl Wal {
     /// Changes halves if a batch of this size does not fit, which waits for a flush that lags. [`Store::apply`] does it
     /// too, but the committer asks first so that it never waits while it holds up readers.
     pub(super) fn make_room(&self, bytes: usize) -> Result<(), Error> {
+        self.keep_pace_with_flush(bytes);
         self.ensure_room(&mut self.files.lock(), bytes)
     }
 

@@ -236,6 +236,23 @@ fn flush_pauses_only_while_ahead_of_writers() {
 }
 
 #[test]
+fn large_batches_share_a_lagging_flush_instead_of_stalling_at_the_switch() {
+    let mut rig = WalHarness::new(WalLimits { half_bytes: 1 << 30, table_bytes: 4 << 20 });
+    for row in 0..60 {
+        let before = rig.engine.row_count();
+        rig.wal.make_room(100).expect("room");
+        assert_eq!(rig.engine.row_count(), before, "a small batch does not wait");
+        rig.wal.make_room(256 << 10).expect("room");
+        // A half has 15 rows.
+        assert!(rig.engine.row_count() - before <= 5, "{before} before row {row}");
+        rig.commit(row, 256 << 10).expect("committed");
+    }
+    assert!(rig.engine.row_count() > 30);
+    rig.restart().expect("opens");
+    rig.check();
+}
+
+#[test]
 fn idle_flush_completes_with_regular_pauses() {
     let mut rig = WalHarness::new(WalLimits::new(1 << 30, u64::MAX));
     (0..200).for_each(|row| rig.commit(row, 4000).expect("committed"));
