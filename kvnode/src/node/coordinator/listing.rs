@@ -7,6 +7,9 @@
 //! Replicas are asked to leave dead records out, so that the cost follows the result. A live value that one of them did
 //! not list is in doubt: that replica may have missed the write, or may hold a newer tombstone. The next round starts
 //! at that key and asks for tombstones too.
+//!
+//! Only the replicas in this node's zone send values. If another zone has a newer version of a key, the next round
+//! starts at that key, and all replicas send values for the rest of the page.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
@@ -41,6 +44,9 @@ const MAX_ROUNDS: usize = 16;
 const MAX_ROUND_RECORDS: usize = 1000;
 /// Bytes that the scans of one round return together.
 const ROUND_BYTES: usize = 6 << 20;
+/// A round that adds this many value bytes to a page keeps its frames. They take at most three times as much, which the
+/// listing's memory reservation covers, and a copy would hold the event loop for milliseconds.
+const MIN_UNCOPIED_BYTES: usize = ROUND_BYTES / 3;
 /// Maximum value bytes per page, equal to the API's limit. After that a short page is returned with a cursor.
 const MAX_VALUE_BYTES: usize = 8 << 20;
 /// How long a scan may take before other replicas are asked too. The delay doubles with each hedge of a round, so that
@@ -53,22 +59,24 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
     let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
     let (mut items, mut value_bytes) = (Vec::new(), 0);
     let mut round_query = RoundQuery { start: query.start.clone(), limit: query.limit, is_live_only: true };
-    let (began, mut doubts) = (clock::monotonic_now(), 0);
+    let (began, mut doubts, mut values) = (clock::monotonic_now(), 0, ValueSenders::OwnZone);
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
     for _ in 0..MAX_ROUNDS {
         let request = |partitions, nodes| round_query.scan_of(&query, &ring, partitions, nodes);
-        let (plan, round) = read_round(coordinator, &ring, options, HashSet::new, request).await?;
+        let (plan, round) = read_round(coordinator, &ring, options, values, HashSet::new, request).await?;
         let now = clocks::time_lower_bound_micros(&coordinator.members);
         let (mut next, mut is_in_doubt) = (round.next, false);
-        let earlier = items.len();
+        let (earlier, earlier_bytes) = (items.len(), value_bytes);
         items.reserve(round.records.len().min(query.limit - earlier));
-        for (key, MergedRecord { record, holders }) in round.records {
+        for (key, MergedRecord { record, holders, lacks_value }) in round.records {
             let (bytes, is_live) = (record.value_bytes(), record.version().is_live(now));
             if items.len() == query.limit || (value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES) {
                 return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
-            if is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key) {
-                (next, is_in_doubt) = (Some(key.to_bytes()), true);
+            is_in_doubt =
+                is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
+            if is_in_doubt || (is_live && lacks_value) {
+                (next, values) = (Some(key.to_bytes()), ValueSenders::All);
                 break;
             }
             if is_live {
@@ -77,7 +85,9 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             }
         }
         let Some(start) = next else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
-        items[earlier..].iter_mut().for_each(detach_from_frame);
+        if value_bytes - earlier_bytes < MIN_UNCOPIED_BYTES {
+            items[earlier..].iter_mut().for_each(detach_from_frame);
+        }
         doubts += usize::from(is_in_doubt);
         let limit = if is_in_doubt && doubts > 1 { MAX_ROUND_RECORDS } else { query.limit };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
@@ -117,6 +127,14 @@ impl RoundQuery {
     }
 }
 
+/// The replicas that send values in a round that needs them. The others send only versions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) enum ValueSenders {
+    All,
+    /// Those in this node's zone, if they cover all partitions.
+    OwnZone,
+}
+
 /// The merged pages of one round.
 pub(in crate::node) struct MergedPage {
     /// The merged records, in key order.
@@ -129,6 +147,8 @@ pub(in crate::node) struct MergedPage {
 pub(in crate::node) struct MergedRecord {
     pub(in crate::node) record: Record,
     pub(in crate::node) holders: HolderCounts,
+    /// Whether only replicas that left their values out have this record.
+    lacks_value: bool,
 }
 
 /// How many of the asked replicas have a key.
@@ -159,6 +179,7 @@ pub(in crate::node) async fn read_round(
     coordinator: &Arc<Coordinator>,
     ring: &Arc<RingEpoch>,
     OperationOptions { consistency, deadline }: OperationOptions,
+    values: ValueSenders,
     excluded: impl Fn() -> HashSet<NodeId>,
     request: impl Fn(Vec<PartitionId>, usize) -> ScanRequest,
 ) -> Result<(ScanPlan, MergedPage), FailedOperation> {
@@ -170,11 +191,17 @@ pub(in crate::node) async fn read_round(
         let plan = without(&(&failed | &stalled));
         let awaits_stalled = plan.is_err();
         let plan = plan.or_else(|_| without(&failed))?;
+        let remote = match values {
+            ValueSenders::All => Vec::new(),
+            ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(&plan, ring, coordinator.id),
+        };
         for scan in plan.clone() {
             if let Entry::Vacant(entry) = pages.entry(scan.clone()) {
                 entry.insert(None);
-                let request = request(scan.1.clone(), plan.len());
-                scans.push(async move { (scan_node(coordinator, scan.0, request, deadline).await, scan) });
+                let (request, only_confirms) = (request(scan.1.clone(), plan.len()), remote.contains(&scan.0));
+                scans.push(
+                    async move { (scan_node(coordinator, scan.0, request, only_confirms, deadline).await, scan) },
+                );
             }
         }
         plans.push(plan);
@@ -243,14 +270,21 @@ fn quorum_failure(
     request::to_operation_error(&route, QuorumFailure { kind, may_be_applied: false, required, received: 0 })
 }
 
-type ReplicaPage = (Vec<(Key, Record)>, bool);
+struct ReplicaPage {
+    items: Vec<(Key, Record)>,
+    more: bool,
+    /// Whether the round needs values, and this replica was not asked for them.
+    lacks_values: bool,
+}
 
 async fn scan_node(
     coordinator: &Arc<Coordinator>,
     node: NodeId,
-    request: ScanRequest,
+    mut request: ScanRequest,
+    only_confirms: bool,
     deadline: std::time::Instant,
 ) -> Option<ReplicaPage> {
+    let lacks_values = only_confirms && std::mem::take(&mut request.with_values);
     let reply = if node == coordinator.id {
         match pages::try_read_inline(&coordinator.replica, ScanKind::Records, &request) {
             Some(reply) => reply,
@@ -260,7 +294,7 @@ async fn scan_node(
         coordinator.peers.request(node, &PeerRequest::Scan(request), TrafficClass::Sync, deadline).await.ok()?
     };
     match reply {
-        PeerReply::Scanned { items, more } => Some((items, more)),
+        PeerReply::Scanned { items, more } => Some(ReplicaPage { items, more, lacks_values }),
         PeerReply::Refused(refusal) => {
             coordinator.record_refusal(refusal);
             None
@@ -273,12 +307,12 @@ async fn scan_node(
 fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
     let mut records: Vec<(Key, MergedRecord)> = Vec::new();
     let mut horizon: Option<Vec<u8>> = None;
-    for (items, more) in pages {
+    for ReplicaPage { items, more, lacks_values } in pages {
         if more {
             let end = items.last().map(|(key, _)| successor_key(key.as_bytes())).unwrap_or_default();
             horizon = Some(horizon.map_or(end.clone(), |horizon| horizon.min(end)));
         }
-        records = merge_page(records, items);
+        records = merge_page(records, items, lacks_values);
     }
     if let Some(horizon) = &horizon {
         records.truncate(records.partition_point(|(key, _)| key.as_bytes() < horizon.as_slice()));
@@ -287,20 +321,27 @@ fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
 }
 
 /// Merges two sequences that are in key order, in one pass.
-fn merge_page(before: Vec<(Key, MergedRecord)>, items: Vec<(Key, Record)>) -> Vec<(Key, MergedRecord)> {
+fn merge_page(
+    before: Vec<(Key, MergedRecord)>,
+    items: Vec<(Key, Record)>,
+    lacks_value: bool,
+) -> Vec<(Key, MergedRecord)> {
     let mut merged = Vec::with_capacity(before.len().max(items.len()));
     let mut before = before.into_iter().peekable();
     for (key, record) in items {
         merged.extend(std::iter::from_fn(|| before.next_if(|(other, _)| *other < key)));
         let Some((_, mut held)) = before.next_if(|(other, _)| *other == key) else {
-            merged.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 } }));
+            merged.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 }, lacks_value }));
             continue;
         };
         held.holders.listed += 1;
         if record.stamp > held.record.stamp {
-            (held.record, held.holders.newest) = (record, 1);
-        } else {
-            held.holders.newest += usize::from(record.stamp == held.record.stamp);
+            (held.record, held.holders.newest, held.lacks_value) = (record, 1, lacks_value);
+        } else if record.stamp == held.record.stamp {
+            held.holders.newest += 1;
+            if held.lacks_value {
+                (held.record, held.lacks_value) = (record, lacks_value);
+            }
         }
         merged.push((key, held));
     }
@@ -318,7 +359,7 @@ mod tests {
             let stamp = Stamp { time: *time, writer: 0, rmw: 0 };
             (Key::parse(key.as_bytes().to_vec()).expect("key"), Record { stamp, content: Content::Tombstone })
         };
-        (items.iter().map(item).collect(), more)
+        ReplicaPage { items: items.iter().map(item).collect(), more, lacks_values: false }
     }
 
     fn check(pages: Vec<ReplicaPage>, expected: &[(&str, u64)], next: Option<&[u8]>) {
@@ -328,6 +369,19 @@ mod tests {
         let expected: Vec<_> = expected.iter().map(|(key, time)| (key.as_bytes().to_vec(), *time)).collect();
         assert_eq!(found, expected);
         assert_eq!(round.next.as_deref(), next);
+    }
+
+    #[test]
+    fn a_record_lacks_its_value_only_if_no_replica_sent_that_version_with_it() {
+        let own = || page(&[("equal", 2), ("newer", 3), ("older", 1)], false);
+        let remote = || ReplicaPage {
+            lacks_values: true,
+            ..page(&[("absent", 2), ("equal", 2), ("newer", 2), ("older", 2)], false)
+        };
+        for pages in [[own(), remote()], [remote(), own()]] {
+            let lacking: Vec<_> = merge(pages.into_iter()).records.iter().map(|(_, held)| held.lacks_value).collect();
+            assert_eq!(lacking, [true, false, false, true]);
+        }
     }
 
     #[test]

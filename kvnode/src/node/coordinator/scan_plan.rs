@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::id::{NodeId, PartitionId, ZoneName};
-use protocol::ring::epoch::RingNode;
+use protocol::ring::epoch::{RingEpoch, RingNode};
 
 use super::routing::ReplicaCandidate;
 use crate::node::replica::replica_sets::{PartitionGroup, PartitionGroups};
@@ -84,6 +84,21 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
     ranking
 }
 
+/// Returns the nodes of a plan whose values are not needed: those outside the coordinator's zone, if the plan's nodes in
+/// that zone cover all partitions.
+pub(super) fn nodes_that_only_confirm(plan: &ScanPlan, ring: &RingEpoch, coordinator: NodeId) -> Vec<NodeId> {
+    let own_zone = ring.nodes().iter().find(|node| node.id == coordinator).map(|node| &node.zone);
+    let (mut is_covered, mut remote) = (vec![false; ring.partitioner().count().into()], Vec::new());
+    for (node, partitions) in ring.nodes().iter().filter_map(|node| Some((node, plan.get(&node.id)?))) {
+        if Some(&node.zone) == own_zone {
+            partitions.iter().for_each(|partition| is_covered[usize::from(partition.0)] = true);
+        } else {
+            remote.push(node.id);
+        }
+    }
+    if is_covered.contains(&false) { Vec::new() } else { remote }
+}
+
 /// Returns how many of a page's `limit` keys to request from a node that scans `scanned` of `all` partitions: its
 /// expected share, plus four standard deviations. If that is too few, the page takes another round.
 pub(super) fn share_of_page(limit: usize, scanned: usize, all: usize) -> usize {
@@ -97,7 +112,6 @@ mod tests {
 
     use protocol::id::ClusterId;
     use protocol::key::Partitioner;
-    use protocol::ring::epoch::RingEpoch;
     use protocol::ring::samples;
 
     use super::*;
@@ -158,6 +172,16 @@ mod tests {
             }
             assert!(checked_plan(ring, ring.replica_count(), &[]).is_some());
         }
+    }
+
+    #[test]
+    fn other_zones_send_values_only_if_the_own_zone_lacks_a_partition() {
+        let confirming = |ring: Arc<RingEpoch>, excluded| {
+            let plan = checked_plan(&ring, 2, &[excluded]).expect("a plan");
+            nodes_that_only_confirm(&plan, &ring, ring.nodes()[0].id).len()
+        };
+        assert_eq!(["", "b2", "a4"].map(|excluded| confirming(ring(6, &["a", "b", "c"], 3), excluded)), [2, 2, 0]);
+        assert_eq!(confirming(ring(8, &["a", "b", "c", "d"], 3), ""), 0);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use protocol::ring::epoch::RingEpoch;
 use super::follow;
 use super::notice::WatchedChange;
 use super::state::WatchHub;
-use crate::node::coordinator::listing::{self, MergedPage, MergedRecord, ScanPlan};
+use crate::node::coordinator::listing::{self, MergedPage, MergedRecord, ScanPlan, ValueSenders};
 use crate::node::operation::OperationOptions;
 use crate::peer::ScanRequest;
 use crate::runtime::clock;
@@ -66,7 +66,14 @@ async fn scan(hub: &WatchHub, ring: &Arc<RingEpoch>, range: &ListingRange<'_>) -
     let unheard = || hub.follower.lock().unheard().into_iter().collect();
     let request = |partitions, nodes| range.scan_of(ring.number(), partitions, nodes);
     let read = |consistency, deadline| {
-        listing::read_round(&hub.coordinator, ring, OperationOptions { consistency, deadline }, unheard, request)
+        listing::read_round(
+            &hub.coordinator,
+            ring,
+            OperationOptions { consistency, deadline },
+            ValueSenders::All,
+            unheard,
+            request,
+        )
     };
     let began = clock::monotonic_now();
     let (plan, round) = read(Consistency::Quorum, began + PAGE_TIMEOUT).await.ok()?;

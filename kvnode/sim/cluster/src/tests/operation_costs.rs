@@ -4,6 +4,7 @@
 
 use kvsim_world::net::{self, Quality};
 
+use crate::history::decode_base64;
 use crate::http::{SimRequest, SimResponse};
 use crate::plan::node_name;
 use crate::run::sleep_millis;
@@ -109,14 +110,15 @@ fn only_listings_cost_more_on_thirty_nodes_than_on_six() {
 }
 
 #[test]
-fn value_crosses_zones_twice_for_a_put_and_never_for_a_get() {
+fn value_crosses_zones_twice_for_a_put_and_never_for_a_get_or_listing() {
     const VALUE_BYTES: usize = 256 << 10;
     run(6, async |cluster: &LargeCluster| {
         let crossed = async || total(cluster, &["kvnode_peer_received_bytes_total", "\"other\""]).await;
         // Replies are now often late enough for an early hedge, but never stall.
         net::set_quality(Quality { most_delay_micros: 8000, loss_percent: 0 });
         for node in entry_nodes(cluster).await {
-            for (request, times, copies) in [(put(VALUE_BYTES), 1, 2), (SimRequest::new("GET /v1/kv/key"), 200, 0)] {
+            let [get, list] = ["GET /v1/kv/key", "GET /v1/kv?values=true"].map(SimRequest::new);
+            for (request, times, copies) in [(put(VALUE_BYTES), 1, 2), (get, 200, 0), (list, 10, 0)] {
                 let before = crossed().await;
                 for _ in 0..times {
                     send(cluster, node, &request).await;
@@ -124,6 +126,25 @@ fn value_crosses_zones_twice_for_a_put_and_never_for_a_get() {
                 sleep_millis(200).await;
                 assert_eq!((crossed().await - before) / VALUE_BYTES as u64, copies, "{request}");
             }
+        }
+    });
+}
+
+#[test]
+fn listing_fetches_a_value_that_the_own_zone_has_missed() {
+    run(3, async |cluster: &LargeCluster| {
+        let put = |key, value: &str| SimRequest::new(format!("PUT /v1/kv/{key}")).body(value.to_owned());
+        for key in ["a", "b", "c"] {
+            send(cluster, 1, &put(key, "old")).await;
+        }
+        sleep_millis(200).await;
+        net::cut(cluster.sim.nodes.get(1).host, cluster.sim.nodes.get(0).host);
+        send(cluster, 1, &put("b", "new")).await;
+        for (consistency, expected) in [("one", ["old", "old", "old"]), ("quorum", ["old", "new", "old"])] {
+            let request = SimRequest::new(format!("GET /v1/kv?values=true&consistency={consistency}"));
+            let page: serde_json::Value = send(cluster, 0, &request).await.json().expect("a page");
+            let value = |index: usize| decode_base64(page["items"][index]["value"].as_str().expect("a value"));
+            assert_eq!([0, 1, 2].map(value), expected, "{consistency}");
         }
     });
 }
@@ -137,8 +158,8 @@ fn page_of_a_long_listing_is_not_fetched_from_every_node_in_full() {
         sleep_millis(200).await;
         net::take_traffic();
         let page = send(cluster, 0, &SimRequest::new("GET /v1/kv?limit=100&values=true")).await;
-        // Full pages from the seven peers would hold 700 values.
-        assert!((150..400).contains(&(net::take_traffic().bytes / 4000)));
+        // Full pages from the three peers in its zone would hold 300 values.
+        assert!((60..200).contains(&(net::take_traffic().bytes / 4000)));
         let page: serde_json::Value = page.json().expect("a page");
         assert!((0..100).all(|number: usize| page["items"][number]["key"] == format!("{number:03}")));
     });
