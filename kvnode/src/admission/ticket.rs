@@ -29,7 +29,7 @@ pub struct AdmissionTicket {
     has_slot: bool,
     /// The work that is known before the request runs, in bytes.
     work: usize,
-    /// `None` also while the request runs, if its token is alone or exempt from pacing.
+    /// `None` also while the request runs, if it needed no turn.
     turn: Option<Turn>,
 }
 
@@ -152,10 +152,20 @@ impl AdmissionTicket {
         self.work += bytes;
     }
 
+    /// Whether much work was declared for the request.
+    pub(crate) fn has_large_body(&self) -> bool {
+        self.work >= LARGE_WORK
+    }
+
     /// Takes an in-flight slot and, if the token shares the node, waits for a turn until the deadline.
     pub async fn start(&mut self, work: RequestCost, now: Instant, deadline: Instant) -> Result<(), AdmissionRefusal> {
         self.acquire_slot()?;
-        if self.account.record_presence(now) && self.turn.is_none() {
+        if self.account.record_presence(now) { self.wait_for_turn(work, deadline).await } else { Ok(()) }
+    }
+
+    /// Waits for a turn until the deadline, unless the request has one.
+    pub(crate) async fn wait_for_turn(&mut self, work: RequestCost, deadline: Instant) -> Result<(), AdmissionRefusal> {
+        if self.turn.is_none() {
             let queue = if self.is_watch { WATCH_QUEUE } else { work as usize };
             let turn = Box::pin(Turn::take(Arc::clone(&self.account), queue, self.work, deadline)).await;
             self.turn = Some(turn.ok_or(AdmissionRefusal::Paced)?);

@@ -2,13 +2,14 @@
 //!
 //! `transport` owns connections and passes each request to `handlers`, which parse, authorize and call
 //! [`crate::node::service::NodeService`]. Handlers never import the transport. Both build on `limits`, `problem` (errors),
-//! `body` (request bodies), `response`, `outbox` (unsent responses) and `session` (one connection). The JSON types, the
-//! key encoding and the tokens are in the crate `kvnode_api`, which clients share.
+//! `body` (request bodies), `response`, `item_json`, `outbox` (unsent responses) and `session` (one connection). The JSON
+//! types, the key encoding and the tokens are in the crate `kvnode_api`, which clients share.
 //!
 //! Limits keep every body small enough for memory; only watches stream. [`crate::admission`] shares that memory out.
 
 mod body;
 mod handlers;
+mod item_json;
 pub mod limits;
 mod outbox;
 mod problem;

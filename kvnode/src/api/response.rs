@@ -13,12 +13,10 @@ use http_body_util::Full;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::item_json::ItemWriter;
 use super::limits::MAX_SMALL_VALUE_BYTES;
 use super::session::ConnectionSession;
 use crate::runtime::tasks::Tasks;
-
-/// A long response yields to other tasks once for each slice of this size, as often as when it is sent.
-const ENCODING_SLICE_BYTES: usize = 64 << 10;
 
 /// A response with its whole body in memory.
 pub type HttpResponse = Response<Full<Bytes>>;
@@ -33,28 +31,25 @@ pub(super) fn json(status: StatusCode, document: &impl Serialize) -> HttpRespons
     encoded_json(status, serde_json::to_vec(document).expect("invariant: API bodies serialize"))
 }
 
-/// A JSON response with status 200, in which `items` fill the document's first field, an empty array. It yields between
-/// large items, because encoding megabytes at once would delay every other request.
+/// A JSON response with status 200, in which `items` fill the document's first field, an empty array. Each item comes
+/// with its value, and `item_bytes` estimates their size; see [`ItemWriter`].
 pub(super) async fn json_with_items<T: Serialize>(
     document: &impl Serialize,
-    items: impl IntoIterator<Item = T>,
+    items: impl IntoIterator<Item = (T, Bytes)>,
+    item_bytes: usize,
 ) -> HttpResponse {
-    let mut body = serde_json::to_vec(document).expect("invariant: API bodies serialize");
-    let array_end = body.iter().position(|byte| *byte == b']').expect("invariant: the first field is an array");
-    let (rest, mut yielded_at) = (body.split_off(array_end), 0);
-    for item in items {
-        if body.len() > array_end {
-            body.push(b',');
+    let mut start = serde_json::to_vec(document).expect("invariant: API bodies serialize");
+    let array_end = start.iter().position(|byte| *byte == b']').expect("invariant: the first field is an array");
+    let rest = start.split_off(array_end);
+    let mut body = ItemWriter::new(start, item_bytes + rest.len());
+    for (item, value) in items {
+        if body.text.len() > array_end {
+            body.text.push(b',');
         }
-        serde_json::to_writer(&mut body, &item).expect("invariant: API bodies serialize");
-        // Another request needs several turns of the event loop, and should not wait for a large item in each.
-        while body.len() - yielded_at >= ENCODING_SLICE_BYTES {
-            yielded_at += ENCODING_SLICE_BYTES;
-            tokio::task::yield_now().await;
-        }
+        body.append(item, &value).await;
     }
-    body.extend(rest);
-    encoded_json(StatusCode::OK, body)
+    body.text.extend(rest);
+    encoded_json(StatusCode::OK, body.text)
 }
 
 fn encoded_json(status: StatusCode, mut body: Vec<u8>) -> HttpResponse {
@@ -125,9 +120,9 @@ mod tests {
     #[tokio::test]
     async fn large_items_yield_and_give_the_same_json() {
         let document = |items: &[String]| serde_json::json!({ "items": items, "next": "]" });
-        for (count, length, yields) in [(0, 0, 0), (3, 10, 0), (3, 2 * ENCODING_SLICE_BYTES, 6)] {
+        for (count, length, yields) in [(0, 0, 0), (3, 10, 0), (3, 128 << 10, 6)] {
             let (items, empty) = (vec!["v".repeat(length); count], document(&[]));
-            let mut encoding = Box::pin(json_with_items(&empty, &items));
+            let mut encoding = Box::pin(json_with_items(&empty, items.iter().map(|item| (item, Bytes::new())), 0));
             assert!((0..yields).all(|_| encoding.as_mut().now_or_never().is_none()));
             let body = encoding.now_or_never().expect("no more yields").into_body().collect().await.expect("in memory");
             assert_eq!(body.to_bytes(), document(&items).to_string());

@@ -72,6 +72,12 @@ pub fn take_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
     parse(buffer.split_to(length).freeze()).map(Some)
 }
 
+/// Returns how many bytes the frame at the start of the buffer still lacks; 0 if its length has not arrived.
+pub(super) fn missing_bytes(buffer: &[u8]) -> usize {
+    let Some((length, received)) = buffer.split_first_chunk::<LENGTH_BYTES>() else { return 0 };
+    (u32::from_be_bytes(*length) as usize).min(MAX_FRAME_BYTES).saturating_sub(received.len())
+}
+
 fn parse(mut frame: Bytes) -> Result<Frame, Malformed> {
     let (kind, id) = (frame.get_u8(), frame.get_u64());
     match kind {

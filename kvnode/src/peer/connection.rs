@@ -12,14 +12,15 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use super::codec::{self, Frame};
-use super::wire::Malformed;
+use super::wire::{ConnectionPurpose, Malformed};
 use crate::runtime::clock;
+use crate::runtime::sliced::SlicedStream;
 
 /// Buffer space reserved for each further read of a poll: many small frames, or much of a large one.
 const READ_BYTES: usize = 64 * 1024;
@@ -151,8 +152,26 @@ impl From<io::Error> for CloseReason {
     }
 }
 
-/// Serves a connection until it ends.
-pub(super) async fn drive<T, S, H>(stream: T, port: &SendQueue<S>, handler: &mut H) -> CloseReason
+/// Serves a connection until it ends. A bulk connection carries pages of megabytes, so it yields after each slice. A
+/// client connection does not, because it carries the calls of all clients and must keep up with them.
+pub(super) async fn drive<T, S, H>(
+    stream: T,
+    purpose: ConnectionPurpose,
+    port: &SendQueue<S>,
+    handler: &mut H,
+) -> CloseReason
+where
+    T: AsyncRead + AsyncWrite + Unpin,
+    H: ConnectionHandler<S>,
+{
+    if purpose == ConnectionPurpose::Bulk {
+        drive_stream(SlicedStream::new(stream), port, handler).await
+    } else {
+        drive_stream(stream, port, handler).await
+    }
+}
+
+async fn drive_stream<T, S, H>(stream: T, port: &SendQueue<S>, handler: &mut H) -> CloseReason
 where
     T: AsyncRead + AsyncWrite + Unpin,
     H: ConnectionHandler<S>,
@@ -273,8 +292,14 @@ where
             if total >= READ_TURN_BYTES {
                 break IoStep::More;
             }
-            self.incoming.reserve(if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES });
-            let length = match pin!(self.stream.read_buf(&mut self.incoming)).poll(cx) {
+            // A large frame gets all its space at once, because growing the buffer copies it.
+            let room = if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES };
+            let missing = codec::missing_bytes(&self.incoming);
+            let is_large = self.incoming.len() + missing > READ_BYTES;
+            self.incoming.reserve(if is_large { missing } else { room });
+            // TLS would otherwise decrypt until the whole buffer is full.
+            let mut space = (&mut self.incoming).limit(READ_BYTES);
+            let length = match pin!(self.stream.read_buf(&mut space)).poll(cx) {
                 Poll::Pending => break IoStep::Waits,
                 Poll::Ready(Err(error)) => return Err(error.into()),
                 Poll::Ready(Ok(0)) => return Err(CloseReason::Closed),

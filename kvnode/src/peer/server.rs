@@ -254,7 +254,7 @@ impl<S: PeerService> ServerShared<S> {
             let _ending = EndOnDrop(&port);
             tokio::select! {
                 biased;
-                end = connection::drive(stream, &port, &mut handler) => end,
+                end = connection::drive(stream, purpose, &port, &mut handler) => end,
                 () = self.await_distrust(&session, generation) => CloseReason::Distrusted,
             }
         };

@@ -8,6 +8,7 @@ pub mod expiry;
 pub mod log;
 #[doc(hidden)]
 pub mod safeguard;
+pub(crate) mod sliced;
 pub(crate) mod wal_file;
 pub mod worker;
 

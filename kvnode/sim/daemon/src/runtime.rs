@@ -10,6 +10,8 @@ pub mod lock_file;
 pub mod memory;
 #[path = "../../../src/runtime/safeguard.rs"]
 pub mod safeguard;
+#[path = "../../../src/runtime/sliced.rs"]
+pub(crate) mod sliced;
 #[path = "../../../runtime/src/tasks.rs"]
 pub mod tasks;
 #[path = "wal_file.rs"]

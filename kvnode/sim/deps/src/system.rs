@@ -98,6 +98,10 @@ impl From<&TcpStream> for SockRef {
 
 impl SockRef {
     /// Ignores the keep-alive settings, which have no effect in the simulation.
+    pub fn set_tcp_notsent_lowat(&self, _bytes: u32) -> std::io::Result<()> {
+        Ok(())
+    }
+
     pub fn set_tcp_keepalive(&self, _keepalive: &TcpKeepalive) -> std::io::Result<()> {
         Ok(())
     }

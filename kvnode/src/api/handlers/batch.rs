@@ -11,6 +11,7 @@ use std::num::NonZeroU32;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::{future, stream};
 use http::StatusCode;
@@ -62,8 +63,8 @@ pub(super) async fn batch<S: NodeService>(
     }
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
-    // The operations of a batch are cheaper than single ones, because they share messages.
-    ticket.add_work(raw_body.len() + OPERATION_WORK / 4 * request.operations.len());
+    // The operations of a batch are cheaper than single ones, because they share messages. Values count without base64.
+    ticket.add_work((raw_body.len() / 4 * 3).max(OPERATION_WORK / 4 * request.operations.len()));
     drop(raw_body);
     scope::check_batch(parts, &request.operations)?;
     if !(1..=MAX_BATCH_OPERATIONS).contains(&request.operations.len()) {
@@ -104,7 +105,9 @@ pub(super) async fn batch<S: NodeService>(
     if let Some(prefix) = prefix {
         audit::describe_deletes(parts, &prefix, &results);
     }
-    let response = json_with_items(&BatchResponse { results: Vec::new() }, results).await;
+    let value_bytes = results.iter().filter_map(|result| result.value.as_ref()).map(String::len).sum();
+    let results = results.into_iter().map(|result| (result, Bytes::new()));
+    let response = json_with_items(&BatchResponse { results: Vec::new() }, results, value_bytes).await;
     Ok(session.outbox.track_reserved(response, ticket))
 }
 

@@ -6,10 +6,8 @@
 
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::{StreamExt as _, future, stream};
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use protocol::key::Key;
@@ -20,6 +18,7 @@ use super::query::{QueryError, for_each_parameter, invalid_value, key_after_pref
 use super::state::Api;
 use super::{cursor, media, outcome};
 use crate::admission::{AdmissionRefusal, AdmissionTicket};
+use crate::api::item_json::{ItemWriter, estimate_item_bytes};
 use crate::api::key_text;
 use crate::api::limits::MAX_CONNECTION_WATCHES;
 use crate::api::problem::{ApiError, NO_RING, OLD_NODE, OVERLOADED, QUORUM_UNAVAILABLE};
@@ -127,7 +126,8 @@ pub(super) async fn watch<S: NodeService>(
         WatchError::TooMany => api.shared.shed(ticket.account(), AdmissionRefusal::Watchers),
         error => watch_error(&error),
     })?;
-    let texts = notices.take_while(move |_| future::ready(permit.is_still_valid())).flat_map(move |notice| {
+    let notices = notices.take_while(move |_| future::ready(permit.is_still_valid()));
+    let texts = notices.then(render_unshared_change).flat_map(move |notice| {
         let _on_connection = &on_connection;
         stream::iter(render_notice(notice).into_iter().filter(|text| !text.is_empty()))
     });
@@ -203,8 +203,21 @@ struct RenderedChange(Arc<WatchedChange>);
 
 impl AsRef<[u8]> for RenderedChange {
     fn as_ref(&self) -> &[u8] {
-        self.0.text.get_or_init(|| render_change(&self.0))
+        self.0.text.get_or_init(|| render_change(&self.0, false).now_or_never().expect("invariant: it does not yield"))
     }
+}
+
+/// Renders a change that only this watcher has, and lets other requests run meanwhile. A shared change is rendered in
+/// one step instead, because its other watchers would repeat the work.
+async fn render_unshared_change(notice: WatchNotice) -> WatchNotice {
+    if let WatchNotice::Changed { change, .. } = &notice
+        && Arc::strong_count(change) == 1
+        && change.text.get().is_none()
+    {
+        let text = render_change(change, true).await;
+        change.text.get_or_init(|| text);
+    }
+    notice
 }
 
 /// Renders a notice as two chunks. The second may be empty.
@@ -229,22 +242,27 @@ fn render_notice(notice: WatchNotice) -> [Bytes; 2] {
 }
 
 /// Renders a change as an event without an id.
-fn render_change(change: &WatchedChange) -> Bytes {
+async fn render_change(change: &WatchedChange, may_yield: bool) -> Bytes {
     let value = change.value.as_ref();
     let kind = value.and_then(|value| value.content_type.as_deref()).map(media::split);
     let item = ListItem {
         key: key_text::encode(change.key.as_bytes()),
         text: std::str::from_utf8(change.key.as_bytes()).ok().map(str::to_owned),
         etag: outcome::format_etag(change.seen.stamp),
-        value: value.map(|value| STANDARD.encode(&value.bytes)),
+        value: value.map(|_| String::new()),
         content_type: kind.map(|(content_type, _)| content_type.to_owned()),
         content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
         size: value.map(|value| value.bytes.len() as u64),
         expires_at: change.expires_at.and_then(times::moment),
     };
     let name = if value.is_some() { "put" } else { "delete" };
-    let data = serde_json::to_string(&item).expect("invariant: API bodies serialize");
-    ["event: ", name, "\ndata: ", &data, "\n\n"].concat().into()
+    let value = value.map_or(&[][..], |value| &value.bytes);
+    let event = ItemWriter::new(format!("event: {name}\ndata: ").into(), estimate_item_bytes(&change.key, value.len()));
+    let mut event = if may_yield { event } else { event.without_yields() };
+    event.append(item, value).await;
+    event.text.extend_from_slice(b"\n\n");
+    // The memory budget counts only the length.
+    event.text.into_boxed_slice().into()
 }
 
 #[cfg(test)]

@@ -13,8 +13,6 @@ mod walk;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
 use http::request::Parts;
@@ -30,6 +28,7 @@ use super::query::{ListParameters, QueryError, encode_cursor};
 use super::state::Api;
 use super::{media, outcome};
 use crate::admission::{AdmissionTicket, RequestCost};
+use crate::api::item_json::estimate_item_bytes;
 use crate::api::limits::{MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS, MAX_RESPONSE_MEMORY_BYTES};
 use crate::api::problem::ApiError;
 use crate::api::response::{HttpResponse, header_value, json, json_with_items};
@@ -118,10 +117,12 @@ pub(super) enum Listing {
 
 /// Builds the response. `has_plus` is set if a bound contained a `+`, which may explain an empty result.
 async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
-    let WalkResult { items, mut prefixes, count, next, .. } = found;
+    let WalkResult { mut items, mut prefixes, count, next, .. } = found;
     let is_empty = items.is_empty() && prefixes.is_empty() && count == 0 && next.is_none();
     let hint = (is_empty && has_plus).then(|| "a + in the query is a plus sign; a space is %20".to_owned());
-    let (items, cut) = fit_page(items, fields);
+    let cut = fit_page(&mut items, fields);
+    let bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
+    let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
     // The next page starts at the cut, and would repeat the prefixes after it.
     prefixes.retain(|prefix| cut.as_ref().is_none_or(|cut| prefix[..] < cut[..]));
     let next = cut.or(next).map(|key| encode_cursor(&key));
@@ -129,12 +130,12 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
         |prefix: Vec<u8>| CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() };
     match shape {
         ListingShape::Keys => {
-            json_with_items(&Listing::Keys(ListDocument { items: Vec::new(), next, hint }), items).await
+            json_with_items(&Listing::Keys(ListDocument { items: Vec::new(), next, hint }), items, bytes).await
         }
         ListingShape::Delimited(_) => {
             let prefixes = prefixes.into_iter().map(common).collect();
             let document = DelimitedListDocument { items: Vec::new(), prefixes, next, hint };
-            json_with_items(&Listing::Delimited(document), items).await
+            json_with_items(&Listing::Delimited(document), items, bytes).await
         }
         ListingShape::Count => json(StatusCode::OK, &Listing::Count(CountDocument { count, next, hint })),
     }
@@ -164,6 +165,11 @@ pub(super) struct ItemFields {
 }
 
 impl ItemFields {
+    /// The size of the record's value, if the response includes it.
+    fn value_bytes(self, record: &Record) -> usize {
+        if self.values { record.value_bytes() } else { 0 }
+    }
+
     /// Parses the `form` parameter, and returns the rest of the query string.
     fn parse_form(query: &str) -> Result<(Self, String), QueryError> {
         let (mut fields, mut others) = (None, Vec::new());
@@ -189,38 +195,43 @@ impl ItemFields {
     }
 }
 
-/// Returns the items that fit into one response, and the first key that does not.
-fn fit_page(records: Vec<(Key, Record)>, fields: ItemFields) -> (impl Iterator<Item = ListItem> + Send, Option<Bytes>) {
+/// Keeps the records that fit into one response, and returns the first key that does not.
+fn fit_page(records: &mut Vec<(Key, Record)>, fields: ItemFields) -> Option<Bytes> {
     let mut value_bytes = 0;
     let fitting = records.iter().take_while(|(_, record)| {
-        value_bytes += if fields.values { record.value_bytes() } else { 0 };
+        value_bytes += fields.value_bytes(record);
         value_bytes <= MAX_ANSWER_VALUE_BYTES
     });
     let count = fitting.count().max(1);
     let cut = records.get(count).map(|(key, _)| key.to_bytes());
-    (records.into_iter().take(count).filter_map(move |(key, record)| build_item(&key, record, fields)), cut)
+    records.truncate(count);
+    cut
 }
 
-fn build_item(key: &Key, record: Record, fields: ItemFields) -> Option<ListItem> {
+/// Returns an item, and the value that belongs into its empty `value` field.
+fn build_item(key: &Key, record: Record, fields: ItemFields) -> Option<(ListItem, Bytes)> {
     let Content::Value(value) = record.content else {
         return None;
     };
     let kind = value.content_type.as_deref().filter(|_| fields.details || fields.values).map(media::split);
-    Some(ListItem {
+    let item = ListItem {
         key: key_text::encode(key.as_bytes()),
         text: std::str::from_utf8(key.as_bytes()).ok().map(str::to_owned),
         etag: outcome::format_etag(record.stamp),
-        value: fields.values.then(|| STANDARD.encode(&value.bytes)),
+        value: fields.values.then(String::new),
         content_type: kind.map(|(content_type, _)| content_type.to_owned()),
         content_encoding: kind.and_then(|(_, coding)| coding).map(str::to_owned),
         size: fields.details.then_some(value.bytes.len() as u64),
         expires_at: value.expires_at.and_then(times::moment),
-    })
+    };
+    Some((item, if fields.values { value.bytes } else { Bytes::new() }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::item_json::ItemWriter;
+    use futures_util::FutureExt as _;
     use protocol::record::Value;
     use protocol::stamp::Stamp;
 
@@ -253,11 +264,13 @@ mod tests {
             let value =
                 Value { bytes: Bytes::from_static(b"zip"), content_type, expires_at: Some(1_700_000_000_000_042) };
             let record = Record { stamp: Stamp { time: 1, writer: 10, rmw: 0 }, content: Content::Value(value) };
-            let items = vec![(Key::parse(b"\xff".to_vec()).expect("a key"), record)];
-            let items: Vec<_> = fit_page(items, fields).0.collect();
+            let key = Key::parse(b"\xff".to_vec()).expect("a key");
+            let (item, value) = build_item(&key, record, fields).expect("a value");
+            let mut writer = ItemWriter::new(Vec::new(), 0);
+            writer.append(item, &value).now_or_never().expect("a short item");
             let start = r#"{"key":"%FF","etag":"\"1-a-0\"""#;
             let end = r#","expires_at":"2023-11-14T22:13:20.000042Z","version":"0000000000000001000000000000000a0000000000"}"#;
-            let text = serde_json::to_string(&items[0]).expect("JSON");
+            let text = String::from_utf8(writer.text).expect("JSON");
             assert_eq!(text, format!("{start}{expected}{end}"));
         }
         let kind = r#""content_type":"t/x","content_encoding":"gzip""#;

@@ -177,3 +177,19 @@ async fn a_light_token_overtakes_every_kind_of_large_request_and_all_are_served(
         assert_eq!((api.shared.capacity.requests(), api.shared.capacity.memory().0), (0, 0), "{line}");
     }
 }
+
+#[tokio::test]
+async fn large_puts_of_a_lone_token_take_turns_once_many_are_in_flight() {
+    let api = api(&FakeNode::default(), Limits::default());
+    let put = |bytes| Box::pin(send_request(&api, "PUT /v1/kv/a?timeout=30s", &[], "v".repeat(bytes)));
+    assert!(put(1 << 20).now_or_never().is_some_and(|response| response.status == 201));
+
+    let _in_flight = api.shared.bodies.enter_anyway(crate::api::limits::MAX_UNPACED_UPLOAD_BYTES);
+    let mut flood = [1 << 20; 4].map(put);
+    assert!(flood.iter_mut().all(|request| request.now_or_never().is_none()));
+    assert_eq!(api.shared.capacity.window(), Some(1.0));
+    assert!(put(100).now_or_never().is_some_and(|response| response.status == 204));
+    for request in flood {
+        assert_eq!(request.await.status, 204);
+    }
+}

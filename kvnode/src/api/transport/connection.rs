@@ -29,7 +29,6 @@ use tokio_rustls::TlsAcceptor;
 use super::http2::ConnectionError;
 use super::idle::{ActivityCounters, IdleMonitor, IdleVerdict, InFlightGuard, ObservedStream};
 use super::outgoing::OutgoingBody;
-use super::sliced::SlicedStream;
 use super::unparsed::ProblemBodyStream;
 use super::{http2, listener};
 use crate::api::body;
@@ -40,6 +39,7 @@ use crate::api::response::{HttpResponse, ResponseEvents};
 use crate::api::session::ConnectionSession;
 use crate::node::service::NodeService;
 use crate::runtime::clock;
+use crate::runtime::sliced::SlicedStream;
 use crate::runtime::tasks::Tasks;
 
 const EVICTED: &str = "it had to make room for another connection";
@@ -105,7 +105,7 @@ async fn run<S: NodeService>(
     api: Api<S>,
     tasks: &Tasks,
 ) -> Result<(), ConnectionError> {
-    stream.set_nodelay(true)?;
+    listener::set_socket_options(&stream)?;
     let limits = api.shared.limits.clone();
     let opened_while_draining = api.node.is_draining();
     let generation = api.connection_generation();

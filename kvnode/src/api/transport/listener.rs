@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::runtime::clock;
@@ -16,6 +17,9 @@ use crate::runtime::clock;
 const BACKLOG: u32 = 1024;
 /// How long accepting pauses when the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The data that may wait in a socket for the client to read. By default the kernel takes megabytes for each paused
+/// client, outside the memory budget. Data in flight does not count, so a distant client is not slowed.
+const MAX_SOCKET_BACKLOG_BYTES: u32 = 256 << 10;
 
 /// A socket that is bound but not listening yet, so connections are refused.
 #[derive(Debug)]
@@ -80,6 +84,13 @@ pub(super) async fn accept(
     }
 }
 
+/// Prepares an accepted connection.
+pub(super) fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
+    // Some sandboxes lack this option, which only costs memory.
+    let _kernel_refused = SockRef::from(stream).set_tcp_notsent_lowat(MAX_SOCKET_BACKLOG_BYTES);
+    stream.set_nodelay(true)
+}
+
 fn into_tokio(stream: std::net::TcpStream) -> io::Result<TcpStream> {
     stream.set_nonblocking(true)?;
     TcpStream::from_std(stream)
@@ -88,3 +99,21 @@ fn into_tokio(stream: std::net::TcpStream) -> io::Result<TcpStream> {
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::ReservedPort as Reserved;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_buffers_little_for_a_client_that_does_not_read() {
+        let listener = bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let client = TcpSocket::new_v4().expect("a socket");
+        client.set_recv_buffer_size(16 << 10).expect("a buffer size");
+        let _paused = client.connect(listener.local_addr().expect("an address")).await.expect("connected");
+        let (stream, _) = listener.accept().await.expect("accepted");
+        set_socket_options(&stream).expect("set");
+        stream.writable().await.expect("writable");
+        let buffered: usize = std::iter::from_fn(|| stream.try_write(&[0; 4096]).ok()).sum();
+        assert!((1..2 * MAX_SOCKET_BACKLOG_BYTES as usize).contains(&buffered), "{buffered}");
+    }
+}

@@ -1,7 +1,7 @@
 //! The transport: accepts client connections and carries requests and responses over TLS.
 //!
-//! `listener` accepts, `connection` serves HTTP/1.1 and `http2` HTTP/2; `idle` closes stalled connections, and
-//! `sliced` makes busy ones give way. Every request goes to `handlers::service`, so nothing here knows routes, tokens or keys.
+//! `listener` accepts, `connection` serves HTTP/1.1 and `http2` HTTP/2; `idle` closes stalled connections.
+//! Every request goes to `handlers::service`, so nothing here knows routes, tokens or keys.
 
 pub mod connection;
 mod date;
@@ -9,5 +9,4 @@ mod http2;
 mod idle;
 pub mod listener;
 pub(super) mod outgoing;
-mod sliced;
 mod unparsed;

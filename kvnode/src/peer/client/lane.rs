@@ -337,8 +337,8 @@ impl Lane {
             let mut caller = ClientHandler::new(Arc::clone(&self.facts), Arc::clone(&self.shared), silence);
             caller.pings_periodically = self.pings_periodically();
             caller.closes_when_unused = self.purpose == ConnectionPurpose::Bulk;
-            let port = self.port.load_full();
-            let mut running = Box::pin(async move { connection::drive(stream, &port, &mut caller).await });
+            let (purpose, port) = (self.purpose, self.port.load_full());
+            let mut running = Box::pin(async move { connection::drive(stream, purpose, &port, &mut caller).await });
             let replacement = tokio::select! {
                 biased;
                 end = &mut running => return end,

@@ -293,6 +293,8 @@ fn decode_failure(reader: &mut Reader) -> Result<OperationFailure, Malformed> {
 }
 
 fn put_scan_reply(out: &mut BytesMut, items: &[(Key, Record)], more: bool) -> Result<(), TooLarge> {
+    // Growing step by step would copy a large page twice. The constant covers a usual stamp, expiry and content type.
+    out.reserve(items.iter().map(|(key, record)| key.as_bytes().len() + record.value_bytes() + 96).sum());
     out.put_u8(SCANNED);
     out.put_u8(u8::from(more));
     out.put_u32(u32::try_from(items.len()).map_err(|_| TooLarge { what: "list of items" })?);

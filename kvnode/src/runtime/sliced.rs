@@ -12,14 +12,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Maximum number of bytes that TLS accepts in one write.
 const SLICE_BYTES: usize = 64 << 10;
 
-pub(super) struct SlicedStream<T> {
+pub(crate) struct SlicedStream<T> {
     stream: T,
     /// Bytes read and written since the stream last had to wait.
     moved: usize,
 }
 
 impl<T: Unpin> SlicedStream<T> {
-    pub(super) fn new(stream: T) -> Self {
+    pub(crate) fn new(stream: T) -> Self {
         Self { stream, moved: 0 }
     }
 

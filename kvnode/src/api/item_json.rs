@@ -1,0 +1,98 @@
+//! Encodes stored values into JSON a slice at a time, for listings and watch events.
+//!
+//! Serde would copy a value's base64 text and search it for characters to escape, which holds the event loop for
+//! milliseconds per megabyte. So an item is serialized with an empty `value`, and the base64 is written into that gap.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use protocol::key::Key;
+use serde::Serialize;
+
+/// A long text yields to other tasks once for each slice of this size, as often as when it is sent.
+const SLICE_BYTES: usize = 64 << 10;
+/// This cannot occur inside a JSON string, where quotes are escaped.
+const EMPTY_VALUE: &[u8] = br#","value":"""#;
+
+/// A text that is being built from items.
+pub(super) struct ItemWriter {
+    pub(super) text: Vec<u8>,
+    /// The length at which the writer yields next.
+    yield_at: usize,
+    /// The fields that follow the current value.
+    tail: Vec<u8>,
+}
+
+impl ItemWriter {
+    /// Continues `text`, and makes room for items of this size, because growing would copy megabytes at once.
+    pub(super) fn new(mut text: Vec<u8>, item_bytes: usize) -> Self {
+        text.reserve(base64_length(item_bytes));
+        Self { text, yield_at: SLICE_BYTES, tail: Vec::new() }
+    }
+
+    /// Makes [`ItemWriter::append`] finish at its first poll.
+    pub(super) fn without_yields(self) -> Self {
+        Self { yield_at: usize::MAX, ..self }
+    }
+
+    /// Appends an item. Unless `value` is empty, the item must have an empty `value` field, after its first field.
+    pub(super) async fn append(&mut self, item: impl Serialize, value: &[u8]) {
+        let start = self.text.len();
+        serde_json::to_writer(&mut self.text, &item).expect("invariant: API bodies serialize");
+        if !value.is_empty() {
+            let field = self.text[start..].windows(EMPTY_VALUE.len()).position(|it| it == EMPTY_VALUE);
+            let gap = start + field.expect("invariant: the item has an empty value") + EMPTY_VALUE.len() - 1;
+            self.tail.extend_from_slice(&self.text[gap..]);
+            self.text.truncate(gap);
+            // Only the last slice can need padding, because the others are multiples of three bytes.
+            for slice in value.chunks(SLICE_BYTES / 4 * 3) {
+                self.yield_if_due().await;
+                let end = self.text.len();
+                self.text.resize(end + base64_length(slice.len()), 0);
+                STANDARD.encode_slice(slice, &mut self.text[end..]).expect("invariant: the text has room");
+            }
+            self.text.append(&mut self.tail);
+        }
+        self.yield_if_due().await;
+    }
+
+    async fn yield_if_due(&mut self) {
+        // Another request needs several turns of the event loop, and should not wait for a large item in each.
+        while self.text.len() >= self.yield_at {
+            self.yield_at += SLICE_BYTES;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Estimates the size of an item for [`ItemWriter::new`]. The key occurs twice, and the other fields are short.
+pub(super) fn estimate_item_bytes(key: &Key, value_bytes: usize) -> usize {
+    2 * key.as_bytes().len() + value_bytes + 192
+}
+
+fn base64_length(bytes: usize) -> usize {
+    bytes.div_ceil(3) * 4
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_value_is_encoded_as_serde_does_it_and_yields_after_each_slice() {
+        let item = |value: String| json!({ "text": r#","value":"""#, "value": value, "version": "1" });
+        let slice = SLICE_BYTES / 4 * 3;
+        for (length, yields) in [(0, 0), (1, 0), (2, 0), (3, 0), (slice, 1), (slice + 1, 1), (5 * slice + 2, 5)] {
+            let value: Vec<u8> = (0..=250).cycle().take(length).collect();
+            let new = || ItemWriter::new(b"data: ".to_vec(), length);
+            for (mut writer, yields) in [(new(), yields), (new().without_yields(), 0)] {
+                let mut appending = Box::pin(writer.append(item(String::new()), &value));
+                assert!((0..yields).all(|_| appending.as_mut().now_or_never().is_none()), "{length}");
+                appending.now_or_never().expect("no more yields");
+                assert_eq!(writer.text, format!("data: {}", item(STANDARD.encode(&value))).as_bytes());
+            }
+        }
+    }
+}
