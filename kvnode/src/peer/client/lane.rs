@@ -6,6 +6,8 @@
 //! When this node's credentials change, the lane opens a second connection and sends new calls there. The first one
 //! stays open until its calls have ended, so that none fails.
 
+mod handler;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,17 +17,17 @@ use arc_swap::ArcSwap;
 use protocol::register;
 use tokio::sync::Notify;
 
+use self::handler::{ClientHandler, ping};
 use super::dial::{self, DialError, PeerStream};
 use super::pending::{PendingCall, PendingCalls};
 use super::{PeerEvent, PeerShared, PoolShared, TIMEOUT_SWEEP_INTERVAL};
-use crate::peer::claim::NodeIdClaim;
-use crate::peer::clocks::{CLOCK_PING_INTERVAL, idle_ping_interval};
-use crate::peer::codec::{self, Frame};
-use crate::peer::connection::{self, CloseReason, ConnectionActivity, ConnectionHandler, SendQueue, SendQueueState};
+use crate::peer::clocks::CLOCK_PING_INTERVAL;
+use crate::peer::codec;
+use crate::peer::connection::{self, CloseReason, SendQueue, SendQueueState};
 use crate::peer::handshake::TlsSession;
 use crate::peer::tls::{CredentialGeneration, server_name};
-use crate::peer::wire::{self, ConnectionPurpose, Malformed};
-use crate::peer::{CallError, PeerReply, PeerRequest, ReplySink, TrafficClass};
+use crate::peer::wire::ConnectionPurpose;
+use crate::peer::{CallError, PeerRequest, ReplySink, TrafficClass};
 use crate::runtime::clock;
 
 /// The initial and maximum reconnect backoff. Both are short, because attempts are cheap and a restarted peer should be
@@ -34,15 +36,6 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// A connection that lasts this long resets the backoff.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(1);
-/// How often an idle bulk connection is pinged. Anti-entropy's requests come sooner, and make the ping unnecessary.
-const IDLE_TICK: Duration = Duration::from_secs(15);
-/// A bulk connection closes after this long without a call. Ring changes open one to every node.
-const UNUSED_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pings of unmonitored peers wait for a multiple of this, so that several share a wake-up.
-const IDLE_PING_ALIGNMENT: Duration = Duration::from_secs(1);
-
-/// Maximum number of outstanding pings.
-const MAX_PINGS: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LanePhase {
@@ -333,10 +326,7 @@ impl Lane {
     async fn drive(&self, mut dialed: DialedConnection) -> CloseReason {
         loop {
             let DialedConnection { stream, session, mut generation } = dialed;
-            let silence = if self.purpose == ConnectionPurpose::Bulk { 5 } else { 1 } * self.shared.limits.silence;
-            let mut caller = ClientHandler::new(Arc::clone(&self.facts), Arc::clone(&self.shared), silence);
-            caller.pings_periodically = self.pings_periodically();
-            caller.closes_when_unused = self.purpose == ConnectionPurpose::Bulk;
+            let mut caller = ClientHandler::new(self);
             let (purpose, port) = (self.purpose, self.port.load_full());
             let mut running = Box::pin(async move { connection::drive(stream, purpose, &port, &mut caller).await });
             let replacement = tokio::select! {
@@ -415,27 +405,6 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// Queues a ping, which reports this process's batch number and requests the peer's wall clock.
-fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
-    queue.state.last_ping = Some(now);
-    if queue.state.pings.len() < MAX_PINGS {
-        let number = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
-        queue.state.pings.push_back((now, number));
-        codec::put_ping(&mut queue.outgoing, number);
-    }
-}
-
-/// Makes a lane dormant if it has had no call for [`UNUSED_TIMEOUT`]. Returns whether it did.
-fn make_dormant_if_unused(queue: &mut SendQueueState<LaneState>, now: Instant) -> bool {
-    let state = &mut queue.state;
-    let is_empty = state.pending.is_empty() && state.pings.is_empty() && queue.outgoing.is_empty();
-    let is_unused = is_empty && state.phase == LanePhase::Up && now >= state.last_call + UNUSED_TIMEOUT;
-    if is_unused {
-        state.phase = LanePhase::Dormant;
-    }
-    is_unused
-}
-
 /// Counts an open client connection. Emits an event when a peer's first one opens and when its last one closes.
 struct UpGuard<'a> {
     lane: &'a Lane,
@@ -484,140 +453,4 @@ fn increment_counter(counter: &AtomicU64) {
 
 fn add_to_counter(counter: &AtomicU64, number: usize) {
     counter.fetch_add(u64::try_from(number).unwrap_or(u64::MAX), Ordering::Relaxed);
-}
-
-/// The calling end of a connection.
-struct ClientHandler {
-    facts: Arc<PeerShared>,
-    shared: Arc<PoolShared>,
-    /// Whether to ping periodically, even while the connection is busy.
-    pings_periodically: bool,
-    closes_when_unused: bool,
-    /// The pong payloads received in this poll.
-    pongs: Vec<u64>,
-    silence: Duration,
-    /// The replies received in this poll, which are delivered together.
-    replies: Vec<(u64, PeerReply)>,
-    /// The time since which a call, ping or write has been outstanding without interruption.
-    waiting_since: Option<Instant>,
-}
-
-impl ClientHandler {
-    fn new(facts: Arc<PeerShared>, shared: Arc<PoolShared>, silence: Duration) -> Self {
-        let (pings_periodically, closes_when_unused, pongs, replies) = (false, false, Vec::new(), Vec::new());
-        Self { facts, shared, pings_periodically, closes_when_unused, pongs, silence, replies, waiting_since: None }
-    }
-
-    fn end_expired(&self, port: &SendQueue<LaneState>, now: Instant) -> bool {
-        let (expired, busy) =
-            port.with(|queue| (queue.state.pending.take_expired(now), !queue.state.pending.is_empty()));
-        add_to_counter(&self.facts.counters.timed_out, expired.len());
-        for call in expired {
-            if call.timed {
-                self.facts.latency.lock().record(now - call.sent);
-            }
-            (call.sink)(Err(CallError::TimedOut));
-        }
-        busy
-    }
-}
-
-impl ConnectionHandler<LaneState> for ClientHandler {
-    fn on_frame(&mut self, frame: Frame, _now: Instant) -> Result<(), Malformed> {
-        match frame {
-            Frame::Reply { id, body } => self.replies.push((id, wire::decode_reply(body)?)),
-            Frame::Pong { id } => self.pongs.push(id),
-            Frame::Request { .. } | Frame::Ping { .. } => return Err(Malformed { what: "frame kind" }),
-        }
-        Ok(())
-    }
-
-    fn count_received(&self, frames: usize, bytes: usize) {
-        self.shared.local.traffic.record(self.facts.address.id, frames, bytes);
-    }
-
-    fn on_frames_done(&mut self, port: &SendQueue<LaneState>, now: Instant) {
-        if !self.pongs.is_empty() {
-            self.note_clock(port);
-        }
-        if self.replies.is_empty() {
-            return;
-        }
-        add_to_counter(&self.facts.counters.replies, self.replies.len());
-        let take = |queue: &mut SendQueueState<LaneState>| {
-            let replies = self.replies.drain(..);
-            replies.filter_map(|(id, reply)| Some((queue.state.pending.take(id)?, reply))).collect::<Vec<_>>()
-        };
-        let done = port.with(take);
-        let mut latency = self.facts.latency.lock();
-        done.iter().filter(|(call, _)| call.timed).for_each(|(call, _)| latency.record(now - call.sent));
-        drop(latency);
-        for (call, reply) in done {
-            (call.sink)(Ok(reply));
-        }
-    }
-
-    fn paused(&self, _queue: &SendQueueState<LaneState>) -> bool {
-        // Replies free memory, so reading is never paused.
-        false
-    }
-
-    fn tick(&mut self, port: &SendQueue<LaneState>, progress: ConnectionActivity) -> Result<Duration, CloseReason> {
-        let ConnectionActivity { now, received, blocked_since } = progress;
-        // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
-        let sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
-        let busy = self.end_expired(port, now) || blocked_since.is_some();
-        if self.closes_when_unused && port.with(|queue| make_dormant_if_unused(queue, now)) {
-            return Err(CloseReason::Unused);
-        }
-        let (ping_at, awaits_pong) = port.with(|queue| {
-            let ping_at = self.next_ping_at(queue.state.last_ping, progress);
-            if now >= ping_at {
-                ping(queue, &self.shared, now);
-            }
-            (ping_at, !queue.state.pings.is_empty())
-        });
-        if !busy && !awaits_pong {
-            self.waiting_since = None;
-            return Ok(ping_at - now);
-        }
-        let since = *self.waiting_since.get_or_insert(now);
-        let quiet = now - since.max(received);
-        if quiet >= self.silence {
-            return Err(CloseReason::Silent(quiet));
-        }
-        if quiet >= self.silence / 2 && !awaits_pong {
-            port.with(|queue| ping(queue, &self.shared, now));
-        }
-        Ok(sweep)
-    }
-
-    fn busy_tick(&self) -> Option<Duration> {
-        Some(TIMEOUT_SWEEP_INTERVAL)
-    }
-}
-
-impl ClientHandler {
-    fn next_ping_at(&self, last_ping: Option<Instant>, activity: ConnectionActivity) -> Instant {
-        match last_ping {
-            _ if !self.pings_periodically => last_ping.unwrap_or(activity.received).max(activity.received) + IDLE_TICK,
-            None => activity.now,
-            Some(last) if self.facts.is_monitored.load(Ordering::Relaxed) => last + CLOCK_PING_INTERVAL,
-            Some(last) => {
-                let due = last + idle_ping_interval(self.shared.peer_count.load(Ordering::Relaxed));
-                due + self.shared.clock_reference.until_multiple_of(IDLE_PING_ALIGNMENT, due)
-            }
-        }
-    }
-
-    /// Records the peer's wall clock from its pongs. Release 0.1.0 echoes the ping's payload instead, which is ignored.
-    fn note_clock(&mut self, port: &SendQueue<LaneState>) {
-        let now = clock::monotonic_now();
-        for reported in self.pongs.drain(..) {
-            let Some((sent, number)) = port.with(|queue| queue.state.pings.pop_front()) else { continue };
-            if reported != number {
-                self.facts.wall_clock.lock().record(self.shared.clock_reference.reading(reported, sent, now), now);
-            }
-        }
-    }
 }
