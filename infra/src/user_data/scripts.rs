@@ -29,15 +29,15 @@ impl NodeScript {
     }
 }
 
-fn job_settings(network: &Network, account: &str, kvctl_sha256: &str) -> String {
-    let if_backups = |value: String| if network.has_backups() { value } else { String::new() };
+fn job_settings(network: &Network, account: &str, kvctl_sha256: &str, may_run: bool) -> String {
+    let if_backups = |value: String| if may_run && network.has_backups() { value } else { String::new() };
     let settings = [
         ("CLUSTER", network.cluster().to_owned()),
         ("REGION", network.region().to_owned()),
         ("BUCKET", network.bucket(account)),
         ("BACKUP_BUCKET", if_backups(network.backup_bucket(account))),
         ("KVCTL_SHA256", if_backups(kvctl_sha256.to_owned())),
-        ("METRICS", flag(network.has_alerts())),
+        ("METRICS", flag(may_run && network.has_alerts())),
     ];
     format!("{SHEBANG}{}", assignments(&settings))
 }
@@ -45,12 +45,18 @@ fn job_settings(network: &Network, account: &str, kvctl_sha256: &str) -> String 
 /// Returns the script that installs, updates or removes the jobs on a running instance.
 #[must_use]
 pub fn jobs_command(network: &Network, account: &str, kvctl_sha256: &str) -> String {
-    job_settings(network, account, kvctl_sha256) + JOBS.text
+    job_settings(network, account, kvctl_sha256, true) + JOBS.text
+}
+
+/// Returns the script that removes all jobs from a running instance.
+#[must_use]
+pub fn stop_jobs_command(network: &Network, account: &str) -> String {
+    job_settings(network, account, "", false) + JOBS.text
 }
 
 /// Returns user data that also installs the jobs.
 #[must_use]
 pub fn user_data_with_jobs(user_data: &str, network: &Network, account: &str, kvctl_sha256: &str) -> String {
-    let settings = [("JOBS", job_settings(network, account, kvctl_sha256)), ("JOBS_SHA256", JOBS.sha256())];
+    let settings = [("JOBS", job_settings(network, account, kvctl_sha256, true)), ("JOBS_SHA256", JOBS.sha256())];
     format!("{SHEBANG}{}{}", assignments(&settings), user_data.trim_start_matches(SHEBANG))
 }

@@ -34,16 +34,21 @@ fn marker_file(target: &AwsTarget) -> PathBuf {
 /// A change of the jobs on running instances.
 #[must_use]
 pub(super) struct JobChange {
-    only_stops_jobs: bool,
+    stops_a_job: bool,
+    starts_a_job: bool,
 }
 
 impl JobChange {
     /// Stops the jobs that were switched off, before the change takes their permissions away. A failure is left to
     /// [`install`], because it must not prevent the repair of an instance.
     pub(super) async fn stop_disabled(&self, session: &Session, target: &AwsTarget, connected: &AwsConnection) {
-        if self.only_stops_jobs {
-            let _repeated_by_install = Box::pin(send_command(session, target, connected)).await;
-        }
+        let script = match (self.stops_a_job, self.starts_a_job) {
+            (false, _) => return,
+            (true, false) => install_script(target, connected),
+            // The other job has no permissions yet.
+            (true, true) => scripts::stop_jobs_command(&target.network, &connected.caller.account),
+        };
+        let _repeated_by_install = Box::pin(send_command(session, target, connected, &script)).await;
     }
 }
 
@@ -59,8 +64,8 @@ pub(super) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
     if is_changed {
         write_private(&marker_file(target), b"").map_err(state::Error::from)?;
     }
-    let starts_a_job = before.into_iter().zip(after).any(|(was_on, is_on)| is_on && !was_on);
-    Ok(JobChange { only_stops_jobs: is_changed && !starts_a_job })
+    let has_switch = |switch| is_changed && before.into_iter().zip(after).any(|job| job == switch);
+    Ok(JobChange { stops_a_job: has_switch((true, false)), starts_a_job: has_switch((false, true)) })
 }
 
 /// Brings the jobs of all instances up to date.
@@ -77,7 +82,7 @@ pub(super) async fn install(
         return Ok(());
     }
     share::lock().await?;
-    let missed = send_command(session, target, connected).await?;
+    let missed = send_command(session, target, connected, &install_script(target, connected)).await?;
     if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings for backups and alerts have not reached these instances; to retry: kvctl cluster up"));
@@ -88,15 +93,19 @@ pub(super) async fn install(
     Ok(embedded::remove(&marker_file(target))?)
 }
 
+fn install_script(target: &AwsTarget, connected: &AwsConnection) -> String {
+    scripts::jobs_command(&target.network, &connected.caller.account, connected.kvctl_sha256())
+}
+
 /// Sends the jobs' settings to all instances, and returns those that did not apply them.
 async fn send_command(
     session: &Session,
     target: &AwsTarget,
     connected: &AwsConnection,
+    script: &str,
 ) -> Result<Vec<(NodeName, InstanceError)>, CommandError> {
     let network = &target.network;
     let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
     let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
-    let script = scripts::jobs_command(network, &connected.caller.account, connected.kvctl_sha256());
-    Ok(instances.install_jobs(&script).await)
+    Ok(instances.install_jobs(script).await)
 }
