@@ -88,9 +88,10 @@ spec:
             - {name: https, containerPort: 8080, protocol: TCP}
             - {name: peer, containerPort: 7946, protocol: TCP}
             - {name: gossip, containerPort: 7947, protocol: UDP}
-          {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz" }}
+          {{- /* Equal volumes fill together, and a Service without ready pods would refuse reads and deletes too. */}}
+          {{- range $probe, $path := dict "startupProbe" "/livez" "livenessProbe" "/livez" "readinessProbe" "/readyz?exclude=disk" }}
           {{ $probe }}:
-            httpGet: {scheme: HTTPS, port: https, path: {{ $path }}}
+            httpGet: {scheme: HTTPS, port: https, path: {{ quote $path }}}
             {{- with get $.Values $probe }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -55,7 +55,7 @@ pub struct HealthFlags {
     #[arg(long)]
     pub live: bool,
     /// Readiness check to skip
-    #[arg(long, value_name = "CHECK", value_parser = ["quorum"], conflicts_with = "live")]
+    #[arg(long, value_name = "CHECK", value_parser = ["quorum", "disk"], conflicts_with = "live")]
     pub exclude: Option<String>,
     /// How long to wait for the response
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = super::units::parse_duration)]

@@ -33,8 +33,11 @@ enum Outcome {
 /// Checks the values, creates the Secrets, and removes the nodes that the revision omits from the ring.
 pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), CommandError> {
     let api = KubernetesApi::from_pod(release)?;
+    let mut cancels_growth = false;
     repeat(session, release, async || {
-        let ring = record::load(&api).await?.ring;
+        let previous = record::load(&api).await?;
+        cancels_growth |= steps::cancels_growth(release, &previous);
+        let ring = previous.ring;
         let afresh =
             format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
         ring.iter().try_for_each(|ring| steps::check_values(release, ring)).map_err(|error| error.hint(afresh))?;
@@ -45,6 +48,11 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
         record::save_desired(&api).await.map(|()| Outcome::Done)
     })
     .await?;
+    if cancels_growth {
+        // The old Job checks the record before each ring change, but may just have passed that check.
+        session.ui.note("waiting: the previous revision may still be adding nodes");
+        clock::sleep(RING_CHANGE_TIMEOUT).await;
+    }
     let mut executor = StepExecutor::new(&api);
     repeat(session, release, async || {
         // cert-manager issues a certificate only after this Job, which needs it only to remove nodes.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use kvnode_api::types::{Condition, ConditionKind, RingDocument};
 
 use super::observe::{ObservedPod, ObservedRelease};
-use super::record::RecordedRing;
+use super::record::{RecordedRing, ReleaseRecord};
 use super::release::Release;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -64,6 +64,12 @@ pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) 
         pod.name, release.record
     ))
     .hint("restore the previous fullnameOverride, zones and nodesPerZone"))
+}
+
+/// Whether the previous revision's rollout Job may be adding nodes that this revision omits.
+pub(super) fn cancels_growth(release: &Release, record: &ReleaseRecord) -> bool {
+    let (Some(desired), Some(ring)) = (&record.desired, &record.ring) else { return false };
+    desired.difference(&ring.nodes).any(|name| !release.nodes.contains(name))
 }
 
 /// The next step before Helm applies a revision: move the data off the nodes that it removes.
@@ -212,16 +218,16 @@ fn eviction_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Step<'
 }
 
 /// Describes a node other than `except` whose replicas are out of service. Readiness alone is not enough: a pod stays
-/// ready for most of a minute after its machine has failed.
+/// ready for most of a minute after its machine has failed, and while its volume is full.
 fn find_unhealthy(release: &Release, observed: &ObservedRelease, except: &str) -> Option<String> {
-    use ConditionKind::{DataLost, NodeDown, NodeUnreachable, Rebuilding, StoreFailing};
+    use ConditionKind::{DataLost, DiskFull, NodeDown, NodeUnreachable, Rebuilding, StoreFailing};
     let unready = |name: &String| match responding_pod(observed, name) {
         Ok(pod) => (!pod.is_ready).then(|| format!("{name} is not ready")),
         Err(reason) => Some(reason),
     };
     release.nodes.iter().filter(|name| *name != except).find_map(unready).or_else(|| {
         find_condition(observed, |condition| {
-            matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing)
+            matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing | DiskFull)
                 && condition.node.as_deref() != Some(except)
         })
     })

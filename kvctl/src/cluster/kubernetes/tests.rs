@@ -10,7 +10,7 @@ use super::credentials::token_entry;
 use super::observe::{ObservedPod, ObservedRelease};
 use super::record::ReleaseRecord;
 use super::release::Release;
-use super::steps::{Step, check_first_installation, next_rollout_step, next_shrink_step};
+use super::steps::{Step, cancels_growth, check_first_installation, next_rollout_step, next_shrink_step};
 use crate::error::CommandError;
 use crate::provider::nodes::forecast::tests::{change, ring};
 
@@ -87,6 +87,7 @@ fn a_pod_is_evicted_only_while_all_others_serve() {
     check_with(|it| it.pods[0].is_terminating = true, "wait: a0 is stopping");
     check_with(|it| it.pods.truncate(2), "wait: the pod c0 does not exist");
     check_with(|it| it.conditions = condition("node_down", "c0"), "wait: node_down c0");
+    check_with(|it| it.conditions = condition("disk_full", "c0"), "wait: disk_full c0");
     check_with(|it| it.conditions = None, "wait: no node reports");
     check_with(|it| it.is_reconciled = false, "wait: Kubernetes");
     check_with(|it| it.pods.iter_mut().for_each(|pod| pod.is_ready = false), "wait: a0 is not ready");
@@ -113,6 +114,14 @@ fn new_nodes_join_unless_a_later_revision_omits_them() {
     check(next_rollout_step(&release(FOUR), &observed), "add [d0], remove []");
     observed.record.desired = Some(release(THREE).nodes);
     check(next_rollout_step(&release(FOUR), &observed), "wait: the last prepare Job");
+}
+
+#[test]
+fn only_a_rollback_of_unfinished_growth_waits_for_the_previous_job() {
+    assert!(cancels_growth(&release(THREE), &cluster(THREE, FOUR).record));
+    assert!(!cancels_growth(&release(FOUR), &cluster(THREE, FOUR).record));
+    assert!(!cancels_growth(&release(THREE), &cluster(FOUR, FOUR).record));
+    assert!(!cancels_growth(&release(THREE), &ReleaseRecord::default()));
 }
 
 #[test]

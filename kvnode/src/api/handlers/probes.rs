@@ -7,7 +7,7 @@ use http::StatusCode;
 use http::request::Parts;
 
 use super::state::Api;
-use super::{health, query};
+use super::{health, query, quorum};
 use crate::api::problem::ApiError;
 use crate::api::response::{HttpResponse, json, with_content_type};
 use crate::api::types::VersionDocument;
@@ -35,8 +35,11 @@ pub(super) fn livez<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpR
     (status = 200, description = "`ok`, or one line per check", body = String),
     (status = 503, description = "The node is not ready for requests; one line per check", body = String))))]
 pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
-    let verbose = query::parse_probe(parts.uri.query())?;
-    Ok(probe_response("readyz", &api.node.readiness(), verbose))
+    let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
+    let mut checks = api.node.readiness();
+    checks.push(quorum::check(&api.node.view()));
+    checks.retain(|check| Some(check.name) != excluded);
+    Ok(probe_response("readyz", &checks, verbose))
 }
 
 fn probe_response(name: &str, checks: &[ProbeCheck], verbose: bool) -> HttpResponse {

@@ -214,8 +214,8 @@ pub(super) fn parse_probe(query: Option<&str>) -> Result<bool, QueryError> {
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ReadinessQuery {
     pub(super) verbose: bool,
-    /// Whether the quorum check is skipped.
-    pub(super) without_quorum: bool,
+    /// The name of a check that is skipped.
+    pub(super) excluded: Option<&'static str>,
 }
 
 impl ReadinessQuery {
@@ -224,8 +224,9 @@ impl ReadinessQuery {
         for_each_parameter(query.unwrap_or_default(), &["verbose", "exclude"], |name, value| {
             match (name, value) {
                 ("verbose", _) => parsed.verbose = parse_flag(name, value)?,
-                (_, "quorum") => parsed.without_quorum = true,
-                _ => return Err(invalid_value(name, value, "quorum, the only check that can be excluded")),
+                (_, "quorum") => parsed.excluded = Some("quorum"),
+                (_, "disk") => parsed.excluded = Some("disk"),
+                _ => return Err(invalid_value(name, value, "quorum or disk, the checks that can be excluded")),
             }
             Ok(())
         })?;

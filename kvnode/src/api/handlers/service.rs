@@ -22,9 +22,7 @@ use tracing::field::display;
 use super::action::ApiAction;
 use super::headers::{self, RequestIds};
 pub use super::state::Api;
-use super::{
-    batch, cluster, conditional, events, health, kv, list, load, probes, quorum, relay, repair, ring, scope, ui,
-};
+use super::{batch, cluster, conditional, events, health, kv, list, load, probes, relay, repair, ring, scope, ui};
 use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
@@ -284,7 +282,7 @@ impl<S: NodeService> Api<S> {
             ApiAction::Nodes => cluster::nodes(self, parts),
             ApiAction::Partitions => cluster::partitions(self, parts),
             ApiAction::Livez => probes::livez(self, parts),
-            ApiAction::Readyz => quorum::readyz(self, parts).await,
+            ApiAction::Readyz => probes::readyz(self, parts),
             ApiAction::Metrics => probes::metrics(self, parts),
             ApiAction::Version => probes::version(parts),
             ApiAction::OpenApi => probes::openapi(parts),

@@ -310,8 +310,9 @@ async fn readyz_fails_without_quorum_unless_the_check_is_excluded() {
     ");
     let excluded = send_request(&api, "GET /readyz?exclude=quorum", &[], "").await;
     assert_eq!((excluded.status.as_u16(), &*excluded.text()), (200, "ok"));
+    assert_eq!(send_request(&api, "GET /readyz?exclude=disk", &[], "").await.status, 503);
     let other = send_request(&api, "GET /readyz?exclude=ring", &[], "").await.problem();
-    assert!(other.ends_with("exclude=\"ring\" is not quorum, the only check that can be excluded"), "{other}");
+    assert!(other.ends_with("exclude=\"ring\" is not quorum or disk, the checks that can be excluded"), "{other}");
 }
 
 #[tokio::test]

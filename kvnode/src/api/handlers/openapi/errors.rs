@@ -128,9 +128,9 @@ fn node_parameter() -> Parameter {
 
 /// Describes the `exclude` parameter of `/readyz`.
 fn exclude_parameter() -> Parameter {
-    let only = ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["quorum"]));
+    let only = ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["quorum", "disk"]));
     let explanation =
-        "`quorum` skips the quorum check, for load balancers that serve only reads with `consistency=one`";
+        "A check to skip: `quorum` to serve `consistency=one` reads without one, `disk` to serve from full disks";
     ParameterBuilder::new()
         .name("exclude")
         .parameter_in(ParameterIn::Query)
