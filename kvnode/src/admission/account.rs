@@ -149,6 +149,8 @@ pub struct TokenAccount {
 pub(super) struct TokenAccountState {
     pub(super) bytes: AtomicUsize,
     pub(super) request_slots: AtomicUsize,
+    /// The bytes of large uploads whose requests wait or run.
+    pub(super) upload_bytes: AtomicUsize,
     /// The token is neither paced nor protected by the pacing of others.
     is_unpaced: AtomicBool,
     /// Memory wait queues, one for requests and one for watches. Only the head of each waits on the pool.

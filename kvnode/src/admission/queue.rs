@@ -1,4 +1,4 @@
-//! Decides when one token's requests of one kind start, while the node is shared with other tokens.
+//! Decides when one token's requests of one kind start, while they must take turns.
 //!
 //! A request starts at once if the running work is below the `window`, so a light token does not wait. A busy token's
 //! backlog waits here in order, and other tokens pass it. The next request starts as soon as one ends, so the node is

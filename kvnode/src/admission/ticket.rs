@@ -18,6 +18,9 @@ use crate::runtime::clock;
 const SLOT_ALPHA: usize = 16;
 const REQUEST_ALPHA: usize = 3;
 const WATCH_ALPHA: usize = 1;
+/// If a token has more bytes of large uploads in flight, they take turns even if it is alone or exempt from pacing. They
+/// would otherwise overflow the queues to the replicas, and fail after they have used the local disk.
+const MAX_UNPACED_UPLOAD_BYTES: usize = 8 << 20;
 
 /// The resources charged to an account for one request or watch.
 #[derive(Debug)]
@@ -29,6 +32,8 @@ pub struct AdmissionTicket {
     has_slot: bool,
     /// The work that is known before the request runs, in bytes.
     work: usize,
+    /// The size of a large upload, until the request has finished.
+    upload: usize,
     /// `None` also while the request runs, if it needed no turn.
     turn: Option<Turn>,
 }
@@ -60,12 +65,12 @@ impl Drop for MemoryWaitGuard<'_> {
 impl AdmissionTicket {
     /// Creates a request's admission ticket, which holds no resources yet.
     pub fn new(account: Arc<TokenAccount>) -> Self {
-        Self { account, is_watch: false, bytes: 0, has_slot: false, work: OPERATION_WORK, turn: None }
+        Self { account, is_watch: false, bytes: 0, has_slot: false, work: OPERATION_WORK, upload: 0, turn: None }
     }
 
     /// An empty ticket for a watch. It needs no in-flight slot, because watchers have their own limit.
     pub fn for_watch(account: Arc<TokenAccount>) -> Self {
-        Self { account, is_watch: true, bytes: 0, has_slot: false, work: OPERATION_WORK, turn: None }
+        Self { account, is_watch: true, bytes: 0, has_slot: false, work: OPERATION_WORK, upload: 0, turn: None }
     }
 
     #[must_use]
@@ -147,25 +152,28 @@ impl AdmissionTicket {
         }
     }
 
-    /// Declares work beyond one small operation, such as a body, before the request starts.
+    /// Declares work beyond one small operation, before the request starts.
     pub(crate) fn add_work(&mut self, bytes: usize) {
         self.work += bytes;
     }
 
-    /// Whether much work was declared for the request.
-    pub(crate) fn has_large_body(&self) -> bool {
-        self.work >= LARGE_WORK
+    /// Declares the work of sending the request's values to the replicas.
+    pub(crate) fn add_upload(&mut self, bytes: usize) {
+        self.add_work(bytes);
+        if bytes >= LARGE_WORK {
+            self.upload += bytes;
+            self.account.state.upload_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
     }
 
-    /// Takes an in-flight slot and, if the token shares the node, waits for a turn until the deadline.
+    fn has_excess_upload(&self) -> bool {
+        self.upload > 0 && self.account.state.upload_bytes.load(Ordering::Relaxed) > MAX_UNPACED_UPLOAD_BYTES
+    }
+
+    /// Takes an in-flight slot and, if the token shares the node or uploads much, waits for a turn until the deadline.
     pub async fn start(&mut self, work: RequestCost, now: Instant, deadline: Instant) -> Result<(), AdmissionRefusal> {
         self.acquire_slot()?;
-        if self.account.record_presence(now) { self.wait_for_turn(work, deadline).await } else { Ok(()) }
-    }
-
-    /// Waits for a turn until the deadline, unless the request has one.
-    pub(crate) async fn wait_for_turn(&mut self, work: RequestCost, deadline: Instant) -> Result<(), AdmissionRefusal> {
-        if self.turn.is_none() {
+        if (self.account.record_presence(now) || self.has_excess_upload()) && self.turn.is_none() {
             let queue = if self.is_watch { WATCH_QUEUE } else { work as usize };
             let turn = Box::pin(Turn::take(Arc::clone(&self.account), queue, self.work, deadline)).await;
             self.turn = Some(turn.ok_or(AdmissionRefusal::Paced)?);
@@ -193,6 +201,9 @@ impl AdmissionTicket {
     /// Releases the slot and the turn, but keeps the memory.
     pub fn finish(&mut self) {
         self.turn = None;
+        if self.upload > 0 {
+            self.account.state.upload_bytes.fetch_sub(std::mem::take(&mut self.upload), Ordering::Relaxed);
+        }
         self.release_slot();
     }
 

@@ -1,4 +1,4 @@
-//! Sizes the *window*: how much work of one token may run at once on a node that it shares with other tokens.
+//! Sizes the *window*: how much work of one token may run at once while its requests must take turns.
 //!
 //! Work beyond what keeps the cluster busy adds no throughput. It only waits in the event loop, the peer connections and
 //! the commit queue, in front of other tokens. So the window grows while requests take about as long as the fastest of

@@ -31,9 +31,6 @@ pub const MAX_CONNECTION_WATCHES: usize = 512;
 pub(super) const REQUEST_OVERHEAD_BYTES: usize = MAX_HEAD_BYTES + 8 * 1024;
 /// Values above this size are scheduled as bulk work.
 pub(super) const MAX_SMALL_VALUE_BYTES: usize = 16 * 1024;
-/// With more bytes of large values in flight, their writes take turns even if their token is alone. They would otherwise
-/// overflow the queues to the replicas, and fail after they have used the local disk.
-pub(super) const MAX_UNPACED_UPLOAD_BYTES: usize = 8 << 20;
 /// Memory of a page or a batch with [`MAX_ANSWER_VALUE_BYTES`] of values: as read, in base64, and as JSON.
 pub(super) const MAX_RESPONSE_MEMORY_BYTES: usize = 4 * MAX_ANSWER_VALUE_BYTES;
 /// How long a TLS handshake may take: two round trips around the world and a lost packet.

@@ -97,11 +97,12 @@ impl From<&TcpStream> for SockRef {
 }
 
 impl SockRef {
-    /// Ignores the keep-alive settings, which have no effect in the simulation.
+    /// Ignores the limit, which has no effect in the simulation.
     pub fn set_tcp_notsent_lowat(&self, _bytes: u32) -> std::io::Result<()> {
         Ok(())
     }
 
+    /// Ignores the keep-alive settings, which have no effect in the simulation.
     pub fn set_tcp_keepalive(&self, _keepalive: &TcpKeepalive) -> std::io::Result<()> {
         Ok(())
     }

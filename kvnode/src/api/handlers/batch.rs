@@ -64,7 +64,9 @@ pub(super) async fn batch<S: NodeService>(
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
     // The operations of a batch are cheaper than single ones, because they share messages. Values count without base64.
-    ticket.add_work((raw_body.len() / 4 * 3).max(OPERATION_WORK / 4 * request.operations.len()));
+    let upload = raw_body.len() / 4 * 3;
+    ticket.add_upload(upload);
+    ticket.add_work((OPERATION_WORK / 4 * request.operations.len()).saturating_sub(upload));
     drop(raw_body);
     scope::check_batch(parts, &request.operations)?;
     if !(1..=MAX_BATCH_OPERATIONS).contains(&request.operations.len()) {

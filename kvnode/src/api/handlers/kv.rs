@@ -170,7 +170,7 @@ pub(super) async fn put<S: NodeService>(
         clock::monotonic_now(),
         if bytes.len() > MAX_SMALL_VALUE_BYTES { RequestCost::Bulk } else { RequestCost::Write },
     );
-    ticket.add_work(bytes.len());
+    ticket.add_upload(bytes.len());
     api.shared.start_operation(ticket, work, now, query.admission_deadline(now)).await.map_err(shed)?;
     let options = operation_options(&query, now);
     if let Some(conditional::UpdateHeaders { condition, name, issued }) = update {

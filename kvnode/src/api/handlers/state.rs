@@ -16,7 +16,7 @@ use super::auth::AccessPolicy;
 use super::issue_time::TimeHeader;
 use super::slow::SlowLog;
 use crate::admission::{AdmissionRefusal, AdmissionTicket, ConnectionTable, NodeCapacity, RequestCost, TokenAccount};
-use crate::api::limits::{Gate, Limits, MAX_BATCHED_OPERATIONS, MAX_UNPACED_UPLOAD_BYTES, REQUEST_OVERHEAD_BYTES};
+use crate::api::limits::{Gate, Limits, MAX_BATCHED_OPERATIONS, REQUEST_OVERHEAD_BYTES};
 use crate::api::outbox::Outbox;
 use crate::api::problem::{ApiError, RATE_LIMITED};
 use crate::api::session::ConnectionSession;
@@ -115,10 +115,7 @@ impl ApiState {
         now: Instant,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        let mut started = ticket.start(work, now, deadline).await;
-        if started.is_ok() && ticket.has_large_body() && self.bodies.count() > MAX_UNPACED_UPLOAD_BYTES {
-            started = ticket.wait_for_turn(work, deadline).await;
-        }
+        let started = ticket.start(work, now, deadline).await;
         started.map_err(|refusal| self.shed(ticket.account(), refusal))
     }
 

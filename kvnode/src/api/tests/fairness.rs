@@ -180,16 +180,21 @@ async fn a_light_token_overtakes_every_kind_of_large_request_and_all_are_served(
 
 #[tokio::test]
 async fn large_puts_of_a_lone_token_take_turns_once_many_are_in_flight() {
-    let api = api(&FakeNode::default(), Limits::default());
-    let put = |bytes| Box::pin(send_request(&api, "PUT /v1/kv/a?timeout=30s", &[], "v".repeat(bytes)));
-    assert!(put(1 << 20).now_or_never().is_some_and(|response| response.status == 201));
-
-    let _in_flight = api.shared.bodies.enter_anyway(crate::api::limits::MAX_UNPACED_UPLOAD_BYTES);
-    let mut flood = [1 << 20; 4].map(put);
-    assert!(flood.iter_mut().all(|request| request.now_or_never().is_none()));
-    assert_eq!(api.shared.capacity.window(), Some(1.0));
-    assert!(put(100).now_or_never().is_some_and(|response| response.status == 204));
+    let node = FakeNode::default();
+    let api = api(&node, Limits::default());
+    let put = |headers| Box::pin(send_request(&api, "PUT /v1/kv/a?timeout=30s", headers, "v".repeat(1 << 20)));
+    assert_eq!(put(&[]).await.status, 201);
+    node.state.lock().yields = true;
+    let mut flood = [(); 12].map(|()| put(&[("if-match", "*")]));
+    for (part, window) in flood.chunks_mut(8).zip([None, Some(1.0)]) {
+        assert!(part.iter_mut().all(|request| request.now_or_never().is_none()));
+        assert_eq!(api.shared.capacity.window(), window);
+    }
+    for (line, body) in [("PUT /v1/kv/b", "v"), ("GET /v1/partitions", "")] {
+        assert!(send_request(&api, line, &[], body).now_or_never().is_some_and(|it| it.status.is_success()), "{line}");
+    }
     for request in flood {
         assert_eq!(request.await.status, 204);
     }
+    assert!(put(&[]).now_or_never().is_some(), "finished uploads no longer count");
 }

@@ -241,7 +241,12 @@ impl NodeService for FakeNode {
 
     fn readiness(&self) -> Vec<ProbeCheck> {
         let draining = self.state.lock().draining.then(|| "draining on request".to_owned());
-        vec![ProbeCheck { name: "ring", failure: None }, ProbeCheck { name: "draining", failure: draining }]
+        let mut checks =
+            vec![ProbeCheck { name: "ring", failure: None }, ProbeCheck { name: "draining", failure: draining }];
+        if self.state.lock().operations_until_disk_full == Some(0) {
+            checks.push(ProbeCheck { name: "disk", failure: Some("it is full".to_owned()) });
+        }
+        checks
     }
 
     async fn bootstrap(&self, request: BootstrapParams) -> Result<BootstrapOutcome, BootstrapError> {

@@ -316,6 +316,16 @@ async fn readyz_fails_without_quorum_unless_the_check_is_excluded() {
 }
 
 #[tokio::test]
+async fn readyz_fails_on_a_full_disk_unless_the_check_is_excluded() {
+    let node = FakeNode::default();
+    node.state.lock().operations_until_disk_full = Some(0);
+    let api = api(&node, Limits::default());
+    for (query, status) in [("", 503), ("?exclude=quorum", 503), ("?exclude=disk", 200)] {
+        assert_eq!(send_request(&api, &format!("GET /readyz{query}"), &[], "").await.status, status, "{query}");
+    }
+}
+
+#[tokio::test]
 async fn metrics_show_the_view_and_the_requests() {
     let api = api(&FakeNode::default(), Limits::default());
     send_request(&api, "GET /v1/kv/a", &[], "").await;

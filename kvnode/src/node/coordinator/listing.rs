@@ -76,7 +76,8 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             is_in_doubt =
                 is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
             if is_in_doubt || (is_live && lacks_value) {
-                (next, values) = (Some(key.to_bytes()), ValueSenders::All);
+                next = Some(key.to_bytes());
+                values = if lacks_value { ValueSenders::All } else { values };
                 break;
             }
             if is_live {

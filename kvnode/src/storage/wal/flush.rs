@@ -38,7 +38,7 @@ const FULL_LEVEL: u64 = 1_000_000;
 const FLUSH_DUE_LEVEL: u64 = FULL_LEVEL * 75 / 100;
 /// How much of the active half may fill during the flush of a full table.
 const FLUSH_SPREAD_LEVEL: u64 = FULL_LEVEL * 70 / 100;
-/// Smaller batches do not wait for a flush that lags, as long as the active half has room.
+/// Only before a batch of this size does the committer wait for a flush that lags, as long as the active half has room.
 const PACED_BATCH_BYTES: usize = 128 << 10;
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 /// Each pause counts as this many written bytes, so that an idle node also finishes its flush, in about 15 s at most.

@@ -9,7 +9,8 @@ const API: ImportRules = &[
     ("limits", &[]),
     ("outbox", &["limits"]),
     ("session", &["limits", "outbox"]),
-    ("response", &["limits", "session"]),
+    ("item_json", &[]),
+    ("response", &["item_json", "limits", "session"]),
     ("problem", &["KV_EPOCH", "types"]),
     ("body", &["limits", "problem"]),
     (
@@ -20,6 +21,7 @@ const API: ImportRules = &[
             "KV_EPOCH",
             "KV_EXPIRES",
             "body",
+            "item_json",
             "key_text",
             "limits",
             "outbox",
