@@ -348,10 +348,14 @@ impl ConditionTestBed {
     }
 
     fn leave_mebibytes(&self, free: i64) {
-        let space = nix::sys::statvfs::statvfs(&self.data_dir("a1")).expect("mounted");
-        let length = i64::try_from(space.blocks_available() * space.fragment_size()).expect("small") - (free << 20);
         let ballast = File::create(self.data_dir("a1").join("ballast")).expect("created");
-        nix::fcntl::posix_fallocate(&ballast, 0, length).expect("it fits");
+        let allocate = |_| {
+            let space = nix::sys::statvfs::statvfs(&self.data_dir("a1")).expect("mounted");
+            let length = i64::try_from(space.blocks_available() * space.fragment_size()).expect("small") - (free << 20);
+            nix::fcntl::posix_fallocate(&ballast, 0, length).is_ok()
+        };
+        // A running node may take space between the measurement and the allocation.
+        assert!((0..100).any(allocate), "the ballast never fitted");
     }
 
     fn free_the_disk(&mut self) {
