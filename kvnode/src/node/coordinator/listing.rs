@@ -132,7 +132,7 @@ impl RoundQuery {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::node) enum ValueSenders {
     All,
-    /// Those in this node's zone, if they cover all partitions.
+    /// The replicas in this node's zone, if they cover all partitions.
     OwnZone,
 }
 
