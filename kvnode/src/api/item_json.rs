@@ -8,15 +8,15 @@ use base64::engine::general_purpose::STANDARD;
 use protocol::key::Key;
 use serde::Serialize;
 
-/// A long text yields to other tasks once for each slice of this size, as often as when it is sent.
-const SLICE_BYTES: usize = 64 << 10;
+use crate::runtime::sliced::SLICE_BYTES;
+
 /// This cannot occur inside a JSON string, where quotes are escaped.
 const EMPTY_VALUE: &[u8] = br#","value":"""#;
 
 /// A text that is being built from items.
 pub(super) struct ItemWriter {
     pub(super) text: Vec<u8>,
-    /// The length at which the writer yields next.
+    /// The length at which the writer yields next. It yields as often as the connection that sends the text.
     yield_at: usize,
     /// The fields that follow the current value.
     tail: Vec<u8>,

@@ -37,7 +37,9 @@ pub(super) fn livez<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpR
 pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
     let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
     let mut checks = api.node.readiness();
-    checks.extend(Some(quorum::check(&api.node.view())).filter(|check| verbose || check.failure.is_some()));
+    if excluded != Some("quorum") {
+        checks.extend(Some(quorum::check(&api.node.view())).filter(|check| verbose || check.failure.is_some()));
+    }
     checks.retain(|check| Some(check.name) != excluded);
     Ok(probe_response("readyz", &checks, verbose))
 }

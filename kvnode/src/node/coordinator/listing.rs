@@ -9,7 +9,7 @@
 //! at that key and asks for tombstones too.
 //!
 //! Only the replicas in this node's zone send values. If another zone has a newer version of a key, the next round
-//! starts at that key, and all replicas send values for the rest of the page.
+//! starts at that key, and all replicas send values in the remaining rounds.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};

@@ -87,7 +87,7 @@ fn rank_nodes(nodes: &[RingNode], candidates: &[Option<ReplicaCandidate>]) -> Ve
 /// Returns the nodes of a plan whose values are not needed: those outside the coordinator's zone, if the plan's nodes in
 /// that zone cover all partitions.
 pub(super) fn nodes_that_only_confirm(plan: &ScanPlan, ring: &RingEpoch, coordinator: NodeId) -> Vec<NodeId> {
-    let own_zone = ring.nodes().iter().find(|node| node.id == coordinator).map(|node| &node.zone);
+    let own_zone = ring.node(coordinator).map(|node| &node.zone);
     let (mut is_covered, mut remote) = (vec![false; ring.partitioner().count().into()], Vec::new());
     for (node, partitions) in ring.nodes().iter().filter_map(|node| Some((node, plan.get(&node.id)?))) {
         if Some(&node.zone) == own_zone {

@@ -236,9 +236,9 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
         .members
         .is_draining()
         .then(|| "draining: the node finishes its current requests and asks for no new ones".to_owned());
-    let is_full = status.storage.disk_full() || status.storage.is_out_of_space();
-    // This is not part of `disk`, which may be excluded because a full node still serves reads.
+    // A stopped engine also fails `store`, because a probe may exclude `disk`.
     let down = status.storage.is_out_of_space().then(|| "the engine ran out of space and serves no reads".to_owned());
+    let is_full = status.storage.disk_full() || down.is_some();
     let full = is_full.then(|| "the disk is below its free-space floor".to_owned());
     let rebuild = rebuild_progress(status).map(|CopyProgress { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
