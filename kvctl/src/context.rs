@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CommandError;
-use crate::provider::hosts::cluster_state;
 use crate::state::{self, read_bounded};
 
 /// The cluster name to use if none is selected.
@@ -106,7 +105,7 @@ impl Contexts {
         };
         // Listing errors are ignored, because contexts do not depend on these directories.
         let local = state::ClusterDir::all(state_dir).unwrap_or_default();
-        let hosts = cluster_state::list_clusters(state_dir).unwrap_or_default();
+        let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
         let names = local.iter().map(|dir| dir.cluster().to_string()).chain(hosts.iter().map(ToString::to_string));
         contexts.others = names.filter(|name| !contexts.contexts.contains_key(name)).collect();
         Ok(contexts)

@@ -1,6 +1,6 @@
 //! The error of a command: an exit code, a message with its chain of causes, and hints that name the next step.
 //!
-//! This is the only place where library errors are converted to command errors.
+//! The errors of other crates are converted here. `state` and each provider convert their own, in a `command_error.rs`.
 
 mod type_names;
 
@@ -9,12 +9,6 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use crate::exit_code::Exit;
-#[cfg(feature = "aws")]
-use crate::provider::aws::{material, plugin};
-use crate::provider::binary_check;
-use crate::provider::elf::Architecture;
-use crate::provider::local::{bootstrap, launch, observe};
-use crate::state::{self, secrets};
 
 /// A failed command.
 #[derive(Debug)]
@@ -177,146 +171,6 @@ impl From<kvclient::Error> for CommandError {
 impl From<load::connection::LoadTargetError> for CommandError {
     fn from(error: load::connection::LoadTargetError) -> Self {
         Self::usage(error.to_string()).because_of_source(&error)
-    }
-}
-
-impl From<state::Error> for CommandError {
-    fn from(error: state::Error) -> Self {
-        let (exit, hint) = match &error {
-            state::Error::Open { path, desired, .. } => (
-                Exit::Refused,
-                format!("nothing was changed; restrict its permissions: chmod {desired:03o} {}", path.display()),
-            ),
-            state::Error::OtherOwner { .. } => {
-                (Exit::Refused, "nothing was changed; to use another directory, add --state-dir DIR".to_owned())
-            }
-            state::Error::HalfWritten { .. } => (
-                Exit::Refused,
-                "nothing was changed; move it away, or use another directory with --state-dir DIR".to_owned(),
-            ),
-            state::Error::Busy { .. } => (Exit::Error, "nothing was changed; wait for it to finish".to_owned()),
-            state::Error::Io { .. } | state::Error::Write(_) => {
-                (Exit::Error, "to use another directory, add --state-dir DIR".to_owned())
-            }
-        };
-        Self::new(exit, error.to_string()).because_of_source(&error).hint(hint)
-    }
-}
-
-impl From<secrets::Error> for CommandError {
-    fn from(error: secrets::Error) -> Self {
-        match error {
-            secrets::Error::State(error) => error.into(),
-            secrets::Error::Lost { ref path } if path.ends_with("ca-key.pem") => {
-                Self::new(Exit::Credentials, error.to_string())
-                    .hint("nothing was changed; restore the file from a copy, or replace the CA: kvctl certs rotate-ca")
-            }
-            secrets::Error::Lost { .. } | secrets::Error::Damaged { .. } => Self::new(
-                Exit::Credentials,
-                error.to_string(),
-            )
-            .because_of_source(&error)
-            .hint(
-                "nothing was changed; restore the file from a copy, or for a shared cluster in AWS run: kvctl cluster \
-                 share --fetch",
-            ),
-            other => Self::failed(other.to_string()).because_of_source(&other),
-        }
-    }
-}
-
-impl From<launch::Error> for CommandError {
-    fn from(error: launch::Error) -> Self {
-        let hint = match &error {
-            launch::Error::State(_) => None,
-            launch::Error::NoProgram { .. } => {
-                Some("nothing was changed; give its path: kvctl cluster up --kvnode PATH")
-            }
-            launch::Error::Spawn { .. } | launch::Error::Ended { .. } => {
-                Some("fix the cause, then run: kvctl cluster up")
-            }
-            launch::Error::Hangs { .. } => {
-                Some("the node may be blocked on an unresponsive disk; check the disk, then try again")
-            }
-            launch::Error::Signal { .. } => Some("check whether the process belongs to another user"),
-        };
-        let exit = match &error {
-            launch::Error::Hangs { .. } => Exit::TimedOut,
-            launch::Error::Ended { .. } => Exit::Partial,
-            _ => Exit::Error,
-        };
-        match (error, hint) {
-            (launch::Error::State(error), _) => error.into(),
-            (error, None) => Self::new(exit, error.to_string()).because_of_source(&error),
-            (error, Some(hint)) => Self::new(exit, error.to_string()).because_of_source(&error).hint(hint),
-        }
-    }
-}
-
-impl From<binary_check::Error> for CommandError {
-    fn from(error: binary_check::Error) -> Self {
-        let exit = if matches!(error, binary_check::Error::Unreadable { .. }) { Exit::Error } else { Exit::Refused };
-        let remedy = match &error {
-            binary_check::Error::Unreadable { .. } => "check that the file exists and is readable",
-            binary_check::Error::Misfit { processor: Some(Architecture::Aarch64 | Architecture::Other), .. } => {
-                "use kvnode-aarch64 from a release archive, or build kvnode for that architecture; pass it with --kvnode PATH"
-            }
-            binary_check::Error::Strange { .. } | binary_check::Error::Misfit { .. } => {
-                "use kvnode from a release archive, or build one (make dist), and pass it with --kvnode PATH"
-            }
-        };
-        Self::new(exit, error.to_string()).because_of_source(&error).hint("nothing was changed").hint(remedy)
-    }
-}
-
-impl From<bootstrap::Error> for CommandError {
-    fn from(error: bootstrap::Error) -> Self {
-        match error {
-            bootstrap::Error::Launch(error) => error.into(),
-            bootstrap::Error::DiskFull { .. } => Self::new(Exit::Partial, error.to_string())
-                .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up"),
-            // Failing early only avoids the wait, so the exit code is that of a timeout.
-            bootstrap::Error::Blocked { ref condition } => {
-                let advice = [&condition.advice.action].into_iter().chain(&condition.advice.commands);
-                advice.fold(Self::new(Exit::TimedOut, error.to_string()), |error, step| error.hint(step.clone()))
-            }
-            bootstrap::Error::TimedOut { .. } => Self::new(Exit::TimedOut, error.to_string())
-                .hint("the started nodes keep running; read their logs: kvctl logs; to continue: kvctl cluster up"),
-            bootstrap::Error::NotFormed { .. } | bootstrap::Error::WrongRead(_) => Self::failed(error.to_string())
-                .because_of_source(&error)
-                .hint("to find the cause: kvctl cluster status, kvctl logs"),
-        }
-    }
-}
-
-impl From<observe::ClientsError> for CommandError {
-    fn from(error: observe::ClientsError) -> Self {
-        match error {
-            observe::ClientsError::State(error) => error.into(),
-            observe::ClientsError::Build { ca_file, source } => Self::unusable(&ca_file, &source),
-        }
-    }
-}
-
-#[cfg(feature = "aws")]
-impl From<material::HashFileError> for CommandError {
-    fn from(error: material::HashFileError) -> Self {
-        Self::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
-    }
-}
-
-#[cfg(feature = "aws")]
-impl From<plugin::Error> for CommandError {
-    fn from(error: plugin::Error) -> Self {
-        let get = format!("to install it, see {}", plugin::INSTALL_GUIDE_URL);
-        match error {
-            plugin::Error::Missing => Self::usage(error.to_string()).hint(get).hint(
-                "nothing was changed; these commands work without it: kvctl cluster status, kvctl logs, kvctl \
-                    token list",
-            ),
-            plugin::Error::TooOld { .. } => Self::usage(error.to_string()).hint(get),
-            plugin::Error::Unusable { .. } => Self::failed(error.to_string()).because_of_source(&error),
-        }
     }
 }
 

@@ -14,7 +14,6 @@ mod compat;
 pub mod context;
 mod data;
 pub mod drill;
-pub mod endpoint;
 pub mod error;
 #[cfg(test)]
 #[path = "../tests/it/executable.rs"]
@@ -23,8 +22,10 @@ pub mod exit_code;
 mod platform;
 pub mod provider;
 pub mod rolling;
+mod routes;
 pub mod session;
 pub mod settings;
+mod shell;
 pub mod state;
 pub mod ui;
 pub mod units;
@@ -143,4 +144,8 @@ async fn await_interrupt(session: &Session) {
 
 // Names of release 0.3.0.
 #[doc(hidden)]
-pub use self::endpoint as reach;
+pub use self::settings::endpoint as reach;
+
+// Names of release 0.4.0.
+#[doc(hidden)]
+pub use self::settings::endpoint;

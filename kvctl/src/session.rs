@@ -16,7 +16,7 @@ use crate::advice::Grammar;
 use crate::context::{ClusterContext, Contexts, DEFAULT_CLUSTER, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::routes;
+use crate::routes;
 use crate::settings::Settings;
 use crate::state::{ClusterDir, read_bounded};
 use crate::ui::{OutputMode, Ui};

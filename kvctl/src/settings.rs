@@ -2,16 +2,20 @@
 //!
 //! Only this module reads settings from the environment. It touches no file; writers create missing directories.
 
+#[doc(hidden)]
+pub mod endpoint;
+pub(crate) mod output;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
+use self::endpoint::ConnectionOverrides;
+use self::output::{Color, OutputFormat, OutputMode};
 use crate::advice::quote_path;
-use crate::endpoint::{self, ConnectionOverrides};
 use crate::error::CommandError;
-use crate::ui::{Color, OutputFormat, OutputMode};
 use crate::units;
 
 /// Options of every command.

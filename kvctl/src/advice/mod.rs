@@ -176,7 +176,7 @@ impl CommandError {
 /// Quotes a path for a shell.
 #[must_use]
 pub fn quote_path(path: &Path) -> String {
-    crate::provider::hosts::ssh::shell_quote(&path.to_string_lossy())
+    crate::shell::shell_quote(&path.to_string_lossy())
 }
 
 // Names of release 0.3.0.

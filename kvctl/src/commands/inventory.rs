@@ -6,8 +6,8 @@
 use crate::cluster::dispatch::ClusterHandle;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::ssh::shell_quote;
 use crate::session::Session;
+use crate::shell::shell_quote;
 
 /// Print an Ansible inventory.
 #[derive(Debug, clap::Args)]

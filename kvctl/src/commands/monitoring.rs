@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use crate::cluster::monitoring::{self, CONFIGURATION_FILE, DASHBOARD_FILE, TOKEN_FILE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::ssh::shell_quote;
 use crate::session::Session;
+use crate::shell::shell_quote;
 
 /// Generate Prometheus and Grafana configuration.
 #[derive(Debug, clap::Args)]

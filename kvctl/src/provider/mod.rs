@@ -3,11 +3,13 @@
 //! writes embedded files, `digest` hashes files, and `binary_check` checks with `elf` that a binary suits a machine.
 //! `saved_plan` converts a binary Terraform plan to JSON.
 //!
-//! A provider observes and acts, and returns typed errors. `cluster` decides what to do and what to show.
+//! A provider observes and acts, and returns typed errors, which its `command_error` converts. `cluster` decides what
+//! to do and what to show.
 
 #[cfg(feature = "aws")]
 pub mod aws;
 pub mod binary_check;
+mod command_error;
 pub mod digest;
 pub mod elf;
 pub mod embedded;

@@ -17,7 +17,7 @@ use crate::bench::usage::{UsageSnapshot, own_cpu_time};
 use crate::cluster::dispatch;
 use crate::context::ClusterContext;
 use crate::error::CommandError;
-use crate::provider::local::routes;
+use crate::routes;
 use crate::session::{Session, read_secrets};
 use crate::ui::{OutputMode, pluralize};
 

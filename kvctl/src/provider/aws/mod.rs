@@ -9,6 +9,7 @@
 mod agents;
 mod boot;
 pub mod clock;
+mod command_error;
 pub mod instances;
 pub mod material;
 mod observation;

@@ -15,10 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::settings::SharedSettings;
 use crate::provider::digest::sha256;
 use crate::rolling::change::ChangeSide;
+pub use crate::state::hosts::{cluster_dir, list_clusters, specification_file};
 use crate::state::{ClusterDir, Error, read_bounded};
 
-/// The subdirectory of the state directory for clusters on hosts. It is not a valid cluster name.
-const HOSTS_DIR: &str = ".hosts";
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 /// Format version of `hosts.json`. Increment it when an older kvctl could misread the file.
 const VERSION: u32 = 1;
@@ -44,36 +43,6 @@ impl Default for HostsState {
     fn default() -> Self {
         Self { version: VERSION, formed: false, program: None, settings: SharedSettings::new(), before: None }
     }
-}
-
-/// Returns the directory of a cluster on hosts.
-#[must_use]
-pub fn cluster_dir(state_dir: &Path, cluster: &ClusterName) -> ClusterDir {
-    ClusterDir::new(&state_dir.join(HOSTS_DIR), cluster)
-}
-
-/// Names of the clusters on hosts that this machine knows, sorted.
-///
-/// # Errors
-/// The state directory cannot be read.
-pub fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
-    let path = state_dir.join(HOSTS_DIR);
-    let entries = match fs::read_dir(&path) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(source) => return Err(Error::Io { action: "read", path, source }),
-    };
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()?.parse().ok());
-    let mut names: Vec<ClusterName> =
-        names.filter(|name| specification_file(&cluster_dir(state_dir, name)).exists()).collect();
-    names.sort();
-    Ok(names)
-}
-
-/// Returns the path of the saved specification.
-#[must_use]
-pub fn specification_file(dir: &ClusterDir) -> PathBuf {
-    dir.root().join("cluster.yaml")
 }
 
 /// Returns the path of the target specification, which exists while hosts are being removed. The saved specification

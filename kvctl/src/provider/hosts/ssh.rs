@@ -20,6 +20,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
+#[doc(hidden)]
+pub use crate::shell::shell_quote;
 use crate::state::{self, ClusterDir};
 
 const NAME: &str = "ssh";
@@ -265,17 +267,6 @@ fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPoli
 fn escape_option_path(path: &Path) -> String {
     let text = path.to_string_lossy().replace('%', "%%");
     if text.contains(char::is_whitespace) { format!("\"{text}\"") } else { text }
-}
-
-/// Quotes a string for a POSIX shell.
-#[must_use]
-pub fn shell_quote(text: &str) -> String {
-    let plain = |one: char| one.is_ascii_alphanumeric() || "/._-+=:@%,".contains(one);
-    if !text.is_empty() && text.chars().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', "'\\''"))
-    }
 }
 
 /// The command line for a host's login shell, whatever shell that is.

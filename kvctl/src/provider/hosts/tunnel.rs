@@ -21,7 +21,7 @@ use tokio::process::Child;
 use tokio::sync::Semaphore;
 
 use super::ssh::{RemoteCommand, Ssh};
-use crate::provider::local::routes;
+use crate::routes;
 
 /// How long a direct connection may take: enough for one lost SYN.
 const DIRECT_TIMEOUT: Duration = Duration::from_millis(1500);

@@ -4,11 +4,12 @@
 //! ports are free, `observe` inspects the nodes, `launch` builds the daemon's command line, and `bootstrap` turns
 //! started daemons into a serving cluster. `roll` restarts nodes, `rollback` saves their state for rollback, and
 //! `artifacts` stores their binaries and configuration. `faults` injects the faults of drills. `sockets` lists
-//! listeners and `unauthenticated` probes ports, both for verification. `routes` lists the local ports that lead to
-//! remote nodes. `resume_guard` resumes paused nodes if kvctl dies during a drill.
+//! listeners and `unauthenticated` probes ports, both for verification. `resume_guard` resumes paused nodes
+//! if kvctl dies during a drill.
 
 pub mod artifacts;
 pub mod bootstrap;
+mod command_error;
 mod faults;
 pub mod launch;
 pub mod observe;
@@ -17,7 +18,6 @@ pub mod process;
 mod resume_guard;
 pub mod roll;
 pub(in crate::provider) mod rollback;
-pub(crate) mod routes;
 pub mod sockets;
 pub mod unauthenticated;
 

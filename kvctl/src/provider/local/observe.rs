@@ -13,8 +13,8 @@ use kvclient::Client;
 
 use super::launch::{self, MachineResources};
 use super::process::{self, ProcessRecord, ProcessStatus};
-use super::routes;
 use crate::provider::nodes::{ClusterNodes, report};
+use crate::routes;
 use crate::state::{ClusterDir, Error, LocalClusterState, read_bounded, secrets};
 
 /// Timeout of a status request, which takes milliseconds on loopback.

@@ -1,0 +1,26 @@
+//! Converts the errors of `material` and `plugin` to command errors.
+//!
+//! Each gets an exit code and a hint that names the next step.
+
+use super::{material, plugin};
+use crate::error::CommandError;
+
+impl From<material::HashFileError> for CommandError {
+    fn from(error: material::HashFileError) -> Self {
+        Self::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
+    }
+}
+
+impl From<plugin::Error> for CommandError {
+    fn from(error: plugin::Error) -> Self {
+        let get = format!("to install it, see {}", plugin::INSTALL_GUIDE_URL);
+        match error {
+            plugin::Error::Missing => Self::usage(error.to_string()).hint(get).hint(
+                "nothing was changed; these commands work without it: kvctl cluster status, kvctl logs, kvctl \
+                    token list",
+            ),
+            plugin::Error::TooOld { .. } => Self::usage(error.to_string()).hint(get),
+            plugin::Error::Unusable { .. } => Self::failed(error.to_string()).because_of_source(&error),
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Converts the errors of local processes to command errors.
+//!
+//! Each gets an exit code and a hint that names the next step.
+
+use super::{bootstrap, launch, observe};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+
+impl From<launch::Error> for CommandError {
+    fn from(error: launch::Error) -> Self {
+        let hint = match &error {
+            launch::Error::State(_) => None,
+            launch::Error::NoProgram { .. } => {
+                Some("nothing was changed; give its path: kvctl cluster up --kvnode PATH")
+            }
+            launch::Error::Spawn { .. } | launch::Error::Ended { .. } => {
+                Some("fix the cause, then run: kvctl cluster up")
+            }
+            launch::Error::Hangs { .. } => {
+                Some("the node may be blocked on an unresponsive disk; check the disk, then try again")
+            }
+            launch::Error::Signal { .. } => Some("check whether the process belongs to another user"),
+        };
+        let exit = match &error {
+            launch::Error::Hangs { .. } => Exit::TimedOut,
+            launch::Error::Ended { .. } => Exit::Partial,
+            _ => Exit::Error,
+        };
+        match (error, hint) {
+            (launch::Error::State(error), _) => error.into(),
+            (error, None) => Self::new(exit, error.to_string()).because_of_source(&error),
+            (error, Some(hint)) => Self::new(exit, error.to_string()).because_of_source(&error).hint(hint),
+        }
+    }
+}
+
+impl From<bootstrap::Error> for CommandError {
+    fn from(error: bootstrap::Error) -> Self {
+        match error {
+            bootstrap::Error::Launch(error) => error.into(),
+            bootstrap::Error::DiskFull { .. } => Self::new(Exit::Partial, error.to_string())
+                .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up"),
+            // Failing early only avoids the wait, so the exit code is that of a timeout.
+            bootstrap::Error::Blocked { ref condition } => {
+                let advice = [&condition.advice.action].into_iter().chain(&condition.advice.commands);
+                advice.fold(Self::new(Exit::TimedOut, error.to_string()), |error, step| error.hint(step.clone()))
+            }
+            bootstrap::Error::TimedOut { .. } => Self::new(Exit::TimedOut, error.to_string())
+                .hint("the started nodes keep running; read their logs: kvctl logs; to continue: kvctl cluster up"),
+            bootstrap::Error::NotFormed { .. } | bootstrap::Error::WrongRead(_) => Self::failed(error.to_string())
+                .because_of_source(&error)
+                .hint("to find the cause: kvctl cluster status, kvctl logs"),
+        }
+    }
+}
+
+impl From<observe::ClientsError> for CommandError {
+    fn from(error: observe::ClientsError) -> Self {
+        match error {
+            observe::ClientsError::State(error) => error.into(),
+            observe::ClientsError::Build { ca_file, source } => Self::unusable(&ca_file, &source),
+        }
+    }
+}
