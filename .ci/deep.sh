@@ -10,7 +10,7 @@
 #   kvsim       the daemon simulated: 10 000 seeds, days, 99 nodes        63  kvnode
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
-#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling}
+#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from release 0.3.0 and back; its kvctl and Python client  12  kvnode, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform

@@ -1,7 +1,7 @@
 //! kvctl: the operator's command line for kvstore clusters.
 //!
 //! `cli` is the grammar, and `commands` has one file per command. `cluster` and `data` implement the operations,
-//! `infra` plans them, and `provider` executes them. `ui` prints, and `advice` completes the commands in messages. Only
+//! `infra` plans them, and `provider` executes them. `docs/architecture.md` has the order of all modules. Only
 //! `settings` resolves settings, only `error` turns errors into text and exit codes, and only `main` exits the process.
 //! Data goes to standard output and everything else to standard error.
 
@@ -23,6 +23,7 @@ mod platform;
 pub mod provider;
 pub mod rolling;
 mod routes;
+mod runner;
 pub mod session;
 pub mod settings;
 mod shell;

@@ -5,11 +5,10 @@
 //! Tene, "How NOT to Measure Latency", 2015). Gaps between successes are also measured, because percentiles hide them.
 //! The loops are in the crate `load`. `failover` is a single client that fails over to another node.
 //!
-//! `runner` executes a benchmark, `usage` measures the nodes' processes, and `report` presents the results.
+//! `usage` measures the nodes' processes, and `report` presents the results. `runner::bench` executes a benchmark.
 
 pub mod failover;
 pub mod report;
-pub(crate) mod runner;
 pub mod usage;
 
 pub use load::{connection, keys};

@@ -24,5 +24,4 @@ pub(crate) mod logs;
 pub(crate) mod monitoring;
 pub(crate) mod options;
 pub(crate) mod ring;
-pub(crate) mod tfstate;
 pub(crate) mod verify;

@@ -11,7 +11,7 @@ use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
 
 use super::aws_target::AwsTarget;
-use super::health::check::DoctorCheck;
+use super::health::check::{DataCheck, DoctorCheck};
 use super::layout::LayoutOptions;
 use super::lifecycle::listing::ListedCluster;
 use super::logs::{LogOptions, LogSink};
@@ -21,7 +21,7 @@ use super::options::{
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::nodes::credentials::NodeMetrics;
-use crate::rolling::runner::RollOptions;
+use crate::runner::rolling::RollOptions;
 use crate::session::Session;
 
 /// Returns the error that explains how to build kvctl with AWS support.
@@ -118,7 +118,7 @@ pub(crate) fn restore_session(_: &Session, _: &UpOptions) -> Result<(String, Ses
     Err(unavailable())
 }
 
-pub(crate) async fn checks(_: &Session, _: &str) -> Vec<DoctorCheck> {
+pub(crate) async fn checks(_: &Session, _: &str, _: DataCheck) -> Vec<DoctorCheck> {
     Vec::new()
 }
 

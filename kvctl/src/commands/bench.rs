@@ -1,6 +1,6 @@
 //! `kvctl bench`: its flags and its report.
 //!
-//! The benchmark itself is in `cluster::runner`.
+//! The benchmark itself is in `runner::bench`.
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use serde::Serialize;
 
 use crate::bench::keys::Distribution;
 use crate::bench::report::{self, BenchRun};
-use crate::bench::runner::{self, BenchOptions, BenchOutcome, watchers};
+use crate::cluster::dispatch;
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::bench::{self as runner, BenchOptions, BenchOutcome, watchers};
 use crate::session::Session;
 use crate::ui::OutputMode;
 use crate::ui::table::format_bytes;
@@ -95,7 +96,7 @@ pub async fn run(session: &Session, bench: &BenchArgs) -> Result<Exit, CommandEr
         seed: bench.seed,
         dry_run: bench.dry_run,
     };
-    match runner::run(session, &options).await? {
+    match runner::run(session, &options, dispatch::local_node_processes).await? {
         BenchOutcome::DryRun => {
             let BenchArgs { keys, prefix, connections, .. } = bench;
             session.ui.line(format!("would write {keys} keys under {prefix} and run {connections:?} connections"))?;

@@ -4,6 +4,7 @@
 
 use crate::cluster::dispatch;
 use crate::cluster::health::check::{CheckGrade, DoctorCheck};
+use crate::data::tfstate;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -18,7 +19,8 @@ pub struct DoctorArgs {}
 /// # Errors
 /// The clusters in the state directory cannot be listed.
 pub async fn run(session: &Session, _doctor: &DoctorArgs) -> Result<Exit, CommandError> {
-    show(session, &dispatch::run_doctor_checks(session).await?)
+    let checks = dispatch::run_doctor_checks(session, |client| Box::pin(tfstate::check_state_sizes(client))).await?;
+    show(session, &checks)
 }
 
 fn show(session: &Session, checks: &[DoctorCheck]) -> Result<Exit, CommandError> {

@@ -1,6 +1,6 @@
 //! `kvctl drill`: its flags and its report, which starts with the verdict.
 //!
-//! The drill itself is in `cluster::runner`.
+//! The drill itself is in `runner::drill`.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use serde::Serialize;
 use crate::cluster::dispatch;
 use crate::drill::pause::PauseReport;
 use crate::drill::phases::{DrillPhases, PhaseStats};
-use crate::drill::runner::{DrillOptions, DrillOutcome, DrillResult, DrillScenario};
 use crate::drill::verdict::DrillVerdict;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::drill::{DrillOptions, DrillOutcome, DrillResult, DrillScenario};
 use crate::session::Session;
 use crate::ui::Tone;
 use crate::ui::table::draw_table;

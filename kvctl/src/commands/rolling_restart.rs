@@ -12,7 +12,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::change::RollChange;
 use crate::rolling::order::MaxUnavailable;
-use crate::rolling::runner;
+use crate::runner::rolling::RollOptions;
 use crate::session::Session;
 use crate::units;
 
@@ -83,7 +83,7 @@ impl RolloutArgs {
 /// # Errors
 /// There is no such cluster, or its files cannot be used. A refused or stopped roll is an exit code, not an error.
 pub async fn run(session: &Session, args: &RollingRestartArgs) -> Result<Exit, CommandError> {
-    let options = runner::RollOptions {
+    let options = RollOptions {
         nodes: args.nodes.clone(),
         zones: args.zones.clone(),
         max_unavailable: args.max_unavailable,

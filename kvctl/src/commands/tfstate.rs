@@ -1,12 +1,12 @@
 //! `kvctl tfstate`: the states in the cluster's Terraform backend, their locks and their versions.
 //!
-//! It changes nothing. The states are read by `cluster::tfstate`.
+//! It changes nothing. The states are read by `data::tfstate`.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cluster::tfstate::{self, StateSummary, StateVersion};
+use crate::data::tfstate::{self, StateSummary, StateVersion};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

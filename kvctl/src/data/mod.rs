@@ -2,10 +2,11 @@
 //!
 //! `keys` lists, watches and deletes keys, and `lock` runs a command under a lock. `bulk` transfers many keys, and
 //! `backup` builds on it. They take plain options, not flags, and work with any provider. `job` supervises the
-//! commands that locks and watches run.
+//! commands that locks and watches run. `tfstate` reads the states of the Terraform backend.
 
 pub(crate) mod backup;
 pub(crate) mod bulk;
 pub(crate) mod job;
 pub(crate) mod keys;
 pub(crate) mod lock;
+pub(crate) mod tfstate;

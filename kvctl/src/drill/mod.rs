@@ -1,13 +1,12 @@
 //! Drills: measure on a real cluster how an outage affects clients, and evaluate the result.
 //!
 //! `fault` defines the faults that a provider injects. `phases` counts what clients saw before, during and after the
-//! fault, and `verdict` evaluates it. These are pure, and `runner` executes the drill. A drill takes nodes down, so it
-//! must pass the same safety rules as a rolling restart. `pause` has the stricter verdict of the pause drill.
+//! fault, and `verdict` evaluates it. These are pure, and `runner::drill` executes them. A drill takes nodes down, so
+//! it must pass the same safety rules as a rolling restart. `pause` has the stricter verdict of the pause drill.
 
 pub mod fault;
 pub(crate) mod pause;
 pub mod phases;
-pub(crate) mod runner;
 pub mod verdict;
 
 // Names of release 0.3.0.

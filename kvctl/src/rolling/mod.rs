@@ -1,11 +1,11 @@
 //! The logic of a rolling restart (a "roll"), which restarts nodes in turn without affecting clients.
 //!
-//! Except for `runner`, it is pure: every decision follows from observations and elapsed time. `observation` is the
+//! It is pure: every decision follows from observations and elapsed time. `observation` is the
 //! input, `driver` the provider's interface, and `change` what is rolled out. `safety` and `impact` decide which nodes
 //! may go down, and `order` in which order. `gate` and `latency` check a restarted node. `machine` combines them, and
 //! `journal` persists its progress.
 //!
-//! `runner` executes a roll through a provider, and shows its progress.
+//! `runner::rolling` executes a roll through a provider, and shows its progress.
 
 pub mod change;
 pub mod driver;
@@ -20,7 +20,6 @@ pub mod machine;
 pub mod observation;
 pub mod order;
 pub mod reason;
-pub(crate) mod runner;
 pub mod safety;
 #[cfg(test)]
 mod simulation;

@@ -75,8 +75,8 @@ const PURE_DIRS: [&str; 6] = [
     "infra/packets/src/",
     "kvctl/src/rolling/",
 ];
-/// The exceptions to `PURE_DIRS`: the provider that calls AWS, and the loop that executes a roll.
-const IMPURE_WITHIN: [&str; 2] = ["infra/src/provider/aws/", "kvctl/src/rolling/runner/"];
+/// The exception to `PURE_DIRS`: the provider that calls AWS.
+const IMPURE_WITHIN: [&str; 1] = ["infra/src/provider/aws/"];
 
 #[test]
 fn make_build_keeps_aws_feature_after_make_aws() {

@@ -10,7 +10,7 @@ use kvnode_api::types::{ConditionKind, HealthDocument};
 
 use super::sessions;
 use super::target::{AwsTarget, resolve};
-use crate::cluster::health::check::{CheckGrade, DoctorCheck};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{self, health_checks, token_expiry};
 use crate::cluster::layout::LayoutOptions;
@@ -59,7 +59,7 @@ fn advise_restarts(health: &mut HealthDocument) {
 }
 
 /// The checks of `kvctl doctor` for one cluster. A cluster without instances has none.
-pub(crate) async fn checks(session: &Session, name: &str) -> Vec<DoctorCheck> {
+pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
     let checked = async {
         let target = resolve(session, Some(name), &LayoutOptions::default())?;
         // The checks read keys, so the tunnels must stay open.
@@ -68,7 +68,8 @@ pub(crate) async fn checks(session: &Session, name: &str) -> Vec<DoctorCheck> {
         };
         let assessment = assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, &target).await?;
         Ok::<_, CommandError>(
-            [health_checks::doctor_checks(&assessment).await, token_expiry::doctor_checks(&target.dir)].concat(),
+            [health_checks::doctor_checks(&assessment, check_data).await, token_expiry::doctor_checks(&target.dir)]
+                .concat(),
         )
     };
     match checked.await {

@@ -22,7 +22,7 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::machine::RollMachine;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order;
-use crate::rolling::runner::{drive, journal_file, output, unfinished_error};
+use crate::runner::rolling::{drive, journal_file, output, unfinished_error};
 use crate::session::Session;
 use crate::state::ClusterDir;
 

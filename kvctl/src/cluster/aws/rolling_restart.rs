@@ -15,7 +15,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
 use crate::rolling::journal::RollJournal;
-use crate::rolling::runner::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
 pub(crate) async fn run(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {

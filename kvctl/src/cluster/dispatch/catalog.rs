@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::health::check::{CheckGrade, DoctorCheck};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::{machine_checks, remote, token_expiry};
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::listing::ListedCluster;
@@ -47,7 +47,10 @@ pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError
 }
 
 /// The checks of `kvctl doctor`: this machine first, then each cluster.
-pub(crate) async fn run_doctor_checks(session: &Session) -> Result<Vec<DoctorCheck>, CommandError> {
+pub(crate) async fn run_doctor_checks(
+    session: &Session,
+    check_data: DataCheck,
+) -> Result<Vec<DoctorCheck>, CommandError> {
     let (state, caller) = (&session.settings.state_dir, &session.ui.caller);
     let (dirs, on_hosts, remotes) =
         (ClusterDir::all(state)?, cluster_state::list_clusters(state)?, remote_contexts(session)?);
@@ -58,17 +61,17 @@ pub(crate) async fn run_doctor_checks(session: &Session) -> Result<Vec<DoctorChe
         checks.extend(found.into_iter().map(|one| one.for_cluster(caller, cluster)));
     };
     for dir in &dirs {
-        add(dir.cluster().as_str(), local::doctor_checks(dir).await);
+        add(dir.cluster().as_str(), local::doctor_checks(dir, check_data).await);
         add(dir.cluster().as_str(), token_expiry::doctor_checks(dir));
     }
     for name in on_hosts {
-        add(name.as_str(), check_hosts(session, name.as_str()).await);
+        add(name.as_str(), check_hosts(session, name.as_str(), check_data).await);
     }
     for listed in aws::clusters(session)? {
-        add(&listed.name, Box::pin(aws::checks(session, &listed.name)).await);
+        add(&listed.name, Box::pin(aws::checks(session, &listed.name, check_data)).await);
     }
     for (name, context) in remotes {
-        add(&name, remote::doctor_checks(session, &context).await);
+        add(&name, remote::doctor_checks(session, &context, check_data).await);
     }
     Ok(checks)
 }
@@ -83,10 +86,10 @@ fn remote_contexts(session: &Session) -> Result<BTreeMap<String, ClusterContext>
 }
 
 /// Checks a cluster on hosts, over ssh and through its API.
-async fn check_hosts(session: &Session, name: &str) -> Vec<DoctorCheck> {
+async fn check_hosts(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
     let checked = async {
         let target = hosts::resolve(session, Some(name), &LayoutOptions::default())?;
-        let checks = hosts::doctor_checks(session, &target).await?;
+        let checks = hosts::doctor_checks(session, &target, check_data).await?;
         Ok::<_, CommandError>([checks, token_expiry::doctor_checks(&target.dir)].concat())
     };
     match checked.await {

@@ -9,11 +9,11 @@ use crate::cluster::options::ApiAccess;
 use crate::cluster::verify::{self, Input, VerifyOptions};
 use crate::cluster::{aws, hosts, local};
 use crate::context::ClusterContext;
-use crate::drill::runner::{DrillOptions, DrillOutcome};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::ProcessRecord;
-use crate::rolling::runner::RollOptions;
+use crate::runner::drill::{DrillOptions, DrillOutcome};
+use crate::runner::rolling::RollOptions;
 use crate::session::Session;
 
 /// Opens the ssh or SSM tunnels that a command needs. They stay open at least until the result is dropped.

@@ -2,12 +2,16 @@
 //!
 //! A check that could not be made is graded unknown, never good.
 
+use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use crate::advice::HintCompleter;
 
 /// Free space below this multiple of the disk floor gets a warning. Below the floor, nodes refuse writes.
 const DISK_WARNING_FACTOR: u64 = 3;
+
+/// A check of the keys that a cluster stores. It is passed in, because `data` lies above `cluster`.
+pub(crate) type DataCheck = fn(&kvclient::Client) -> LocalBoxFuture<'_, Option<DoctorCheck>>;
 
 /// The severity of a check's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

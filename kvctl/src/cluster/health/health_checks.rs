@@ -7,17 +7,17 @@ use kvnode_api::health::CredentialTopic;
 use kvnode_api::types::{Condition, ConditionKind, HealthDocument, Severity};
 use protocol::stamp::CLOCK_BOUND;
 
-use super::check::{CheckGrade, DoctorCheck};
+use super::check::{CheckGrade, DataCheck, DoctorCheck};
 use super::status::ClusterAssessment;
 use super::verdict::StatusVerdict;
 
 /// Derives the `kvctl doctor` checks from the cluster's health. A stopped cluster has none.
-pub(crate) async fn doctor_checks(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
+pub(crate) async fn doctor_checks(assessment: &ClusterAssessment, check_data: DataCheck) -> Vec<DoctorCheck> {
     let mut checks = grade_assessment(assessment);
     // Without a quorum no Terraform state can be read, and the `health` check already reports that.
     let is_readable = matches!(assessment.evaluation.verdict, StatusVerdict::Healthy | StatusVerdict::Degraded);
     if let Some(view) = assessment.views.first().filter(|_| is_readable) {
-        checks.extend(crate::cluster::tfstate::check_state_sizes(&view.client).await);
+        checks.extend(check_data(&view.client).await);
     }
     checks
 }

@@ -11,7 +11,7 @@ use super::health_checks;
 use super::status::{self, ClusterAssessment};
 use crate::cluster::health;
 use crate::cluster::health::certificates::{REMOTE_EXPIRY_ADVICE, WARN_DAYS, reports_expiry};
-use crate::cluster::health::check::{CheckGrade, DoctorCheck};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -41,7 +41,11 @@ async fn assess(session: &Session, context: &ClusterContext) -> Result<ClusterAs
 }
 
 /// `doctor`: whether the API can be used from here, the cluster's health, and the nodes' certificates.
-pub(crate) async fn doctor_checks(session: &Session, context: &ClusterContext) -> Vec<DoctorCheck> {
+pub(crate) async fn doctor_checks(
+    session: &Session,
+    context: &ClusterContext,
+    check_data: DataCheck,
+) -> Vec<DoctorCheck> {
     let assessment = match assess(session, context).await {
         Ok(assessment) => assessment,
         Err(error) => {
@@ -58,7 +62,7 @@ pub(crate) async fn doctor_checks(session: &Session, context: &ClusterContext) -
         CheckGrade::Ok,
         format!("{} responded at {}", pluralize(count, "node"), pluralize(all, "endpoint")),
     )];
-    checks.extend(health_checks::doctor_checks(&assessment).await);
+    checks.extend(health_checks::doctor_checks(&assessment, check_data).await);
     // Nodes before release 0.3.0 have the expiry time only in their metrics.
     let scraped = assessment
         .views

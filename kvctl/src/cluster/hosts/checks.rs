@@ -17,7 +17,7 @@ use super::observation::{self, HostObservation};
 use super::status::{assess, format_offset};
 use super::target::HostsTarget;
 use crate::cluster::health::certificates::WARN_DAYS;
-use crate::cluster::health::check::{CheckGrade, DoctorCheck, disk_grade};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck, disk_grade};
 use crate::cluster::health::health_checks;
 use crate::cluster::health::status::find_member;
 use crate::error::CommandError;
@@ -34,7 +34,11 @@ const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 const MAX_CLOCK_OFFSET: Duration = Duration::from_millis(500);
 
 /// Checks every host of a cluster, and each node's view of its peers.
-pub(crate) async fn doctor_checks(session: &Session, target: &HostsTarget) -> Result<Vec<DoctorCheck>, CommandError> {
+pub(crate) async fn doctor_checks(
+    session: &Session,
+    target: &HostsTarget,
+    check_data: DataCheck,
+) -> Result<Vec<DoctorCheck>, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let hosts = &target.hosts;
     let blocked = tunnel::open(&ssh, hosts.hosts(), false).await;
@@ -44,7 +48,7 @@ pub(crate) async fn doctor_checks(session: &Session, target: &HostsTarget) -> Re
     let (views, assessed) = join(views, assess(&ssh, target)).await;
     let (assessment, seen) = assessed?;
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
-    let mut checks = health_checks::doctor_checks(&assessment).await;
+    let mut checks = health_checks::doctor_checks(&assessment, check_data).await;
     checks.extend(seen.iter().flat_map(|one| check_host(one, now)));
     let reached = seen.iter().filter(|one| one.facts.is_ok()).map(|one| one.host);
     let inspected = join_all(reached.clone().map(|host| inspect(&ssh, hosts, host))).await;

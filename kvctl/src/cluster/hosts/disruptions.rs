@@ -1,21 +1,21 @@
 //! Rolling restarts and drills of a cluster on hosts.
 //!
-//! This file builds the driver that reaches the hosts over ssh. The procedures are in `cluster::runner` and
-//! `cluster::runner`.
+//! This file builds the driver that reaches the hosts over ssh. The procedures are in `runner::rolling` and
+//! `runner::drill`.
 
 use super::access;
 use super::failure::from_ssh;
 use super::observation::check_upgrade_compatible;
 use super::target::{HostsTarget, resolve};
 use crate::cluster::layout::LayoutOptions;
-use crate::drill::runner::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::roll::{Error, HostsRollDriver};
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::artifacts;
 use crate::rolling::change::RollChange;
-use crate::rolling::runner::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
+use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
 pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
@@ -42,7 +42,7 @@ pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<D
     let plan = DrillPlan::new(options, target.hosts.topology())?;
     access::open(session, &target).await?;
     let clients = plan.clients(&target.dir, target.hosts.topology())?;
-    runner::run(session, &build_driver(session, target, &RollChange::default())?, &plan, clients).await
+    drill::run(session, &build_driver(session, target, &RollChange::default())?, &plan, clients).await
 }
 
 /// Builds the driver that restarts the hosts' nodes or injects faults.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use infra::topology::Topology;
 
-use crate::cluster::health::check::{CheckGrade, DoctorCheck};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{certificates, health_checks};
 use crate::error::CommandError;
@@ -16,8 +16,8 @@ use crate::provider::local::{artifacts, launch};
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{ClusterDir, LocalClusterState};
 
-pub(crate) async fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
-    health_checks(dir).await.into_iter().chain(state_checks(dir)).collect()
+pub(crate) async fn doctor_checks(dir: &ClusterDir, check_data: DataCheck) -> Vec<DoctorCheck> {
+    health_checks(dir, check_data).await.into_iter().chain(state_checks(dir)).collect()
 }
 
 /// Observes the processes and queries every node.
@@ -34,11 +34,11 @@ pub(super) async fn assess(
 }
 
 /// Empty for a stopped cluster, and for one whose layout cannot be read, which [`state_checks`] reports.
-async fn health_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
+async fn health_checks(dir: &ClusterDir, check_data: DataCheck) -> Vec<DoctorCheck> {
     let Ok(Some(saved)) = dir.load() else { return Vec::new() };
     let Ok(topology) = Topology::parse(saved.draft.clone()) else { return Vec::new() };
     match assess(dir, &saved, &topology).await {
-        Ok(assessment) => health_checks::doctor_checks(&assessment).await,
+        Ok(assessment) => health_checks::doctor_checks(&assessment, check_data).await,
         Err(error) => vec![DoctorCheck::new("health", CheckGrade::Fail, error.render())],
     }
 }

@@ -1,16 +1,16 @@
 //! Rolling restarts and drills of a local cluster.
 //!
-//! This file only builds the driver for the local processes. The procedures are in `cluster::runner` and
-//! `cluster::runner`.
+//! This file only builds the driver for the local processes. The procedures are in `runner::rolling` and
+//! `runner::drill`.
 
 use super::target::load_existing;
-use crate::drill::runner::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::roll::LocalRollDriver;
 use crate::provider::local::{artifacts, launch};
 use crate::rolling::change::RollChange;
-use crate::rolling::runner::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
+use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
 pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
@@ -28,5 +28,5 @@ pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<D
     let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let clients = plan.clients(&dir, &topology)?;
     let machines = LocalRollDriver::new(dir, saved, topology, RollChange::default(), binary)?;
-    runner::run(session, &machines, &plan, clients).await
+    drill::run(session, &machines, &plan, clients).await
 }

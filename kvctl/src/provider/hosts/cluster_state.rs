@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use certificates::write_private;
 use infra::hosts::Hosts;
 use infra::spec::{self, Specification};
-use infra::topology::ClusterName;
 use serde::{Deserialize, Serialize};
 
 use super::settings::SharedSettings;

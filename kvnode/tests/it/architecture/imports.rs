@@ -64,14 +64,6 @@ pub(super) fn import_cycles(parent: &str, sources: &[SourceFile]) -> Vec<Vec<Str
     find_cycles(&imports, |file| files[file].path.clone())
 }
 
-/// Returns the groups of modules that a table allows to import each other.
-pub(super) fn table_cycles(table: &[(&str, &[&str])]) -> Vec<Vec<String>> {
-    let row_of = |path: &&str| table.iter().position(|(module, _)| strip_path_prefix(path, module).is_some());
-    let imports: Vec<Vec<usize>> =
-        table.iter().map(|(_, allowed)| allowed.iter().filter_map(row_of).collect()).collect();
-    find_cycles(&imports, |row| table[row].0.to_owned())
-}
-
 fn find_cycles(imports: &[Vec<usize>], name: impl Fn(usize) -> String) -> Vec<Vec<String>> {
     let reached: Vec<BTreeSet<usize>> = (0..imports.len()).map(|node| reachable_modules(imports, node)).collect();
     let cycle_of = |node: usize| -> Vec<usize> {

@@ -1,30 +1,45 @@
-//! The import rules of `kvctl`: `commands` above `cluster` above `provider`.
+//! The import rules of `kvctl`: one order of modules, and stricter rules within it.
 
 use super::imports::{
     ImportRules, assert_no_violations, check_import, forbidden_imports, forbidden_imports_within, import_cycles,
-    table_cycles,
 };
 use crate::sources::{SourceFile, crate_sources};
 
-/// A provider knows neither the terminal nor exit codes, and `cluster` knows no command.
+/// The modules from the lowest to the highest. A provider knows no terminal, and `cluster` knows no command.
 const KVCTL: ImportRules = &[
     ("exit_code", &[]),
     ("units", &[]),
-    ("state", &[]),
-    ("advice", &["compat", "context", "error", "provider::hosts"]),
-    ("endpoint", &["advice", "context", "error", "settings::GlobalArgs"]),
-    ("error", &["exit_code", "provider::aws", "provider::elf", "provider::binary_check", "provider::local", "state"]),
-    ("settings", &["advice", "error", "endpoint", "ui", "units"]),
-    ("ui", &["advice", "error", "exit_code", "settings"]),
-    ("context", &["error", "provider::hosts", "state"]),
-    // Released signatures, which `advice` and `provider` only export.
-    ("compat", &["advice", "cli", "error", "provider::aws", "session", "settings", "state", "ui"]),
-    ("provider", &["compat", "drill::fault", "rolling", "state"]),
+    ("shell", &[]),
+    ("routes", &[]),
+    ("error", &["exit_code"]),
     ("platform", &["error"]),
+    ("state", &["error", "exit_code"]),
+    ("context", &["error", "state"]),
+    ("advice", &["compat", "context", "error", "shell"]),
+    ("settings", &["advice", "context", "error", "units"]),
+    ("ui", &["advice", "error", "exit_code", "settings"]),
+    ("session", &["advice", "context", "error", "exit_code", "routes", "settings", "state", "ui"]),
     ("rolling", &[]),
     ("drill", &["rolling"]),
-    ("session", &["advice", "context", "error", "exit_code", "provider::local", "settings", "state", "ui"]),
-    ("bench", &["error", "provider::local", "state", "ui::table"]),
+    ("provider", &["compat", "drill::fault", "error", "exit_code", "rolling", "routes", "shell", "state"]),
+    ("bench", &["provider::local", "ui::table"]),
+    (
+        "runner",
+        &[
+            "bench",
+            "context",
+            "drill",
+            "error",
+            "exit_code",
+            "platform",
+            "provider",
+            "rolling",
+            "routes",
+            "session",
+            "state",
+            "ui",
+        ],
+    ),
     (
         "cluster",
         &[
@@ -36,13 +51,26 @@ const KVCTL: ImportRules = &[
             "platform",
             "provider",
             "rolling",
+            "runner",
             "session",
             "state",
             "ui",
         ],
     ),
-    ("data", &["advice", "cluster::dispatch", "cluster::options", "error", "exit_code", "platform", "session", "ui"]),
-    ("cli", &["commands", "exit_code", "settings::GlobalArgs"]),
+    (
+        "data",
+        &[
+            "advice",
+            "cluster::dispatch",
+            "cluster::health::check",
+            "cluster::options",
+            "error",
+            "exit_code",
+            "platform",
+            "session",
+            "ui",
+        ],
+    ),
     (
         "commands",
         &[
@@ -55,33 +83,30 @@ const KVCTL: ImportRules = &[
             "drill",
             "error",
             "exit_code",
-            // Two formatters, and the hidden command that becomes a daemon. All other work goes through `cluster`.
-            "provider::hosts::ssh::shell_quote",
+            // A formatter, and the hidden command that becomes a daemon. All other work goes through `cluster`.
             "provider::local::process",
             "provider::nodes::report::state_name",
             "rolling",
+            "runner",
             "session",
+            "shell",
             "state",
             "ui",
             "units",
         ],
     ),
+    ("cli", &["commands", "exit_code", "settings::GlobalArgs"]),
+    // Released signatures, which `advice` and `provider` only export.
+    ("compat", &["advice", "cli", "error", "provider::aws", "session", "settings", "state", "ui"]),
     ("main", &["*"]),
     ("lib", &["*"]),
-];
-
-/// A `runner` executes the logic beside it through a provider, so it belongs to the layer of `cluster`.
-const RUNNERS: ImportRules = &[
-    ("rolling", &["error", "exit_code", "platform", "provider", "session", "state", "ui"]),
-    ("drill", &["bench", "error", "exit_code", "provider", "rolling", "session", "state", "ui"]),
-    ("bench", &["cluster::dispatch", "context", "error", "provider", "session", "ui"]),
 ];
 
 /// No command imports another. Only `commands/mod.rs` knows them all.
 const COMMANDS: ImportRules = &[("mod", &["*"]), ("*", &[])];
 
 /// The modules of `cluster` below the providers' directories.
-const SHARED: &[&str] = &["aws_target", "health", "layout", "lifecycle", "logs", "options", "ring", "tfstate"];
+const SHARED: &[&str] = &["aws_target", "health", "layout", "lifecycle", "logs", "options", "ring"];
 
 /// `local`, `hosts` and `aws` fall under `*`, so they import neither each other nor `dispatch`.
 const CLUSTER: ImportRules = &[
@@ -98,21 +123,29 @@ const CLUSTER: ImportRules = &[
 
 const DISPATCH: &str = "kvctl/src/cluster/dispatch/";
 
-fn is_in_runner(module_path: &str) -> bool {
-    module_path.split("::").nth(1) == Some("runner")
+/// Returns the rows of a table that are layers.
+fn layers(table: ImportRules) -> Vec<(&'static str, &'static [&'static str])> {
+    table.iter().copied().filter(|(module, _)| !["compat", "main", "lib"].contains(module)).collect()
 }
 
-/// Finds imports of a `runner` from outside `commands`, `cluster` and that runner.
-fn runner_imports_from_below(sources: &[SourceFile]) -> Vec<String> {
-    let mut broken = Vec::new();
-    for source in
-        sources.iter().filter(|source| !source.is_test() && !["commands", "cluster"].contains(&source.module()))
-    {
-        let is_own = |path: &str| is_in_runner(&source.module_path()) && path.starts_with(source.module());
-        let imports = source.own_paths().into_iter().filter(|path| is_in_runner(path) && !is_own(path));
-        broken.extend(imports.map(|path| format!("{} imports {path}", source.path)));
+/// Finds the imports that a table allows from a later row.
+fn upward_imports(table: ImportRules) -> Vec<String> {
+    let layers = layers(table);
+    let mut found = Vec::new();
+    for (position, (module, allowed)) in layers.iter().enumerate() {
+        let is_lower = |path: &str| layers[..position].iter().any(|(lower, _)| path.split("::").next() == Some(lower));
+        let upward = allowed.iter().filter(|path| **path != "compat" && !is_lower(path));
+        found.extend(upward.map(|path| format!("{module} imports {path}")));
     }
-    broken
+    found
+}
+
+/// Finds uses of command errors in `state` and `provider`, outside the files that convert to them.
+fn untyped_errors(sources: &[SourceFile]) -> Vec<String> {
+    let typed = sources.iter().filter(|source| ["state", "provider"].contains(&source.module()));
+    let typed = typed.filter(|source| !source.is_test() && !source.path.ends_with("/command_error.rs"));
+    let broken = typed.filter(|source| source.mentions("CommandError") || source.mentions("exit_code"));
+    broken.map(|source| source.path.clone()).collect()
 }
 
 /// Finds variants of `Provider` or `ClusterHandle` outside `dispatch`, and uses of clap in the lower layers.
@@ -124,8 +157,7 @@ fn find_misplaced_dispatch_and_clap(sources: &[SourceFile]) -> Vec<String> {
         let path = &source.path;
         let named = variants.iter().flatten().filter(|variant| !path.starts_with(DISPATCH) && source.mentions(variant));
         broken.extend(named.map(|variant| format!("{path} names {variant}")));
-        let is_lower_layer =
-            ["cluster", "data", "provider"].contains(&source.module()) || is_in_runner(&source.module_path());
+        let is_lower_layer = ["cluster", "data", "provider", "runner"].contains(&source.module());
         if is_lower_layer && source.mentions("clap") {
             broken.push(format!("{path} uses clap"));
         }
@@ -134,29 +166,34 @@ fn find_misplaced_dispatch_and_clap(sources: &[SourceFile]) -> Vec<String> {
 }
 
 #[test]
-fn only_commands_and_cluster_import_runners() {
-    assert_no_violations("forbidden imports", &runner_imports_from_below(&crate_sources(&["kvctl"])));
-    for path in ["kvctl/src/provider/local/roll.rs", "kvctl/src/rolling/machine.rs"] {
-        let source = SourceFile::from_text(path, "use crate::rolling::runner;");
-        assert_eq!(runner_imports_from_below(&[source]), [format!("{path} imports rolling::runner")]);
-    }
+fn state_and_providers_return_typed_errors() {
+    assert_no_violations("command errors", &untyped_errors(&crate_sources(&["kvctl"])));
+    let path = "kvctl/src/provider/aws/plugin.rs";
+    assert_eq!(untyped_errors(&[SourceFile::from_text(path, "use crate::error::CommandError;")]), [path]);
 }
 
 #[test]
 fn imports_go_one_way() {
-    let (runners, sources): (Vec<_>, Vec<_>) =
-        crate_sources(&["kvctl"]).into_iter().partition(|source| is_in_runner(&source.module_path()));
-    assert_no_violations("forbidden imports", &forbidden_imports(RUNNERS, &runners));
+    let sources = crate_sources(&["kvctl"]);
     assert_no_violations("forbidden imports", &forbidden_imports(KVCTL, &sources));
     assert_no_violations("a command imports another", &forbidden_imports_within("commands", COMMANDS, &sources));
     assert_no_violations("forbidden imports within cluster", &forbidden_imports_within("cluster", CLUSTER, &sources));
 }
 
 #[test]
-fn the_layers_form_no_cycle() {
-    let layers: Vec<_> = KVCTL.iter().copied().filter(|(module, _)| *module != "compat").collect();
-    // Each of these groups is one layer, whose modules share clap types.
-    assert_eq!(table_cycles(&layers), [vec!["endpoint", "settings", "ui"], vec!["cli", "commands"]]);
+fn modules_have_one_order() {
+    // `completions` and `man` print the grammar, which consists of every command's flags.
+    assert_eq!(upward_imports(KVCTL), ["commands imports cli"]);
+    assert_eq!(upward_imports(&[("low", &["high::part"]), ("high", &["low"])]), ["low imports high::part"]);
+}
+
+#[test]
+fn architecture_page_shows_the_order() {
+    let page = include_str!("../../../../docs/architecture.md");
+    let section = page.split("\n## ").find(|section| section.starts_with("Inside kvctl")).expect("the section");
+    let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
+    let shown: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    assert_eq!(shown, layers(KVCTL).iter().map(|(module, _)| *module).collect::<Vec<_>>());
 }
 
 /// `compat` imports the highest layers, so any real use of it would close a cycle.
@@ -177,7 +214,7 @@ fn compat_is_only_exported() {
 #[test]
 fn no_files_import_each_other() {
     let sources = crate_sources(&["kvctl"]);
-    let layers = ["commands", "data", "cluster", "bench::runner", "drill::runner", "rolling::runner", "provider"];
+    let layers = ["commands", "data", "cluster", "runner", "provider"];
     let cycles = layers.into_iter().flat_map(|layer| import_cycles(layer, &sources));
     assert_no_violations("import cycles", &cycles.map(|files| files.join(", ")).collect::<Vec<_>>());
 }
@@ -199,7 +236,8 @@ fn a_wrong_import_of_each_kind_fails() {
         ("cluster/local/up.rs", "cli::GlobalArgs"),
         ("provider/local/launch.rs", "cluster::layout"),
         ("provider/local/launch.rs", "ui::progress::Task"),
-        ("provider/aws/plugin.rs", "error::CommandError"),
+        ("provider/local/roll.rs", "runner::rolling"),
+        ("session.rs", "provider::local"),
         ("commands/logs.rs", "provider::hosts::ssh::Ssh"),
     ];
     for (file, imported) in layers {

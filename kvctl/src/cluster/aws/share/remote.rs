@@ -20,7 +20,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::platform;
 use crate::provider::embedded;
-use crate::rolling::runner::journal_file;
+use crate::runner::rolling::journal_file;
 use crate::session::Session;
 
 /// Holds a random number while this directory has the lock, so that the next command can follow a killed one at once.

@@ -16,7 +16,7 @@ use kvnode_api::{key_text, times};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
-use super::health::check::{CheckGrade, DoctorCheck};
+use crate::cluster::health::check::{CheckGrade, DoctorCheck};
 use crate::error::CommandError;
 use crate::ui::pluralize;
 
@@ -226,7 +226,7 @@ fn no_such_state(key: &[u8]) -> CommandError {
 }
 
 /// The size check of `kvctl doctor`; none if the token sees no states.
-pub(super) async fn check_state_sizes(client: &Client) -> Option<DoctorCheck> {
+pub(crate) async fn check_state_sizes(client: &Client) -> Option<DoctorCheck> {
     let listed = clock::until(clock::monotonic_now() + CHECK_TIMEOUT, list(client, KEY_PREFIX.as_bytes())).await;
     let reason = match listed {
         Some(Ok(states)) => return grade_state_sizes(&states),

@@ -14,9 +14,9 @@ use crate::bench::connection::{Connection, LoadTarget};
 use crate::bench::keys::{Distribution, KeyChooser};
 use crate::bench::report::BenchRun;
 use crate::bench::usage::{UsageSnapshot, own_cpu_time};
-use crate::cluster::dispatch;
 use crate::context::ClusterContext;
 use crate::error::CommandError;
+use crate::provider::local::process::ProcessRecord;
 use crate::routes;
 use crate::session::{Session, read_secrets};
 use crate::ui::{OutputMode, pluralize};
@@ -69,8 +69,15 @@ pub(crate) enum BenchOutcome {
     },
 }
 
+/// Returns the processes of a cluster's nodes that run on this machine, by node name.
+type FindProcesses = fn(&Session, &ClusterContext) -> Vec<(String, ProcessRecord)>;
+
 /// Measures the current cluster. With `-o jsonl` each run is printed as it ends.
-pub(crate) async fn run(session: &Session, bench: &BenchOptions) -> Result<BenchOutcome, CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    bench: &BenchOptions,
+    find_processes: FindProcesses,
+) -> Result<BenchOutcome, CommandError> {
     validate_options(bench)?;
     let (_, context) = session.context()?;
     let seed = bench.seed.unwrap_or_else(|| rand::rngs::SysRng.try_next_u64().unwrap_or(0));
@@ -81,7 +88,7 @@ pub(crate) async fn run(session: &Session, bench: &BenchOptions) -> Result<Bench
     let endpoints: Vec<String> = context.endpoints.iter().map(|endpoint| routes::resolve(endpoint)).collect();
     let targets = LoadTarget::all(&endpoints, &ca_pem, &token)?;
     check_reachable(&targets, &context).await?;
-    let records = dispatch::local_node_processes(session, &context);
+    let records = find_processes(session, &context);
     if let Some(watchers) = bench.watchers {
         return watchers::run(session, bench, &records, usize::from(watchers)).await.map(BenchOutcome::Watchers);
     }

@@ -10,14 +10,14 @@ use load::stalls::{CounterCheck, StallLoad, TimedRequest, summarize};
 use super::{DrillWorkload, KEY_PREFIX, LoadFailure, RequestSample};
 use crate::drill::pause::PauseReport;
 
-pub(in crate::drill::runner) struct PauseSamples {
+pub(in crate::runner::drill) struct PauseSamples {
     /// Each request with its completion time, relative to the start of the load.
     requests: Vec<(Duration, TimedRequest)>,
     counters: CounterCheck,
 }
 
 impl PauseSamples {
-    pub(in crate::drill::runner) fn report_since(&self, paused_at: Duration) -> PauseReport {
+    pub(in crate::runner::drill) fn report_since(&self, paused_at: Duration) -> PauseReport {
         let requests = self.requests.iter().filter(|(at, _)| *at >= paused_at);
         PauseReport::new(summarize(requests.map(|(_, request)| request)), self.counters)
     }
@@ -25,7 +25,7 @@ impl PauseSamples {
 
 impl DrillWorkload {
     /// Runs the clients until they are stopped. At least one node must be unaffected by the fault.
-    pub(in crate::drill::runner) async fn run_for_pause(&self, clients: usize) -> PauseSamples {
+    pub(in crate::runner::drill) async fn run_for_pause(&self, clients: usize) -> PauseSamples {
         let others = self.targets.iter().zip(&self.hit).filter(|(_, hit)| !**hit);
         let targets: Vec<_> = others.map(|(target, _)| target.clone()).collect();
         let requests = RefCell::new(Vec::new());

@@ -1,0 +1,8 @@
+//! The loops that execute a rolling restart, a drill or a benchmark, and show its progress.
+//!
+//! Their decisions and measurements are in the crate's top-level modules of the same names. The caller chooses the
+//! provider and passes it in.
+
+pub(crate) mod bench;
+pub(crate) mod drill;
+pub(crate) mod rolling;
