@@ -1,4 +1,4 @@
-"""Writes the compile-only test from a release's documentation. Usage: generate.py DIRECTORY_WITH_RUSTDOC_JSON"""
+"""Adds a release's files to the compile-only test, from its documentation. Usage: generate.py DIRECTORY_WITH_RUSTDOC_JSON"""
 
 import sys
 import textwrap
@@ -115,18 +115,23 @@ def pin_libraries(workspace: Workspace) -> Iterator[list[str]]:
             yield [pin_value(path, item, types, [])]
 
 
-def write(name: str, header: str, blocks: Iterable[list[str]]) -> None:
+def write(path: Path, header: str, blocks: Iterable[list[str]]) -> None:
     wrapper = textwrap.TextWrapper(120, "    ", " " * 12, break_long_words=False, break_on_hyphens=False)
     text = "".join("const _: () = {\n" + "\n".join(map(wrapper.fill, block)) + "\n};\n" for block in blocks)
-    (Path(__file__).parents[1] / "tests/released" / name).write_text(header + text)
+    path.write_text(header + text)
 
 
 def main() -> None:
     workspace = Workspace([Path(sys.argv[1], f"{name}.json") for name in LIBRARIES + OTHERS])
     version = workspace.definitions["module", "kvclient"].crate["crate_version"]
     header = f"//! @generated from release {version} by generate.py. Do not edit.\n\n"
-    write("paths.rs", header, import_paths(workspace))
-    write("libraries.rs", header + "fn any<T>() -> T { unreachable!() }\n\n", pin_libraries(workspace))
+    directory = Path(__file__).parents[1] / "tests/released" / f"v{version.replace('.', '_')}"
+    # The documentation omits hidden aliases, so only the files of an earlier release still check those.
+    if directory.exists():
+        sys.exit(f"{directory} exists, and a release's files are never written again; document the new release")
+    directory.mkdir()
+    write(directory / "paths.rs", header, import_paths(workspace))
+    write(directory / "libraries.rs", header + "fn any<T>() -> T { unreachable!() }\n\n", pin_libraries(workspace))
 
 
 if __name__ == "__main__":

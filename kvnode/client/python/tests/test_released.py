@@ -1,11 +1,12 @@
-"""Every public name of the last release still exists, and accepts every call that it accepted then.
+"""Every public name of a release still exists, and accepts every call that it accepted then.
 
-`released.json` holds that release's interface. To write it at a release: `PYTHONPATH=src python tests/test_released.py`.
+`released/` holds each release's interface. To add one: `PYTHONPATH=src python tests/test_released.py VERSION`.
 """
 
 import dataclasses
 import inspect
 import json
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from typing import Any
 import kvstore
 import pytest
 
-RELEASED = Path(__file__).with_name("released.json")
+RELEASED = Path(__file__).with_name("released")
 PROTOCOLS = {f"__{name}__" for name in ("init", "enter", "exit", "aenter", "aexit", "getitem", "iter", "len")}
 REQUIRED = "requires "
 
@@ -65,8 +66,10 @@ def breaks(released: list[str], current: list[str]) -> list[str]:
     return lost + [fact for fact in current if fact not in released and fact.startswith(REQUIRED)]
 
 
-def test_released_interface_is_intact() -> None:
-    released, current = json.loads(RELEASED.read_text()), interface()
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_released_interface_is_intact(version: str) -> None:
+    released = json.loads((RELEASED / f"{version}.json").read_text())
+    current = interface()
     assert "Client.put" in released
     assert released.keys() - current.keys() == set()
     assert {name: found for name, facts in released.items() if (found := breaks(facts, current[name]))} == {}
@@ -88,4 +91,5 @@ def test_only_incompatible_changes_are_breaks(changed: Callable[..., None], expe
 
 if __name__ == "__main__":
     rows = (f"  {json.dumps(name)}: {json.dumps(facts)}" for name, facts in interface().items())
-    RELEASED.write_text("{\n" + ",\n".join(rows) + "\n}\n")
+    with (RELEASED / f"{sys.argv[1]}.json").open("x") as file:
+        file.write("{\n" + ",\n".join(rows) + "\n}\n")
