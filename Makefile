@@ -1,54 +1,67 @@
-# Thin: each target is one line a person could type. `up` and `test` are the two that README names.
+# Each target is a line or two that you could also type. `make help` lists them.
 CARGO ?= cargo
 KVCTL := target/release/kvctl
-# Tells that kvctl has its AWS commands, so that a later `make up` does not take them away.
+# Records that kvctl was built with its AWS commands, so that a later `make up` keeps them.
 WITH_AWS := target/release/with-aws
 # As C23, the default since GCC 15, mimalloc needs glibc 2.38, and Amazon Linux 2023 has 2.34.
 PORTABLE_C := CFLAGS="-std=gnu17 $$CFLAGS"
-# Leaves no process behind, and ends with a list of what was skipped.
-SUPERVISED := bash .ci/summary.sh python3 .ci/supervise.py
+# Ends with the number of tests that passed, failed and could not run, and leaves no process behind.
+SUMMARY := bash .ci/summary.sh
 
-.PHONY: up down status check test test-deep test-real-aws verify fix bench bench-backup bench-clients bench-limits bench-peers bench-verify build aws dist
+.PHONY: up down status help build aws try-aws dist check test test-all test-rest test-deep test-real-aws verify fix
+.PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-verify
 
-up: build ## build and start a three-zone cluster on this machine
+up: build ## build, and start a three-zone cluster on this machine
 	$(KVCTL) cluster up
 
-down: ## stop it; data stays
+down: ## stop that cluster, and keep its data
 	$(KVCTL) cluster down
 
-status: ## how it does
+status: ## show that cluster's health
 	$(KVCTL) cluster status
 
-build: ## kvnode and kvctl for this machine; the AWS SDK is compiled only if `make aws` did so before
+help: ## list the targets
+	@sed -n 's/^\([a-z-]*\):.*## /\1|/p' $(firstword $(MAKEFILE_LIST)) | awk -F '|' '{ printf "%-15s%s\n", $$1, $$2 }'
+
+build: ## build kvnode and kvctl, without the AWS SDK unless `make aws` has run before
 	$(PORTABLE_C) $(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
 
-aws: ## the same with `kvctl --provider aws`; the SDK takes minutes and some GB of memory to compile
+aws: ## build them with the AWS SDK, which needs 7 GB of memory
 	$(PORTABLE_C) $(CARGO) build --release --locked --bins
-	touch $(WITH_AWS)
+	@mkdir -p $(dir $(WITH_AWS)) && touch $(WITH_AWS)
 
-dist: ## programs for machines without a compiler, in target/dist: archives, Debian packages, image, Python wheel
+try-aws: $(if $(PROGRAMS),,aws) ## open a shell in which kvctl talks to an emulated AWS; PROGRAMS=DIR skips the build
+	@exec sh .ci/try-aws.sh "$(or $(PROGRAMS),target/release)"
+
+dist: ## write archives, Debian packages, the image and the Python wheel to target/dist
 	sh .ci/dist.sh
 
-check: ## the fast loop: formatting, clippy, unit tests and a simulator sample, without the AWS SDK
-	bash .ci/summary.sh sh .ci/check.sh
+check: ## the fast loop: formatting, clippy and the unit tests of `make test`, compiled incrementally
+	CARGO_INCREMENTAL="$${CARGO_INCREMENTAL:-1}" $(SUMMARY) sh .ci/test.sh unit
 
-test: ## everything: formatting, lints, licences, unit, property and model tests, real clusters, AWS emulated, machines
-	$(SUPERVISED) sh .ci/test.sh
+test: ## lints, unit tests, the simulator, and real nodes for each guarantee; needs only Rust and a C compiler
+	$(SUMMARY) sh .ci/test.sh
 
-test-deep: ## what takes too long for that: about eight hours, or some parts of it (PARTS="machines upgrade")
-	$(SUPERVISED) sh .ci/deep.sh $(PARTS)
+test-all: test ## `make test`, then `make test-rest`
+	$(MAKE) test-rest
 
-test-real-aws: ## a cluster's whole life in YOUR AWS account; shows the cost and asks first (docs/aws/testing.md)
+test-rest: ## all other process tests, the emulated AWS, test machines, Terraform, playbooks, the chart and Python
+	$(SUMMARY) sh .ci/test-rest.sh
+
+test-deep: ## the long tests: about eight hours, or only some parts (PARTS="machines upgrade")
+	$(SUMMARY) sh .ci/deep.sh $(PARTS)
+
+test-real-aws: ## create, operate and delete a cluster in YOUR AWS account; shows the cost and asks first
 	sh .ci/real-aws.sh $(OPTIONS)
 
-verify: ## what needs no cluster and writes nothing
+verify: ## formatting, lints and licences, without any test
 	$(CARGO) fmt --all --check
 	$(CARGO) fmt --check --manifest-path kvnode/fuzz/Cargo.toml
 	$(CARGO) clippy --workspace --all-targets --locked -- $$(sh .ci/lint-level.sh)
 	sh .ci/deny.sh
 	sh .ci/lint.sh
 
-fix: ## rewrite what can be rewritten: formatting, generated files
+fix: ## format the code, and write the generated files again
 	$(CARGO) fmt --all
 	$(CARGO) fmt --manifest-path kvnode/fuzz/Cargo.toml
 	KVSTORE_REGENERATE=1 $(CARGO) test -p kvnode --lib --locked openapi

@@ -1,5 +1,5 @@
 #!/bin/sh
-# `make test-deep`: what takes too long for `make test`, by part. Without a word all parts run, one after another; words
+# `make test-deep`: what takes too long for `make test-all`, by part. Without a word all parts run, one after another; words
 # name parts: `sh .ci/deep.sh machines upgrade`. Minutes are those of two cores, with everything compiled.
 #
 #   storage     power cuts, kills and flipped bits, many rounds          16   kvnode/src/storage
@@ -26,7 +26,7 @@
 #   health      each health condition on real nodes, ended by its advice (root) 4  kvnode/api/src/health, kvnode/src/node/status
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
-#   dist        what `make dist` packs, on a clean machine; Compose, DNS    6  .ci/dist, infra/compose
+#   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
 #   kubernetes  the Helm chart on a real control plane, under load (root)  20  infra/kubernetes, kvctl/src/cluster/kubernetes
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
@@ -163,7 +163,7 @@ for part; do
     aws | locks) needed=faketime ;;
     opentofu) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
-    dist) needed=$(command -v docker-compose || echo micromamba) ;;
+    dist) needed="buildah jq micromamba" ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;

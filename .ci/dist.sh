@@ -116,7 +116,8 @@ for architecture in $native ${other_programs:+$other}; do
 done
 [ -n "${IMAGE_ONLY:-}" ] || sh .ci/wheel.sh "$part/files"
 . .ci/dist/image.sh
-cp infra/compose/compose.yaml "$part/files"
+# Outside a clone there is nothing to build from.
+grep -v '^ *\(build:\|# Builds\)' infra/compose/compose.yaml >"$part/files/compose.yaml"
 (cd "$part/files" && sha256sum -- * >SHA256SUMS)
 rm -rf "$out"
 mv "$part/files" "$out"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Tests the Helm chart in infra/kubernetes, with programs from conda-forge.
 #
-#   chart          renders it with many values, without a cluster; part of `make test`
+#   chart          renders it with many values, without a cluster; part of `make test-all`
 #   deep           packs target/debug into an image, starts a control plane and runs all steps (root)
 #   serve          only starts the control plane, and keeps it running until Ctrl-C
 #   image          packs target/debug again, for the pods that start from now on
@@ -10,6 +10,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 . .ci/bounded.sh
+. .ci/conda.sh
 directory=$PWD/target/kubernetes
 tests=infra/kubernetes/tests
 # The emulator's environment has PyYAML.
@@ -18,15 +19,7 @@ python=$(sh .ci/emulator.sh)
 export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 PYTHONPATH="$PWD/.ci/dist"
 export PATH="$directory/cluster/bin:$PATH" KUBECONFIG="$directory/run/kubeconfig" KUBECACHEDIR="$directory/run/cache"
 
-install() {
-    prefix=$directory/$1
-    shift
-    [ "$(cat "$prefix/made-from" 2>/dev/null)" != "$*" ] || return 0
-    rm -rf "$prefix"
-    micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$@" &&
-        echo "$*" >"$prefix/made-from"
-}
-install_helm_3() { install helm kubernetes-helm=3.14.4; }
+install_helm_3() { conda_install "$directory/helm" kubernetes-helm=3.14.4; }
 pack_image() { IMAGE_ONLY=1 sh .ci/dist.sh target/debug "$directory/image"; }
 enter() {
     namespaces=/proc/$(cat "$directory/pid")/ns
@@ -47,7 +40,7 @@ chart)
     ;;
 deep | serve)
     install_helm_3
-    install cluster kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0
+    conda_install "$directory/cluster" kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0
     pack_image
     set --
     # shellcheck disable=SC2086

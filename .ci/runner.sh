@@ -12,6 +12,8 @@ ci=${0%/*}
 target=${1%/*/deps/*}
 python=$target/emulator/venv/bin/python
 [ -x "$python" ] || python=python3
+# `make test` must work without Python. Its tests then rely on their own cleanup.
+"$python" -c '' 2>/dev/null || exec "$@"
 
 # Users other than root need a user namespace to own the network namespace.
 user=

@@ -1,6 +1,6 @@
 """Runs the manual's `docker run` command and the services of compose.yaml on `container_host`.
 
-Usage: containers.py IMAGE_ARCHIVE COMPOSE_JSON. `containers.sh` provides the namespaces and the second argument.
+Usage: containers.py IMAGE_ARCHIVE [COMPOSE_JSON]. `containers.sh` provides the namespaces and the second argument.
 """
 
 import argparse
@@ -223,7 +223,8 @@ def main() -> None:
         host = ContainerHost(Path(sys.argv[1]), Path(directory))
         try:
             check_single_node(host)
-            check_compose(ComposeProject(host, json.loads(sys.argv[2])["services"]))
+            if len(sys.argv) > 2:
+                check_compose(ComposeProject(host, json.loads(sys.argv[2])["services"]))
         except Exception:
             for log in sorted(host.directory.glob("*.log"))[-4:]:
                 print(f"--- end of {log.name}\n{log.read_text()[-2500:]}")

@@ -5,8 +5,12 @@ set -eu
 dist=$(cd "$1" && pwd)
 cd "$(dirname "$0")/../.."
 PATH=$PWD/target/compose/bin:$PATH
-command -v docker-compose >/dev/null ||
-    micromamba create --yes --quiet --prefix "$PWD/target/compose" --override-channels --channel conda-forge docker-compose=5.5.1
+. .ci/conda.sh
+command -v docker-compose >/dev/null || conda_install "$PWD/target/compose" docker-compose=5.5.1
+# In a clone, the same services come from the file at the root, and one of them builds the image of all.
+in_clone=$(unshare --net docker-compose --profile tools config --format json)
+echo "$in_clone" | jq --exit-status --arg root "$PWD" \
+    '.name == "kvstore" and [.services[].build.context // empty] == [$root] and ([.services[].image] | unique | length) == 1'
 project=$(unshare --net docker-compose --file "$dist/compose.yaml" --profile tools config --format json)
 # The namespaces have no route to the outside, and all of their processes end with the first one.
 exec unshare --net --mount --pid --fork --kill-child --mount-proc \

@@ -47,4 +47,16 @@ in_debian "useradd --create-home ada
 
 step "the image and compose.yaml"
 sh .ci/dist/containers.sh "$dist"
+step "the Dockerfile"
+sh .ci/dist/dockerfile.sh "$dist"
+step "what a release adds"
+sh .ci/release.sh complete "$dist" registry.example.com/kvnode
+(cd "$dist" && sha256sum --check SHA256SUMS | grep -c 'tgz: OK\|cdx.json: OK' | grep -x 2)
+jq --exit-status 'any(.components[]; .name == "rustls")' "$dist"/*.cdx.json
+target/kubernetes/helm/bin/helm template "$dist"/kvstore-*.tgz --kube-version 1.30.0 --set 'zones={a,b,c}' |
+    grep -m 1 'image: "*registry.example.com/kvnode:'
+sh .ci/release.sh push "$dist" "oci:$dist/pushed"
+list=$(jq --raw-output '.manifests[0].digest | sub(":"; "/")' "$dist/pushed/index.json")
+jq --exit-status --arg own "$(dpkg --print-architecture)" '[.manifests[].platform.architecture] == [$own]' "$dist/pushed/blobs/$list"
+rm -r "$dist/pushed"
 step "all of it runs"

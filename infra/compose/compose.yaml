@@ -37,6 +37,8 @@ x-settings: &settings
 services:
   a1:
     <<: *node
+    # Builds the image of all services if it is missing. Several services that build one tag can collide.
+    build: ../..
     environment:
       <<: *settings
       KVNODE_NAME: a1

@@ -1,7 +1,7 @@
 # docs/operations/containers.md explains how the chart installs, upgrades and resizes a cluster.
 
 image:
-  # Push the image of `make dist` to your registry, and name it here.
+  # Push the image of `docker build` or `make dist` to your registry, and name it here.
   repository: kvnode
   # The default is the chart's appVersion. A digest (sha256:...) takes precedence.
   tag: ""

@@ -23,15 +23,6 @@ fn reference_network() -> Network {
     Network::parse(NetworkSpec::default()).expect("the default")
 }
 
-/// Whether a program is installed. If not, reports a skipped test, or fails where skipping is forbidden.
-pub(super) fn is_installed(program: &str) -> bool {
-    let found = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok();
-    if !found {
-        testkit::skip(&format!("{program} is not installed"));
-    }
-    found
-}
-
 #[test]
 fn the_storage_engine_reaches_the_daemon() {
     let network =
@@ -173,7 +164,7 @@ fn systemd_unit_is_hardened() {
 
 #[test]
 fn scripts_pass_bash_syntax_check() {
-    if !is_installed("bash") {
+    if !testkit::requires("bash") {
         return;
     }
     let network = reference_network();
@@ -222,7 +213,7 @@ fn read_list(script: &str, parameters: &[(String, String)]) -> Option<String> {
 
 #[test]
 fn read_list_joins_parts_and_rejects_inconsistent_ones() {
-    if !is_installed("bash") {
+    if !testkit::requires("bash") {
         return;
     }
     let list = |role: &str, count: usize| -> String {
@@ -248,7 +239,7 @@ fn read_list_joins_parts_and_rejects_inconsistent_ones() {
 
 #[test]
 fn file_system_grows_to_fill_volume() {
-    if !is_installed("bash") {
+    if !testkit::requires("bash") {
         return;
     }
     let script = BODY.split_once("GROW='").expect("it is there").1.split_once("'\n").expect("its end").0;
@@ -278,7 +269,7 @@ proptest! {
 
     #[test]
     fn a_quoted_text_is_one_word_to_the_shell(text in any_text()) {
-        if is_installed("bash") {
+        if testkit::requires("bash") {
             let script = format!("A={}\nprintf '%s' \"$A\"", quote(&text));
             let output = Command::new("bash").args(["-c", &script]).output().expect("bash runs");
             prop_assert_eq!(String::from_utf8_lossy(&output.stdout), text);

@@ -6,7 +6,6 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::tests::is_installed;
 use super::{BODY, LOADER};
 
 /// Reports the volume as `describe-volumes` does. `CRASH` names a program before which the script is killed.
@@ -26,6 +25,10 @@ format_volume
 "#;
 
 const MAKE_FILE_SYSTEM: &str = "mkfs.ext4 -qF -E nodiscard -L kvstore-data disk";
+
+fn has_programs() -> bool {
+    ["bash", "mkfs.ext4", "e2fsck", "blkid"].into_iter().all(testkit::requires)
+}
 
 struct TestVolume(PathBuf);
 
@@ -84,7 +87,7 @@ fn zero_range_command(offset_kib: u32, kib: u32) -> String {
 
 #[test]
 fn a_new_volume_is_formatted_whatever_its_bytes_look_like() {
-    if !is_installed("bash") {
+    if !has_programs() {
         return;
     }
     let entry = r"\0\0\0\0\203\0\0\0\0\10\0\0\0\10\0\0";
@@ -106,7 +109,7 @@ fn a_new_volume_is_formatted_whatever_its_bytes_look_like() {
 
 #[test]
 fn a_volume_that_may_hold_data_is_never_formatted() {
-    if !is_installed("bash") {
+    if !has_programs() {
         return;
     }
     let (used, copied) = ("may hold data; it was not formatted", "was copied from snap-1");
@@ -127,7 +130,7 @@ fn a_volume_that_may_hold_data_is_never_formatted() {
 
 #[test]
 fn an_intact_file_system_is_kept() {
-    if !is_installed("bash") {
+    if !has_programs() {
         return;
     }
     // Volumes of earlier releases have no tag; EC2 may still report a tag that was deleted.
@@ -143,7 +146,7 @@ fn an_intact_file_system_is_kept() {
 
 #[test]
 fn a_crash_while_formatting_is_recovered_by_the_next_run() {
-    if !is_installed("bash") {
+    if !has_programs() {
         return;
     }
     for crash in ["mkfs", "delete-tags"] {

@@ -26,8 +26,9 @@ use crate::session::Session;
 
 /// Returns the error that explains how to build kvctl with AWS support.
 pub(crate) fn unavailable() -> CommandError {
-    CommandError::usage("this build of kvctl has no AWS support")
-        .hint("build it with AWS: make aws, or cargo build --release; it takes some minutes and 8 GB of memory")
+    CommandError::usage("this build of kvctl has no AWS support").hint(
+        "build it with AWS: make aws, or cargo build --release --locked; it takes some minutes and 8 GB of memory",
+    )
 }
 
 pub(crate) async fn plan(_: &Session, _: &PlanOptions) -> Result<Exit, CommandError> {

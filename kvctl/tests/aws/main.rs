@@ -32,5 +32,6 @@ mod sample;
 mod state;
 mod sweep;
 mod terraform;
+mod tour;
 mod verify;
 mod xml;

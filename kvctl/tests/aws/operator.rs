@@ -64,6 +64,9 @@ fn fetch_dashboard_data(bed: &AwsTestBed) -> String {
 
 #[test]
 fn nodes_in_aws_are_reached_through_session_manager() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     install_plugin(&bed);
     write_daemon_wrapper(&bed.file("bin/kvnode"), 1);

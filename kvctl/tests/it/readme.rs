@@ -1,15 +1,15 @@
 //! README's first screen runs as printed, and the example files that it links to are valid.
 //!
-//! The commands run in one shell, in a network namespace because they use the default ports. Lines without a prompt are
-//! expected output. A command must exit with 0 unless its comment says `exit N`.
+//! The commands run in one shell, and use the default ports.
 
-use std::fmt::Write as _;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
+use testkit::transcript::{self, Step};
 
 use crate::command::TestHome;
 use crate::documents::repository_root;
@@ -20,45 +20,42 @@ const USE_AND_STOP_NODE: &str = "kvctl() { env KVCTL_ENDPOINT=https://127.0.0.1:
     for _ in $(seq 300); do kvctl kv put probe 1 && break; sleep 0.1; done
     kvctl kv get probe && kill -INT $! && wait $!";
 
-struct ReadmeStep {
-    command: String,
-    output: Vec<String>,
-}
-
-fn first_screen_steps() -> Vec<ReadmeStep> {
+fn first_screen_steps() -> Vec<Step> {
     let readme = std::fs::read_to_string(repository_root().join("README.md")).expect("README");
-    let mut steps: Vec<ReadmeStep> = Vec::new();
-    for line in readme.split("```").nth(1).expect("a code block").lines().skip(1) {
-        match line.strip_prefix("$ ") {
-            Some(command) => steps.push(ReadmeStep { command: command.to_owned(), output: Vec::new() }),
-            None if line == "..." => {}
-            None => steps.last_mut().expect("a command comes first").output.push(line.to_owned()),
-        }
-    }
-    steps
+    transcript::parse(readme.split("```").nth(1).expect("a code block"))
 }
 
-fn build_script(steps: &[ReadmeStep]) -> String {
-    let mut script = String::from("ip link set lo up\n");
-    for (index, ReadmeStep { command, .. }) in steps.iter().enumerate() {
-        let command = match command.split('#').next().unwrap_or_default().trim() {
-            // `make test` would run this test recursively.
-            "make test" => "make --dry-run test".to_owned(),
-            node if node.starts_with("kvnode ") => format!("{node} &\n{USE_AND_STOP_NODE}"),
-            _ => command.clone(),
-        };
-        writeln!(script, "{{ {command}\n}} >~/{index}.out 2>&1; echo $? >~/{index}.exit").expect("a string");
+fn command_for_test(printed: &str) -> String {
+    match printed.split('#').next().unwrap_or_default().trim() {
+        // `make test` would run this test recursively.
+        "make test" => "make --dry-run test".to_owned(),
+        node if node.starts_with("kvnode ") => format!("{node} &\n{USE_AND_STOP_NODE}"),
+        _ => printed.to_owned(),
     }
-    script
+}
+
+/// Returns a shell in which the default ports are free: in a network namespace if this user may create one.
+fn shell_with_default_ports() -> Option<Command> {
+    let namespace = ["--map-root-user", "--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"];
+    let probe = Command::new("unshare").args(namespace).arg("true").output();
+    if probe.is_ok_and(|output| output.status.success()) {
+        let mut shell = Command::new("unshare");
+        shell.args(namespace).arg("bash");
+        return Some(shell);
+    }
+    let is_free = |zone: u8| {
+        [8080, 7946].into_iter().all(|port| TcpListener::bind((Ipv4Addr::new(127, 0, zone, 1), port)).is_ok())
+    };
+    if (0..=3).all(is_free) {
+        return Some(Command::new("bash"));
+    }
+    testkit::skip("README's first screen needs the ports 8080 and 7946; `make down` stops a local cluster");
+    None
 }
 
 /// Runs the first screen in a directory that looks like a clone. `cargo` is the command with which make builds.
 fn run_first_screen(release_dir: &Path, cargo: &str) {
-    let namespace = ["--map-root-user", "--net"];
-    let probe = Command::new("unshare").args(namespace).args(["ip", "link"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return testkit::skip("README's first screen needs `ip` and `unshare --map-root-user --net`");
-    }
+    let Some(mut shell) = shell_with_default_ports() else { return };
     let home = TestHome::new();
     let clone = home.path().join("kvstore");
     std::fs::create_dir_all(clone.join("target")).expect("a directory");
@@ -67,21 +64,10 @@ fn run_first_screen(release_dir: &Path, cargo: &str) {
         symlink(repository_root().join(name), clone.join(name)).expect("a link");
     }
     let steps = first_screen_steps();
-    let mut shell = Command::new("unshare");
-    shell.args(namespace).args(["bash", "-c", &build_script(&steps)]).current_dir(&clone).stdin(Stdio::null());
+    shell.args(["-c", &transcript::script(&steps, home.path(), command_for_test)]).current_dir(&clone);
     shell.env_clear().env("HOME", home.path()).env("CARGO", cargo).env("PATH", std::env::var_os("PATH").expect("PATH"));
-    assert!(shell.status().expect("bash runs").success());
-
-    for (index, ReadmeStep { command, output: expected }) in steps.iter().enumerate() {
-        let read = |suffix| std::fs::read_to_string(home.path().join(format!("{index}.{suffix}"))).expect("it ran");
-        let output = read("out");
-        let exit = command.split_once("# exit ").map_or("0", |(_, code)| code);
-        assert_eq!(read("exit").trim(), exit, "{command}\n{output}");
-        let mut lines = output.lines();
-        for line in expected {
-            assert!(lines.any(|printed| printed == line), "{command} did not print\n{line}\nbut\n{output}");
-        }
-    }
+    assert!(shell.stdin(Stdio::null()).status().expect("bash runs").success());
+    transcript::assert_results(&steps, home.path());
 }
 
 #[test]

@@ -12,6 +12,9 @@ use crate::documents::{find_files, repository_root};
 
 #[test]
 fn runner_kills_detached_daemons_however_a_test_ends() {
+    if !testkit::requires("python3") {
+        return;
+    }
     let home = TestHome::new();
     let program = home.path().join("debug/deps/it-0");
     std::fs::create_dir_all(home.path().join("debug/deps")).expect("a directory");
@@ -42,8 +45,10 @@ fn summary_lists_hidden_skips_and_ci_refuses_them() {
     if std::env::var_os("KVSTORE_INNER_RUN").is_some() {
         return testkit::skip("from a test");
     }
-    for (environment, result) in [("-u CI", "passed"), ("CI=true", "FAILED")] {
-        let script = format!("echo 'LEFT OUT: from a script'; env {environment} \"$0\" --exact {NAME} >/dev/null 2>&1");
+    let cases =
+        [("-u CI", "passed", "0 passed, 0 failed, 1 skipped"), ("CI=true", "FAILED", "0 passed, 1 failed, 0 skipped")];
+    for (environment, result, counts) in cases {
+        let script = format!("echo 'LEFT OUT: from a script'; env {environment} \"$0\" --exact {NAME} 2>/dev/null");
         let mut command = Command::new("bash");
         command.arg(repository_root().join(".ci/summary.sh")).args(["sh", "-c", &script]);
         command.arg(std::env::current_exe().expect("a path")).env("KVSTORE_INNER_RUN", "1");
@@ -53,8 +58,48 @@ fn summary_lists_hidden_skips_and_ci_refuses_them() {
             text.contains(&format!("== summary\nLEFT OUT: from a script\nLEFT OUT: from a test\n{result}")),
             "{text}"
         );
+        assert!(text.ends_with(&format!("Tests: {counts}\n")), "{text}");
         assert_eq!(output.status.success(), result == "passed");
     }
+}
+
+#[test]
+fn ci_cache_replaces_its_own_entries_and_nothing_else() {
+    let home = TestHome::new();
+    let script = r#"
+        mkdir -p clone/.ci clone/.cargo cache/kvstore-notes clone/target/debug/deps clone/target/debug/.fingerprint/kvctl-1
+        touch cache/photo cache/kvstore-notes/todo clone/target/debug/deps/libserde.rlib
+        cp "$0/.ci/cache.sh" clone/.ci && cd clone
+        touch Cargo.toml .cargo/config.toml && cp "$0/rust-toolchain.toml" .
+        for lock in old new; do echo $lock >Cargo.lock; sh .ci/cache.sh save; done
+        rm -r target && sh .ci/cache.sh restore >/dev/null
+        cd .. && ls cache | wc -l && find cache/photo cache/kvstore-notes/* clone/target/debug/*/* clone/target/debug/.f*"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", script]).arg(repository_root()).current_dir(home.path());
+    let output = shell.env("KVSTORE_CI_CACHE", home.path().join("cache")).output().expect("sh runs");
+    let kept = "3\ncache/photo\ncache/kvstore-notes/todo\nclone/target/debug/deps/libserde.rlib\nclone/target/debug/.fingerprint\n";
+    assert_eq!(String::from_utf8_lossy(&output.stdout), kept, "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Without `--locked`, cargo may resolve crates that nobody has reviewed.
+#[test]
+fn builds_and_documented_installs_are_locked() {
+    let mut files = vec![repository_root().join("Makefile"), repository_root().join("Dockerfile")];
+    files.extend(["md", "sh", "yml"].into_iter().flat_map(|extension| find_files(&repository_root(), extension)));
+    let mut found = 0;
+    for path in files.iter().filter(|path| !path.ends_with("CHANGELOG.md")) {
+        let text =
+            std::fs::read_to_string(path).expect("a text file").replace("\\\n", " ").replace("$(CARGO)", "cargo");
+        // Prose may name a command, but without arguments.
+        let commands = ["build ", "install ", "zigbuild ", "test -", "run -", "bench -", "doc -", "clippy -"];
+        for line in
+            text.lines().filter(|line| commands.iter().any(|command| line.contains(&format!("cargo {command}"))))
+        {
+            assert!(line.contains("--locked"), "{}: {line}", path.display());
+            found += 1;
+        }
+    }
+    assert!(found > 15, "only {found} commands were found");
 }
 
 /// `.ci/deep.sh` derives a test's name from its file, so the test must be at the top level of that file.

@@ -140,6 +140,9 @@ fn printed_command(text: &str, word: &str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_prints_curl_lines_that_work() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let cluster = ProcessCluster::prepare(1).await;
     let log = cluster.directory().join("single.log");
     let mut process = NodeProcess::start(&standalone_flags(&cluster, "single"), &log);

@@ -173,6 +173,9 @@ async fn check_clients(kinds: &[ExternalClient]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_works_with_curl_requests_and_httpx() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let mut kinds = Vec::from(curl_clients());
     if let Some(made) = prepare_client_dir("python") {
         let python = made.join("venv/bin/python").display().to_string();

@@ -22,16 +22,32 @@ fn strings(array: &Item) -> Names {
     items.map(|item| item.as_str().expect("a string").to_owned()).collect()
 }
 
-/// Returns the package and all that it links, without dev-dependencies, build scripts or procedural macros.
-fn linked_packages(package: &str) -> Names {
-    let output = Command::new(env!("CARGO"))
-        .args(["tree", "--frozen", "--edges", "normal,no-proc-macro", "--prefix", "none", "--package", package])
-        .current_dir(WORKSPACE)
-        .output()
-        .expect("cargo runs");
+fn cargo_tree(arguments: &str) -> Names {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "--frozen", "--prefix", "none"]).args(arguments.split(' '));
+    let output = cargo.current_dir(WORKSPACE).output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+    text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+/// Returns the package and all that it links, without dev-dependencies, build scripts or procedural macros.
+fn linked_packages(package: &str) -> Names {
+    let lines = cargo_tree(&format!("--edges normal,no-proc-macro --package {package}"));
+    lines.iter().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+/// A crate whose features differ is compiled again, and so is everything that depends on it.
+#[test]
+fn aws_sdk_changes_no_feature_of_a_shared_crate() {
+    for build in ["--edges no-dev --package kvctl --package kvnode", "--workspace"] {
+        let with_sdk = cargo_tree(&format!("{build} --format {{p}}[{{f}}]"));
+        let without_sdk = cargo_tree(&format!("{build} --format {{p}}[{{f}}] --no-default-features"));
+        assert!(with_sdk.len() > without_sdk.len() + 20, "the SDK is in both builds or in neither");
+        let changed = without_sdk.difference(&with_sdk).filter_map(|line| line.split(' ').next());
+        let changed: Vec<&str> = changed.filter(|name| *name != "kvctl-released").collect();
+        assert_eq!(changed, ["kvctl", "kvctl-infra"], "enable the SDK's features of the others in kvctl/Cargo.toml");
+    }
 }
 
 #[test]
@@ -73,7 +89,7 @@ fn package_names_have_a_prefix() {
     for member in strings(&read_toml("Cargo.toml")["workspace"]["members"]) {
         let manifest = read_toml(&format!("{member}/Cargo.toml"));
         let name = manifest["package"]["name"].as_str().expect("a name");
-        // `.ci/run` keeps the workspace's own packages out of its cache by these names.
+        // `.ci/cache.sh` keeps the workspace's own packages out of its cache by these names.
         let prefix = name.split('-').next().unwrap_or(name);
         assert!(["kvclient", "kvctl", "kvnode", "kvsim"].contains(&prefix), "{member} is named {name}");
     }

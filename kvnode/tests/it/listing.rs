@@ -38,6 +38,9 @@ fn check_listings(cluster: &ProcessCluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn count_delimiter_and_single_key_watch_work() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let mut cluster = ProcessCluster::start().await;
     fill(&cluster, 1200, 16).await;
     let client = cluster.client_with_timeout(1, Role::Write, WAIT_TIMEOUT);

@@ -134,8 +134,7 @@ fn check_daemon(session: &Session) -> DoctorCheck {
     let binary = match launch::find_binary(None, &session.settings.search_path) {
         Ok(binary) => binary,
         Err(error) => {
-            return DoctorCheck::new("daemon", CheckGrade::Fail, error.to_string())
-                .with_fix("build it: cargo build --release");
+            return DoctorCheck::new("daemon", CheckGrade::Fail, error.to_string()).with_fix("build it: make build");
         }
     };
     let version = Program::new(&binary).arg("--version").output();

@@ -42,7 +42,7 @@ const fn condition_case(
     ConditionCase { kind, summary, create, manual_step: |_| {} }
 }
 
-/// `make test` runs these on one cluster, in this order.
+/// `make test-all` runs these on one cluster, in this order.
 const QUICK_CASES: [ConditionCase; 4] = [
     condition_case(NodeDown, "a1 is down", |bed| bed.kill("a1")),
     condition_case(Draining, "b1 is draining", ConditionTestBed::drain_b1),

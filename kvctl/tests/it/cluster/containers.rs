@@ -127,6 +127,9 @@ impl Deployment {
 
 #[test]
 fn one_endpoint_reaches_every_node() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let cluster = Deployment::new();
     let [_a1, _b1, c1, _a2] = [0, 1, 2, 3].map(|node| cluster.start_member(node));
     let (service, pod, new_pod) = (cluster.forward(&[0, 1, 2]), cluster.forward(&[0]), cluster.forward(&[3]));
@@ -209,7 +212,10 @@ fn node_restarts_on_a_group_writable_volume_but_not_with_a_public_key_file() {
 }
 
 #[test]
-fn compose_file_names_this_version() {
+fn compose_file_and_dockerfile_name_this_version() {
+    let dockerfile = include_str!("../../../../Dockerfile");
+    assert!(dockerfile.contains(concat!("image.version=\"", env!("CARGO_PKG_VERSION"), "\"")));
+    assert!(dockerfile.contains(concat!("/rust:", env!("CARGO_PKG_RUST_VERSION"), "-")));
     let image = concat!("kvnode:", env!("CARGO_PKG_VERSION"), "}");
     assert!(include_str!("../../../../infra/compose/compose.yaml").contains(image));
 }

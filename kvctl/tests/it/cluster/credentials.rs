@@ -115,6 +115,9 @@ fn only_an_admin_can_postpone_the_backup_warning_beyond_five_weeks() {
 
 #[test]
 fn cluster_yaml_sets_the_lifetime_and_an_api_certificate() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::new();
     let (certificate, key) = (local.path("api.pem"), local.path("api.key"));
     let yaml = format!("api_certificate: {{cert_file: {}, key_file: {}}}\n", certificate.display(), key.display());

@@ -12,16 +12,20 @@ use super::lifecycle::{check_keys, write_keys};
 use super::local::{LocalTestCluster, eventually};
 use crate::command::TestHome;
 
-/// Runs kvctl under script(1), types a line, and returns the exit code.
+/// Runs kvctl on a pseudo-terminal, types a line, and returns the exit code.
 pub(super) fn on_a_terminal(kvctl: &Command, typed: &str) -> Option<i32> {
-    let args = std::iter::once(kvctl.get_program()).chain(kvctl.get_args());
-    let line = args.map(|word| format!("'{}'", word.display())).collect::<Vec<_>>().join(" ");
-    let mut script = Command::new("script");
-    script.args(["--quiet", "--return", "--command", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::null());
-    script.env_clear().envs(kvctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let mut child = script.spawn().expect("script of util-linux runs");
-    let mut keyboard = child.stdin.take().expect("piped");
-    keyboard.write_all(typed.as_bytes()).expect("typed");
+    let terminal = nix::pty::openpty(None, None).expect("a pseudo-terminal");
+    let stream = || terminal.slave.try_clone().expect("cloned");
+    // `top` reads keys only from its controlling terminal, which takes a session of its own.
+    let mut session = Command::new("setsid");
+    session.args(["--ctty", "--wait"]).arg(kvctl.get_program()).args(kvctl.get_args());
+    session.env_clear().envs(kvctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let mut child = session.stdin(stream()).stdout(stream()).stderr(stream()).spawn().expect("setsid runs");
+    drop((session, terminal.slave));
+    let mut screen = File::from(terminal.master);
+    screen.write_all(typed.as_bytes()).expect("typed");
+    // Linux reports the end of a terminal as an error.
+    drop(screen.read_to_end(&mut Vec::new()));
     child.wait().expect("a child of this test").code()
 }
 

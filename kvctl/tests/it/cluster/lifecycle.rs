@@ -26,6 +26,9 @@ pub(super) fn check_keys(local: &LocalTestCluster) {
 
 #[test]
 fn first_up_prints_working_curl_command() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::new();
     let reported = local.succeeds(&local.first_up());
     let context = serde_json::from_str::<Value>(&local.succeeds("context show -o json")).expect("a document");

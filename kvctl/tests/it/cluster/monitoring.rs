@@ -1,6 +1,6 @@
 //! `kvctl monitoring` and the role `metrics`, on a running cluster.
 //!
-//! `make test` scrapes the nodes with curl. The deep test runs Debian's Prometheus on the generated files and evaluates
+//! The first test scrapes the nodes with curl. The deep test runs Debian's Prometheus on the generated files and evaluates
 //! every dashboard query.
 
 use std::net::TcpListener;
@@ -49,6 +49,9 @@ fn curl(arguments: &[&str]) -> String {
 
 #[test]
 fn generated_config_can_scrape_metrics_but_not_read_keys() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put open book");
     let dir = generate_monitoring_config(&local);

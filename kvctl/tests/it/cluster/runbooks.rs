@@ -30,6 +30,9 @@ fn curl_a1(local: &LocalTestCluster, runbook: &str) -> (Option<i32>, String) {
 
 #[test]
 fn the_printed_probes_work_and_give_up_on_a_paused_node() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::started();
     for runbook in [NODE_DOWN, QUORUM_LOST] {
         let (code, output) = curl_a1(&local, runbook);

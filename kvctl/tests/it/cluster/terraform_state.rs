@@ -161,6 +161,9 @@ fn lock_and_write(local: &LocalTestCluster, token: &str, name: &str, states: &[&
 
 #[test]
 fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::started();
     let (admin, token) =
         (local.credentials().2, local.succeeds("-q token create ci --role write --prefix terraform/shop/"));
@@ -201,6 +204,9 @@ fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
 
 #[test]
 fn doctor_warns_when_a_state_nears_either_size_limit() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::started();
     let check = || {
         let checks: Vec<serde_json::Value> = serde_json::from_str(&local.run("doctor -o json").stdout).expect("JSON");

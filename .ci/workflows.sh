@@ -1,0 +1,11 @@
+#!/bin/sh
+# Checks the GitHub workflows with actionlint, which also runs shellcheck on their scripts.
+set -eu
+cd "$(dirname "$0")/.."
+. .ci/conda.sh
+if conda_install "$PWD/target/tools/actionlint" actionlint=1.7.11; then
+    target/tools/actionlint/bin/actionlint .github/workflows/*.yml
+else
+    echo "LEFT OUT: the check of the workflows (it needs micromamba and conda-forge)" >&2
+    [ "${CI:-}" != true ]
+fi
