@@ -42,7 +42,6 @@ mod scrub;
 mod seeds;
 mod start;
 mod stop;
-mod trust;
 
 use relay::RelayReceiver;
 use reload::{CredentialReloader, CredentialUsers};
@@ -174,7 +173,7 @@ async fn run_with_store(
 
     let local = PeerIdentity { name: config.name.clone(), id: kept.node };
     let claim = lineage::claim_node_id(&kept, config.addresses.advertise_peer, &storage, found)?;
-    let trust = trust::load(&loaded, &storage, kept.node)?;
+    let trust = start::peer_trust(&loaded)?;
     let local = Arc::new(LocalIdentity::new(local, None).authenticating(claim, Arc::clone(&trust)));
     let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
     let (node, gossip) = start::node(NodeStart {

@@ -59,7 +59,6 @@ kinds! {
     LOCK_NOT_HELD = "lock-not-held", CONFLICT, "The request does not hold the lock of the Terraform state";
     STALE_STATE = "stale-state", CONFLICT, "A newer Terraform state has been written";
     NOT_A_STATE = "not-a-state", CONFLICT, "The stored value is not a Terraform state";
-    UPGRADE_UNFINISHED = "upgrade-unfinished", SERVICE_UNAVAILABLE, "A node runs a release without this feature";
     TOO_LARGE = "too-large", PAYLOAD_TOO_LARGE, "The body is too large";
     RATE_LIMITED = "rate-limited", TOO_MANY_REQUESTS, "The token has exceeded its rate limit";
     OVERLOADED = "overloaded", SERVICE_UNAVAILABLE, "The node is overloaded";

@@ -18,8 +18,6 @@ use super::operation::MemberState;
 pub enum RelayError {
     /// The request did not reach the node's API.
     Unreachable,
-    /// The node runs a release before 0.4.0.
-    OldRelease,
     /// The request may have been executed.
     NoResponse,
 }

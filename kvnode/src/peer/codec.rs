@@ -53,7 +53,7 @@ pub enum Frame {
         id: u64,
     },
     Pong {
-        /// The responder's wall clock in microseconds. Release 0.1.0 echoes the ping's id instead.
+        /// The responder's wall clock in microseconds.
         id: u64,
     },
 }

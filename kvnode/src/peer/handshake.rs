@@ -33,7 +33,7 @@ pub struct LocalIdentity {
     /// The wire version negotiated with each peer in its last handshake.
     wire_versions: Mutex<HashMap<NodeId, u16>>,
     claim: Option<NodeIdClaim>,
-    /// If `None`, keys are neither proven nor checked, as in releases before 0.4.0.
+    /// If `None`, keys are neither proven nor checked. The daemon always sets it.
     trust: Option<Arc<PeerTrust>>,
     /// Shared by the client and the server.
     pub(crate) traffic: ConnectionTraffic,
@@ -67,9 +67,10 @@ impl TlsSession {
     /// Whether the peer's certificate and proofs would still pass with the current CAs and keyring. Expiry does not
     /// count, because closing a working connection for it would only widen an outage.
     pub(super) fn is_still_trusted(&self, tls: &PeerTls, local: &LocalIdentity) -> bool {
-        let has_key = local.trust().zip(self.proofs.get()).is_none_or(|(trust, (side, proofs))| {
-            proofs.is_empty() || trust.keyring().verifies(proofs, side.nonce(&self.binding))
-        });
+        let has_key = local
+            .trust()
+            .zip(self.proofs.get())
+            .is_none_or(|(trust, (side, proofs))| trust.keyring().verifies(proofs, side.nonce(&self.binding)));
         has_key && tls.trusts(&self.chain, self.established)
     }
 }
@@ -96,7 +97,7 @@ impl LocalIdentity {
         self.trust.as_deref()
     }
 
-    /// Returns the claim to the node id; `None` if handshakes omit the process, as in release 0.1.0.
+    /// Returns the claim to the node id; `None` if handshakes omit the process.
     #[must_use]
     pub fn claim(&self) -> Option<&NodeIdClaim> {
         self.claim.as_ref()
@@ -156,8 +157,11 @@ impl LocalIdentity {
         if let Some((mine, _)) = self.cluster().zip(theirs.cluster).filter(|(mine, theirs)| mine != theirs) {
             return Some(HelloRefusal::Cluster { theirs: mine });
         }
+        if wire::negotiate_version(&theirs.versions).is_none() {
+            return Some(HelloRefusal::Version { versions: wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION });
+        }
         let (nonce, now) = (side.nonce(&session.binding), clock::monotonic_now());
-        if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(theirs, proofs, nonce, now)) {
+        if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(other.id, proofs, nonce, now)) {
             return Some(refusal);
         }
         if other.id == mine.id {
@@ -193,6 +197,32 @@ pub enum HandshakeError {
         /// The reason for the refusal, worded for the peer.
         refusal: HelloRefusal,
     },
+    /// This node refused a peer with which it has no wire version in common.
+    #[error(
+        "{} refused by this node (it runs {}, and only consecutive releases can share a cluster; upgrade one \
+         release at a time)",
+        theirs.name,
+        wire::describe_release(*newest_version)
+    )]
+    UnsupportedRelease {
+        /// The identity that the peer's certificate proves.
+        theirs: PeerIdentity,
+        /// The newest wire version that the peer supports.
+        newest_version: u16,
+    },
+}
+
+impl HandshakeError {
+    /// Builds the error for a peer that this node refused.
+    fn objection(theirs: Hello, refusal: HelloRefusal) -> Self {
+        match refusal {
+            // The refusal describes this node's release, but the log must name the peer's.
+            HelloRefusal::Version { .. } => {
+                Self::UnsupportedRelease { newest_version: *theirs.versions.end(), theirs: theirs.identity }
+            }
+            refusal => Self::Objected { theirs: theirs.identity, refusal },
+        }
+    }
 }
 
 /// Performs the dialer's side of the handshake, and returns the peer's identity.
@@ -221,7 +251,10 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
         }
         Welcome::Accepted { hello, others, version } => {
             if let Some(refusal) = local.refusal_reason(&hello, &proofs, session, HandshakeSide::Acceptor) {
-                return Err(HandshakeError::Objected { theirs: hello.identity, refusal });
+                return Err(HandshakeError::objection(hello, refusal));
+            }
+            if !(wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION).contains(&version) {
+                return Err(Malformed { what: "wire version" }.into());
             }
             if let Some(claim) = local.claim.as_ref().filter(|_| hello.process.is_some()) {
                 claim.evaluate_report(&hello.identity, &others);
@@ -250,10 +283,7 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     let (theirs, proofs) = wire::decode_hello_with_proofs(receive(stream).await?)?;
     let own = local.hello(theirs.purpose);
     let version = wire::negotiate_version(&theirs.versions);
-    let objection = match local.refusal_reason(&theirs, &proofs, session, HandshakeSide::Dialer) {
-        None if version.is_none() => Some(HelloRefusal::Version { versions: own.versions.clone() }),
-        objection => objection,
-    };
+    let objection = local.refusal_reason(&theirs, &proofs, session, HandshakeSide::Dialer);
     let encode = |out: &mut BytesMut, welcome: &Welcome| {
         wire::encode_welcome(out, welcome);
         local.put_proofs(out, session, HandshakeSide::Acceptor);
@@ -261,7 +291,7 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     if let Some(refusal) = objection {
         send(stream, |out| encode(out, &Welcome::Refused(refusal.clone()))).await?;
         stream.shutdown().await?;
-        return Err(HandshakeError::Objected { theirs: theirs.identity, refusal });
+        return Err(HandshakeError::objection(theirs, refusal));
     }
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
     let (presence, others) = ProcessRegistration::register(local, theirs.identity.id, theirs.process).unzip();

@@ -58,7 +58,7 @@ pub enum PeerRequest {
         epoch: EpochNumber,
         request: register::ReplicaRequest,
     },
-    /// Up to [`MAX_SHARED_REQUESTS`] replica requests in one message, each with its epoch. Requires wire version 4.
+    /// Up to [`MAX_SHARED_REQUESTS`] replica requests in one message, each with its epoch.
     Many(Vec<(EpochNumber, register::ReplicaRequest)>),
     /// A client operation, handed once to a replica that coordinates it. Never forwarded again.
     Forward {
@@ -66,7 +66,7 @@ pub enum PeerRequest {
         epoch: EpochNumber,
         operation: ForwardedOperation,
     },
-    /// Like `Forward`, with an absolute deadline so that time in transit counts. Requires wire version 2.
+    /// Like `Forward`, with an absolute deadline so that time in transit counts.
     ForwardUntil {
         /// The deadline, in microseconds of the sender's wall clock.
         until: u64,
@@ -83,36 +83,36 @@ pub enum PeerRequest {
     },
     /// One page of the keys a node holds, in key order over the named partitions.
     Scan(ScanRequest),
-    /// One page of a node's Paxos votes, for rebuilding a replica. The reply is as for `Scan`. Requires wire version 2.
+    /// One page of a node's Paxos votes, for rebuilding a replica. The reply is as for `Scan`.
     ScanVotes(ScanRequest),
-    /// Long-polls a node's change feed. The page is empty if the wait times out. Requires wire version 3.
+    /// Long-polls a node's change feed. The page is empty if the wait times out.
     Changes {
         /// The position at which the page starts.
         since: FeedStart,
         /// How long to wait for a first key.
         wait_millis: u32,
     },
-    /// Like `Changes`, but with a filter, and the node confirms the current entries. Requires wire version 5.
+    /// Like `Changes`, but with a filter, and the node confirms the current entries.
     #[doc(hidden)]
     ConfirmedChanges { since: FeedStart, wait_millis: u32, filter: KeyFilter },
-    /// The segment hashes of the partitions whose root hash differs from the caller's. Requires wire version 3.
+    /// The segment hashes of the partitions whose root hash differs from the caller's.
     Digests {
         /// Epoch of the caller.
         epoch: EpochNumber,
         /// The caller's root hash of each partition.
         roots: Vec<(PartitionId, u64)>,
     },
-    /// Asks how long to pause between the pages of a transfer. Requires wire version 3.
+    /// Asks how long to pause between the pages of a transfer.
     Pace,
-    /// Requests the node's report on its own health. Requires wire version 4.
+    /// Requests the node's report on its own health.
     Report,
-    /// Like `Report`, and announces that the caller's own report has changed. Requires wire version 5.
+    /// Like `Report`, and announces that the caller's own report has changed.
     #[doc(hidden)]
     ReportChanged,
-    /// An API request for the receiving node, as JSON that `api` defines. Requires wire version 5.
+    /// An API request for the receiving node, as JSON that `api` defines.
     #[doc(hidden)]
     Relay(Bytes),
-    /// A message about atomic updates, encoded by `wire::update`. Requires wire version 4.
+    /// A message about atomic updates, encoded by `wire::update`.
     Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.
     GossipExchange(Bytes),
@@ -140,7 +140,7 @@ pub enum ForwardedOperation {
         /// The value with expiry as an absolute hybrid time; none deletes.
         value: Option<protocol::record::Value>,
     },
-    /// Write or delete a key conditionally. Requires wire version 2.
+    /// A conditional write. Nodes refuse it in this form: they hand such writes over as [`PeerRequest::Update`].
     Change { key: Key, consistency: Consistency, change: register::cas::CasWrite },
 }
 
@@ -163,10 +163,8 @@ pub struct ScanRequest {
 
 impl ScanRequest {
     /// A bit of `limit`: list a corrupt record as a tombstone with the zero stamp instead of refusing the page.
-    /// Releases up to 0.2.0 read it as a large limit, apply their own maximum, and still refuse.
     pub const MARK_CORRUPT: u32 = 1 << 31;
-    /// A bit of `limit`: the replica may leave out tombstones and expired values. Releases up to 0.2.0 send them, in a
-    /// page of their maximum size.
+    /// A bit of `limit`: the replica may leave out tombstones and expired values.
     pub const LIVE_ONLY: u32 = 1 << 30;
     /// The unit of the byte limit in bits 16 to 27 of `limit`. A byte limit of 0 leaves the choice to the replica.
     const BYTES_UNIT: usize = 1024;

@@ -16,12 +16,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+use super::Error;
 use super::relay::RelayReceiver;
 use super::seeds::{self, EXCHANGE_DEADLINE, SeedWarnings};
 use super::stop::TaskGroups;
-use super::{Error, trust};
 use crate::admission::NodeCapacity;
 use crate::api::{limits, listener};
+use crate::credentials::LoadedCredentials;
+use crate::gossip::keyring::Keyring;
 use crate::gossip::saved_peers;
 use crate::metrics::Metrics;
 use crate::node::gossip::{self, GossipHandle};
@@ -110,6 +112,15 @@ pub(super) fn api_limits(config: &Config) -> limits::Limits {
     }
 }
 
+/// Reads the keyring, which peers must prove that they share.
+pub(super) fn peer_trust(loaded: &LoadedCredentials) -> Result<Arc<PeerTrust>, Error> {
+    let keyring = Keyring::parse(&loaded.gossip_keys).map_err(|error| Error::Keyring {
+        path: loaded.files.credentials.gossip_key_file.clone(),
+        problem: error.to_string(),
+    })?;
+    Ok(Arc::new(PeerTrust::new(keyring)))
+}
+
 /// The inputs for starting a node.
 pub(super) struct NodeStart<'a> {
     pub(super) config: &'a Config,
@@ -130,7 +141,6 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
     let (limits, listening) = (client::PoolLimits::default(), Some(start.config.addresses.listen_peer.ip()));
     let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
     let gossip = start_gossip(&start, &peers)?;
-    tasks.spawn("challenges", trust::run_challenges(start.trust, peers.clone(), gossip.clone()));
     let (reported, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
     peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
     let subscription = PeerEventSubscription(peers.clone());
@@ -182,7 +192,7 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
 }
 
 fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
-    let (config, trust) = (start.config, Arc::clone(&start.trust));
+    let config = start.config;
     let (addresses, names): (Vec<_>, Vec<_>) =
         config.join.iter().cloned().partition(|seed| seed.parse::<SocketAddr>().is_ok());
     let warnings = Arc::new(SeedWarnings::new(&config.join));
@@ -191,7 +201,7 @@ fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle,
         local: local_member(config, start.kept)?,
         remembered: load_gossip_state(&start.storage)?,
         seeds: addresses.iter().filter_map(|text| ContactAddress::new(text)).collect(),
-        keyring: Arc::unwrap_or_clone(trust.keyring()),
+        keyring: Arc::unwrap_or_clone(start.trust.keyring()),
         socket: tokio_socket(start.socket.try_clone(), config)?,
         exchange: gossip_exchange_via_pool(
             peers.clone(),
@@ -199,7 +209,7 @@ fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle,
             Arc::clone(&warnings),
         ),
         remember: gossip_state_saver(start.storage.clone()),
-        on_datagram: Box::new(move |from| trust.datagram_from(from.id, from.release.as_str(), clock::monotonic_now())),
+        on_datagram: Box::new(|_| {}),
     };
     let gossip = gossip::Gossip::start(setup, start.tasks).map_err(Error::Gossip)?;
     for name in names {

@@ -86,14 +86,14 @@ fn check_clock_spread(health: &HealthDocument) -> DoctorCheck {
 
 #[cfg(test)]
 mod tests {
-    use kvnode_api::types::ClockDocument;
+    use kvnode_api::types::{ClockDocument, NodeState};
 
     use super::*;
-    use crate::cluster::health::legacy::tests::assessed;
+    use crate::cluster::health::samples::assessed;
 
     #[test]
     fn clocks_that_differ_without_a_majority_are_a_warning() {
-        let mut health = assessed("dead", "", None);
+        let mut health = assessed(NodeState::Dead);
         let mut grade = |ahead_micros| {
             health.nodes[1].clock = Some(ClockDocument { ahead_micros, uncertainty_micros: 100, wrong: false });
             check_clock_spread(&health).grade

@@ -1,7 +1,7 @@
 //! Fetches a cluster's health from its nodes. kvctl has no model of its own.
 //!
-//! One endpoint is enough. Of several, the one with the best view assesses. Where nodes of an older release cannot
-//! report, `legacy` runs the daemon's model on their responses. `endpoints` follows a cluster that grows or shrinks.
+//! One endpoint is enough. Of several, the one with the best view assesses. `endpoints` follows a cluster that grows
+//! or shrinks.
 //!
 //! `status` builds the status report, with `verdict`, `store_summary`, `last_backup` and the ring that `render` draws.
 //! `check` is one result of `doctor`; `health_checks`, `machine_checks` and `token_expiry` produce them. `certificates`
@@ -14,11 +14,12 @@ pub(crate) mod dashboard;
 pub(crate) mod endpoints;
 pub(super) mod health_checks;
 pub(super) mod last_backup;
-pub(crate) mod legacy;
 pub(super) mod machine_checks;
 pub(crate) mod relay;
 pub(crate) mod remote;
 pub(crate) mod render;
+#[cfg(test)]
+pub(crate) mod samples;
 pub(crate) mod status;
 pub(crate) mod store_summary;
 pub(super) mod token_expiry;
@@ -49,8 +50,6 @@ pub(crate) struct HealthSurvey {
     pub(crate) health: HealthDocument,
     /// One for each node, the best first. Never empty.
     pub(crate) views: Vec<EndpointView>,
-    /// Whether kvctl ran the model, because no node could.
-    pub(crate) is_local: bool,
 }
 
 /// Fetches the cluster's health through every endpoint of a client, with the views of the nodes behind them.
@@ -86,26 +85,16 @@ pub(crate) async fn survey_nodes(clients: Vec<Client>) -> Result<HealthSurvey, E
 }
 
 async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
-    let (mut assessed, mut failure) = (None, None);
+    let mut failure = Error::Unreachable { attempts: Vec::new() };
     let newest = views.first().map_or(0, |view| view.cluster.epoch);
-    // A node without a ring knows less than an older release that has one.
+    // A node without a ring knows less than any node that has one.
     for view in views.iter().filter(|view| view.cluster.epoch > 0 || newest == 0) {
         match view.client.health().await {
-            Ok(health) => assessed = Some(health),
-            Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {}
-            Err(error) => failure = Some(error),
-        }
-        if assessed.is_some() {
-            break;
+            Ok(health) => return Ok(HealthSurvey { health, views }),
+            Err(error) => failure = error,
         }
     }
-    let is_local = assessed.is_none();
-    let health = match (assessed, failure) {
-        (Some(health), _) if !legacy::has_unreported_endpoint(&health, &views) => health,
-        (None, Some(failure)) => return Err(failure),
-        (assessed, _) => legacy::assess(&views, assessed).await?,
-    };
-    Ok(HealthSurvey { health, views, is_local })
+    Err(failure)
 }
 
 /// Fetches the nodes' views, best first: latest ring, then most peers, then oldest process (it has the most events).

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kvnode_runtime::clock;
 
 use super::health_checks;
@@ -21,8 +20,6 @@ use crate::ui::pluralize;
 /// Timeout per endpoint, long enough for a slow network.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
-/// The metric with the expiry of a node's certificate, in seconds since 1970.
-const CERTIFICATE_EXPIRY_METRIC: &str = "kvnode_certificate_end_seconds ";
 
 /// Runs `cluster status` for a cluster known only by its API.
 pub(crate) async fn status(session: &Session, context: &ClusterContext) -> Result<Exit, CommandError> {
@@ -63,23 +60,12 @@ pub(crate) async fn doctor_checks(
         format!("{} responded at {}", pluralize(count, "node"), pluralize(all, "endpoint")),
     )];
     checks.extend(health_checks::doctor_checks(&assessment, check_data).await);
-    // Nodes before release 0.3.0 have the expiry time only in their metrics.
-    let scraped = assessment
-        .views
-        .iter()
-        .map(|view| async { Some((view.name(), parse_certificate_expiry(&view.client.metrics().await.ok()?)?)) });
     let nodes = assessment.health().into_iter().flat_map(|health| &health.nodes);
     let expiries = nodes.filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.certificate_end_seconds?)));
-    let first = join_all(scraped).await.into_iter().flatten().chain(expiries).min_by_key(|(_, end)| *end);
+    let first = expiries.min_by_key(|(_, end)| *end);
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     checks.extend(first.map(|(node, end)| check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY))));
     checks
-}
-
-fn parse_certificate_expiry(metrics: &str) -> Option<i64> {
-    let value = metrics.lines().find_map(|line| line.strip_prefix(CERTIFICATE_EXPIRY_METRIC))?;
-    // Ignore a fraction, as in `3.0`.
-    value.split(['.', ' ']).next()?.parse().ok()
 }
 
 fn check_certificate(node: &str, days: i64) -> DoctorCheck {
@@ -97,11 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificate_expiry_is_parsed_from_metrics_and_graded() {
-        let metrics =
-            "# TYPE kvnode_certificate_end_seconds gauge\nkvnode_certificate_end_seconds 1829000000.0\n# EOF\n";
-        assert_eq!(parse_certificate_expiry(metrics), Some(1_829_000_000));
-        assert_eq!(parse_certificate_expiry("kvnode_uptime_seconds 7\n"), None);
+    fn certificate_expiry_is_graded() {
         let grades = [-1, 3, 300].map(|days| check_certificate("a1", days).grade);
         assert_eq!(grades, [CheckGrade::Fail, CheckGrade::Warning, CheckGrade::Ok]);
     }

@@ -169,8 +169,10 @@ pub(crate) fn process_state(observed: &ObservedProcess) -> Option<&'static str> 
 mod tests {
     use std::time::Duration;
 
+    use kvnode_api::types::NodeState;
+
     use super::*;
-    use crate::cluster::health::legacy::tests::assessed;
+    use crate::cluster::health::samples::assessed;
 
     fn running(health: ProcessHealth) -> ObservedProcess {
         ObservedProcess::Running { pid: 7, age: Duration::from_secs(60), health, drift: Vec::new() }
@@ -185,7 +187,7 @@ mod tests {
 
     #[test]
     fn process_state_refines_node_verdict() {
-        let (healthy, degraded) = (|| Ok(assessed("alive", "", None)), || Ok(assessed("dead", "", None)));
+        let (healthy, degraded) = (|| Ok(assessed(NodeState::Alive)), || Ok(assessed(NodeState::Dead)));
         assert_eq!(reported(healthy(), &[("a1", running(ProcessHealth::Ready))]), "HEALTHY ");
         assert_eq!(
             reported(degraded(), &[("a1", ObservedProcess::Died { pid: 41 })]),

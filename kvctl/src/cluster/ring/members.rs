@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use kvclient::Client;
 use kvnode_api::types::{NodeDocument, NodeReport, NodeState};
 
-use crate::cluster::health::{legacy, relay};
+use crate::cluster::health::relay;
 use crate::context::{ClusterContext, REMOTE};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -88,26 +88,10 @@ fn member_client(session: &Session, member: &NodeDocument, timeout: Duration) ->
     })
 }
 
-/// Returns the running members' reports, by id. Members of an older release are queried directly, and omitted if they
-/// are unreachable.
-pub(crate) async fn fetch_member_reports(
-    session: &Session,
-    client: &Client,
-    members: &[NodeDocument],
-) -> Result<BTreeMap<String, NodeReport>, CommandError> {
+/// Returns the reports of the reachable members, by id; none if the cluster's health cannot be fetched.
+pub(crate) async fn fetch_member_reports(client: &Client) -> BTreeMap<String, NodeReport> {
     let assessed = client.health().await.map(|health| health.nodes).unwrap_or_default();
-    let is_settled = |member: &NodeDocument| {
-        matches!(member.state, NodeState::Dead | NodeState::Left)
-            || assessed.iter().any(|node| node.id == member.id && (node.report.is_some() || !node.reachable))
-    };
-    let queried = members.iter().filter(|member| !is_settled(member));
-    let clients = queried
-        .map(|member| client_for_address(session, &member.api, REPORT_TIMEOUT))
-        .collect::<Result<Vec<_>, _>>()?;
-    // Through a tunnel another node may respond, so key each report by the id that it contains.
-    let views = join_all(clients.iter().map(Client::cluster)).await.into_iter().flatten();
-    let older = views.map(|view| (view.this_node.id.clone(), legacy::build_node_report(&view, "")));
-    Ok(older.chain(assessed.into_iter().filter_map(|node| Some((node.id, node.report?)))).collect())
+    assessed.into_iter().filter_map(|node| Some((node.id, node.report?))).collect()
 }
 
 fn client_for_address(session: &Session, api: &str, timeout: Duration) -> Result<Client, CommandError> {

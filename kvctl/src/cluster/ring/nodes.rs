@@ -21,7 +21,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn list(session: &Session) -> Result<Vec<(NodeDocument, StoreSummary)>, CommandError> {
     let client = members::ring_client(session, LIST_TIMEOUT, "the node list").await?;
     let nodes = client.nodes().await?;
-    let reports = members::fetch_member_reports(session, &client, &nodes).await?;
+    let reports = members::fetch_member_reports(&client).await;
     let with_store = |node: NodeDocument| {
         let store = reports.get(&node.id).map(StoreSummary::from_report).unwrap_or_default();
         (node, store)

@@ -470,7 +470,7 @@ mod tests {
     fn a_dead_receiver_is_an_obstacle_unless_up_starts_it() {
         let nodes = [("a1".to_owned(), kvnode_api::types::ShareDocument { now: 8, then: 16 })].into();
         let change = RingChangeResponse { epoch: 1, moves: 8, nodes, loses: None };
-        let health = health::legacy::tests::assessed("dead", "", None);
+        let health = health::samples::assessed(kvnode_api::types::NodeState::Dead);
         assert_eq!(predicted_obstacles(&change, &health, &desired(1)), []);
         let obstacles = predicted_obstacles(&change, &health, &desired(1)[1..]);
         let plan = ResizePlan { change: Some(change), obstacles, ..ResizePlan::default() };

@@ -1,12 +1,13 @@
 //! A rolling restart for any provider: starts, resumes or abandons a roll.
 //!
 //! `rolling::machine` decides and a provider's driver acts. `drive` is the loop between them, `journal_file` stores the
-//! journal, and `progress` and `output` show progress and result.
+//! journal, `releases` refuses a roll that skips a release, and `progress` and `output` show progress and result.
 
 pub(crate) mod drive;
 pub(crate) mod journal_file;
 pub(crate) mod output;
 mod progress;
+mod releases;
 
 use std::time::Duration;
 
@@ -82,7 +83,10 @@ impl<D: RollDriver> Roll<'_, D> {
         let observation = self.driver.observe().await;
         let machine = match unfinished {
             Some(journal) if self.options.abandon => RollMachine::abandoning(journal, limits),
-            Some(journal) if self.options.resume => RollMachine::new(journal, limits),
+            Some(journal) if self.options.resume => {
+                releases::refuse_skipped_release(&observation, &journal).await?;
+                RollMachine::new(journal, limits)
+            }
             None if self.options.resume || self.options.abandon => {
                 return Err(CommandError::usage("there is no unfinished rolling restart")
                     .hint("to start one: kvctl rolling-restart"));
@@ -90,6 +94,7 @@ impl<D: RollDriver> Roll<'_, D> {
             Some(journal) if !self.options.dry_run => return Err(existing_roll_error(self.dir, &journal)),
             _ => {
                 let journal = self.new_journal(&observation, change)?;
+                releases::refuse_skipped_release(&observation, &journal).await?;
                 if self.options.dry_run {
                     return output::print_preview(self.session, &observation, &journal, &limits);
                 }

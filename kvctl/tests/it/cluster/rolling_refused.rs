@@ -54,6 +54,7 @@ fn refused_or_failed_roll_leaves_cluster_unchanged() {
     set_foreign_lease(&local, 0);
 
     failing_binary_is_rolled_back(&local, &lines);
+    skipped_release_stops_no_node(&local);
     a_configuration_that_is_refused_stops_no_node(&local);
 
     let pids = local.pids();
@@ -77,6 +78,24 @@ fn failing_binary_is_rolled_back(local: &LocalTestCluster, lines: &BTreeMap<Stri
     assert_eq!(command_lines(&after), *lines, "each runs what it ran");
     assert!(local.exits(0, "cluster up").contains("nothing to do"));
     local.exits(0, "cluster status");
+}
+
+/// The second binary cannot run here, like one for another platform, so kvctl must find its release in the file.
+fn skipped_release_stops_no_node(local: &LocalTestCluster) {
+    let before = local.pids();
+    let old = local.path("old");
+    crate::executable::write(&old, "#!/bin/sh\necho kvnode 0.1.0\n");
+    let daemon = PathBuf::from(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
+    let mark = concat!("<kvnode release ", env!("CARGO_PKG_VERSION"), ">");
+    let found = std::process::Command::new("grep").arg("-qaF").arg(mark).arg(daemon).status();
+    assert!(found.expect("grep runs").success(), "kvnode lacks {mark}");
+    let foreign = local.path("foreign");
+    std::fs::write(&foreign, "\x7fELF<kvnode release 0.1.0>").expect("written");
+    for (flags, binary) in [("", &old), ("--dry-run ", &old), ("--dry-run ", &foreign)] {
+        let reported = local.exits(13, &format!("rolling-restart {flags}--upgrade {}", binary.display()));
+        assert!(reported.contains("the new kvnode is 0.1.0, but only consecutive releases"), "{reported}");
+    }
+    assert_eq!(local.pids(), before, "no node was stopped");
 }
 
 fn a_configuration_that_is_refused_stops_no_node(local: &LocalTestCluster) {

@@ -235,8 +235,7 @@ impl Cas {
     /// Makes the stamp specific to the epoch of its ballot.
     ///
     /// A forced recovery, or a copy past a corrupt record, can lose the last writes of a key. Both happen in a new
-    /// epoch, so the next writes do not get the stamps of the lost ones. Not for keys with a replica of release 0.2.0:
-    /// its proposal could win with a lower stamp than one that lost.
+    /// epoch, so the next writes do not get the stamps of the lost ones.
     pub fn tag_stamps(&mut self) {
         self.tags_stamps = true;
     }
@@ -244,7 +243,6 @@ impl Cas {
     /// Retains this write's outcome for longer if it has an idempotency key and the condition `*`.
     ///
     /// Such a condition can hold again, and unlike an ETag it does not show how far back an earlier attempt would be.
-    /// Not for keys with a replica of release 0.2.0, which would count the write twice.
     pub fn pin_name(&mut self) {
         let is_from_client = self.change.issued.is_none_or(|issued| issued.issuer != Issuer::NodeRetry);
         self.pins_name = is_from_client
@@ -253,8 +251,7 @@ impl Cas {
     }
 
     /// Stores this time in proposals, along with the expiry time of a write that has an idempotency key. Shortcuts need
-    /// it, because their ballots do not show how recent a vote is. Not for keys with a replica of release 0.2.0, which
-    /// would drop both.
+    /// it, because their ballots do not show how recent a vote is.
     pub fn set_time(&mut self, micros: u64) {
         self.time = Some(micros);
     }

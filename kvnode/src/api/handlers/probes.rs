@@ -74,13 +74,20 @@ pub(super) fn metrics<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<Htt
     Ok(with_content_type(StatusCode::OK, METRICS_TYPE, api.shared.metrics.encode(samples)))
 }
 
+/// Returns this release from the mark by which kvctl recognizes a binary that it cannot run.
+fn release() -> &'static str {
+    // Hidden from the optimiser, which would otherwise drop the rest of the mark from the binary.
+    let mark = std::hint::black_box(concat!("<kvnode release ", env!("CARGO_PKG_VERSION"), ">"));
+    mark.trim_start_matches("<kvnode release ").trim_end_matches('>')
+}
+
 /// Returns the version.
 #[cfg_attr(test, utoipa::path(get, path = "/version", operation_id = "version", tag = "probes", security(()), responses(
     (status = 200, description = "Build and version information", body = VersionDocument),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) fn version(parts: &Parts) -> Result<HttpResponse, ApiError> {
     query::reject_parameters(parts.uri.query())?;
-    let document = VersionDocument { name: "kvnode".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
+    let document = VersionDocument { name: "kvnode".to_owned(), version: release().to_owned() };
     Ok(json(StatusCode::OK, &document))
 }
 

@@ -18,7 +18,7 @@ use super::audit;
 use super::state::Api;
 use crate::api::body::{self, RequestBody};
 use crate::api::limits::MAX_ADMIN_BYTES;
-use crate::api::problem::{ApiError, DEADLINE, INVALID_BODY, NODE_UNREACHABLE, RING_CONFLICT, UPGRADE_UNFINISHED};
+use crate::api::problem::{ApiError, DEADLINE, INVALID_BODY, NODE_UNREACHABLE, RING_CONFLICT};
 use crate::api::response::HttpResponse;
 use crate::api::types::Outcome;
 use crate::node::service::{NodeService, NodeView, RelayError};
@@ -90,10 +90,6 @@ pub(super) async fn send<S: NodeService>(
     response.map_err(|error| match error {
         RelayError::Unreachable => {
             ApiError::new(NODE_UNREACHABLE, format!("{name} is down, starting, or cut off from this node"))
-        }
-        RelayError::OldRelease => {
-            ApiError::new(UPGRADE_UNFINISHED, format!("{name} runs a release that takes no relayed requests"))
-                .with_hint(format!("send the request to {}", target.api))
         }
         RelayError::NoResponse => ApiError::new(DEADLINE, format!("{name} did not respond")).with_outcome(if is_post {
             Outcome::Unknown

@@ -32,12 +32,11 @@ use crate::api::body::{self, RequestBody};
 use crate::api::key_text;
 use crate::api::problem::{
     ApiError, DEADLINE, INVALID_BODY, INVALID_HEADER, INVALID_KEY, INVALID_QUERY, KEY_ABSENT, TOO_LARGE,
-    UPGRADE_UNFINISHED,
 };
 use crate::api::response::{HttpResponse, json, with_content_type};
 use crate::api::session::ConnectionSession;
 use crate::api::types::Outcome;
-use crate::node::operation::{CasCondition, MemberState};
+use crate::node::operation::CasCondition;
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
@@ -76,7 +75,6 @@ pub(super) async fn respond<S: NodeService>(
         StateAction::Delete => delete(api, key, id, &mut ticket).await,
         StateAction::Lock => {
             let lock = parse_lock(&body::read(body, MAX_INFO_BYTES).await?)?;
-            refuse_during_upgrade(api)?;
             apply(api, key, TerraformChange::Lock(lock), &mut ticket).await
         }
         StateAction::Unlock => {
@@ -246,21 +244,6 @@ async fn try_apply<S: NodeService>(
 /// codec.
 fn working_memory<S>(api: &Api<S>) -> usize {
     4 * api.shared.limits.max_value_bytes + CODEC_BYTES
-}
-
-/// Refuses a lock while a node without this backend runs. That node responds to a read with 404, which Terraform takes
-/// for an empty state. Behind a load balancer, a run that had the lock would then create all its resources again.
-fn refuse_during_upgrade<S: NodeService>(api: &Api<S>) -> Result<(), ApiError> {
-    let view = api.node.view();
-    let mut others = view.nodes.iter().filter(|node| node.id != view.this);
-    let old = others.find(|node| {
-        !matches!(node.state, MemberState::Dead | MemberState::Left)
-            && ["0.1.", "0.2."].iter().any(|release| node.version.starts_with(release))
-    });
-    old.map_or(Ok(()), |node| {
-        let detail = format!("node {} runs release {}, which has no Terraform backend", node.name, node.version);
-        Err(ApiError::new(UPGRADE_UNFINISHED, detail).with_hint("finish the upgrade of all nodes"))
-    })
 }
 
 /// The key of the state that a path names.

@@ -21,11 +21,8 @@ use crate::node::operation::FailureKind;
 const STATE: &str = "/v1/terraform/shop/prod";
 const KEY: &str = "/v1/kv/terraform/shop/prod";
 
-/// The fake's peers run release 0.1.0, so they must be down.
 fn node() -> FakeNode {
-    let node = FakeNode::default();
-    node.state.lock().alone = true;
-    node
+    FakeNode::default()
 }
 
 fn lock_info_json(id: &str) -> String {
@@ -185,12 +182,9 @@ async fn bad_requests_change_nothing() {
 }
 
 #[tokio::test]
-async fn failures_and_old_nodes_never_look_like_an_empty_state() {
+async fn failures_never_look_like_an_empty_state() {
     let node = FakeNode::default();
     let api = api(&node, Limits::default());
-    let refused = send_request(&api, &format!("LOCK {STATE}"), &[], lock_info_json("a")).await.problem();
-    let expected = "503 upgrade-unfinished NotApplied: node c1 runs release 0.1.0, which has no Terraform backend";
-    assert_eq!(refused, expected);
     node.state.lock().failure = Some((FailureKind::QuorumUnavailable, false));
     assert_statuses(&api, &[("GET", "", "", 503), ("UNLOCK", "", "", 503)]).await;
 }

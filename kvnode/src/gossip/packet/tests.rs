@@ -1,6 +1,6 @@
 //! Tests of the gossip encoding: golden bytes, round trips, malformed input and the packet size budget.
 
-mod release_0_1_0;
+mod format_1;
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
 //! Translates a cluster view into the input of the health model.
 //!
-//! The view has no reports, so a connected member counts as one of an older release. `status::health` adds them.
+//! The view has no reports, so a connected member counts as unreported. `status::health` adds them.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::id::{EpochNumber, NodeId};
+use protocol::id::EpochNumber;
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::flight::OperationContext;
@@ -17,7 +17,6 @@ use super::state::Coordinator;
 use super::write::{self, WriteInput};
 use super::{failure, forward};
 use crate::node::operation::{BatchItem, BatchOutcome, FailedOperation, OperationOptions, WriteReceipt};
-use crate::peer::wire;
 use crate::runtime::clock;
 
 /// How long the second round waits for the slowest replica of the first. Afterwards each key continues on its own.
@@ -36,16 +35,9 @@ pub(in crate::node) async fn run(
     options: OperationOptions,
 ) -> Vec<Option<BatchOutcome>> {
     let (started_at, batch) = (clock::monotonic_now(), Arc::default());
-    let members = &coordinator.members;
-    // An older peer would send values of any size, and the batch has not reserved memory for all of them at once.
-    let is_new = |node: &NodeId| {
-        members.local.wire_version(*node).is_none_or(|version| version >= wire::SHARED_MESSAGES_VERSION)
-    };
-    let shares_reads = members.ring_peers.load().iter().all(is_new);
     let mut outbox = Outbox::with_capacity(2 * items.len());
     let mut start = |item: BatchItem| {
         let (key, value) = match item {
-            BatchItem::Get(_) if !shares_reads => return None,
             BatchItem::Get(key) => (key, None),
             BatchItem::Write(key, value) => (key, Some(value)),
         };

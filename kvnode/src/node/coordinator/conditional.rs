@@ -3,9 +3,6 @@
 //! A replica proposes its own requests. Other nodes, and all nodes while the key is contended, forward them to the
 //! first responsive replica in the ring's table, so that they usually pick the same one. Correctness never depends on
 //! that: votes keep proposers apart, and every attempt has the same idempotency key and issue time.
-//!
-//! While a replica runs release 0.3.0, all work goes to the first reachable replica and is not hedged, as it does
-//! there.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -29,9 +26,7 @@ use super::state::Coordinator;
 use super::{dispatch, failure, request};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt};
-use crate::peer::FailureKind;
 use crate::peer::wire::update::QueuedWrite;
-use crate::peer::wire::{CONDITIONAL_WRITES_VERSION, LEADERLESS, UPDATES_VERSION};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -54,6 +49,7 @@ pub(super) async fn submit(
     let began = clock::monotonic_now();
     let active = coordinator.activities.start(key, coordinator.id, began);
     let mut submission = Submission { coordinator, key, active, work, options, may_be_applied: false };
+    submission.ensure_named();
     loop {
         let result = submission.try_replicas().await;
         if result.as_ref().is_ok_and(|updated| submission.raise_issue_time(updated)) {
@@ -85,20 +81,17 @@ impl Submission<'_> {
     async fn try_replicas(&mut self) -> Result<UpdateReceipt, FailedOperation> {
         let (coordinator, key, options) = (self.coordinator, self.key, self.options);
         let route = coordinator.route(key)?;
-        coordinator.check_supported(&route, &self.work)?;
-        let is_leaderless = coordinator.replicas_speak(&route, LEADERLESS) && self.ensure_named();
-        let proposers = self.proposers(&route, is_leaderless);
+        let proposers = self.proposers(&route);
         let (mut attempts, mut last_failure) = (FuturesUnordered::new(), failure::unreachable_replicas(&route, false));
         for (index, &(node, on_contention)) in proposers.iter().enumerate() {
-            if self.may_be_applied && !self.mark_as_retry(is_leaderless) {
-                return Err(failure::with_outcome(last_failure, true));
+            if self.may_be_applied {
+                self.mark_as_retry();
             }
             let sent_at = clock::monotonic_now();
             let attempt = handover::send(coordinator, (&route, key), (node, on_contention), self.work.clone(), options);
             attempts.push(attempt.map(move |result| (index, result)));
             let has_alternative = || proposers.get(index + 1).is_some_and(|(next, _)| coordinator.reaches(*next));
-            let may_hedge =
-                is_leaderless && node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
+            let may_hedge = node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
             let result = await_attempt_result(&mut attempts, index).map(|(winner, result)| {
                 if winner < index {
                     // It was still faster than the hedge, so avoiding it would only make proposers compete.
@@ -122,7 +115,7 @@ impl Submission<'_> {
     }
 
     /// Returns the replicas in the order in which they are tried. This node can be there twice.
-    fn proposers(&self, route: &KeyRoute, is_leaderless: bool) -> Vec<(NodeId, OnContention)> {
+    fn proposers(&self, route: &KeyRoute) -> Vec<(NodeId, OnContention)> {
         let coordinator = self.coordinator;
         let mut proposers: Vec<_> = route.nodes().iter().map(|node| (*node, OnContention::Retry)).collect();
         proposers.sort_by_cached_key(|(node, _)| {
@@ -132,7 +125,7 @@ impl Submission<'_> {
             )
         });
         let is_later_replica = proposers.iter().skip(1).any(|(node, _)| *node == coordinator.id);
-        if is_leaderless && is_later_replica && !coordinator.activities.is_contended(self.key, clock::monotonic_now()) {
+        if is_later_replica && !coordinator.activities.is_contended(self.key, clock::monotonic_now()) {
             proposers.insert(0, (coordinator.id, OnContention::Yield));
         }
         proposers
@@ -160,14 +153,12 @@ impl Submission<'_> {
         HandoverResult::Lost
     }
 
-    /// Gives work without an idempotency key one of this node's. Returns false if an attempt without it may take
-    /// effect.
-    fn ensure_named(&mut self) -> bool {
-        if self.work.issued().is_none() && !self.may_be_applied {
+    /// Gives work without an idempotency key one of this node's.
+    fn ensure_named(&mut self) {
+        if self.work.issued().is_none() {
             self.set_name(self.active.name());
             self.work.set_issued(Some(current_issue_time(self.coordinator, Issuer::Node)));
         }
-        self.work.issued().is_some()
     }
 
     fn set_name(&mut self, name: UpdateId) {
@@ -177,21 +168,17 @@ impl Submission<'_> {
         }
     }
 
-    /// Makes the next proposer look for the earlier attempts. Returns false if it could not recognize them.
-    fn mark_as_retry(&mut self, is_leaderless: bool) -> bool {
+    /// Makes the next proposer look for the earlier attempts.
+    fn mark_as_retry(&mut self) {
         if !Safeguard::HedgeKeepsName.is_on() {
             self.set_name(UpdateId { slot: rand::random(), sequence: 0 });
         }
         if let Some(issued) = self.work.issued().filter(|issued| issued.issuer == Issuer::Node) {
             self.work.set_issued(Some(IssueTime { issuer: Issuer::NodeRetry, ..issued }));
         }
-        match &mut self.work {
-            QueuedWrite::Change(change) => {
-                change.earlier = if is_leaderless { PriorAttempt::Perhaps } else { PriorAttempt::Unanswered }
-            }
-            QueuedWrite::Update(update) => return update.name.is_some(),
+        if let QueuedWrite::Change(change) = &mut self.work {
+            change.earlier = PriorAttempt::Perhaps;
         }
-        true
     }
 
     /// Raises an issue time from this node's clock above the key's mark, if only that kept the work from being
@@ -221,21 +208,6 @@ async fn await_attempt_result(
 }
 
 impl Coordinator {
-    /// Fails if a replica of the key is known to run a release without this kind of work.
-    pub(super) fn check_supported(&self, route: &KeyRoute, work: &QueuedWrite) -> Result<(), FailedOperation> {
-        let wire = if matches!(work, QueuedWrite::Change(_)) { CONDITIONAL_WRITES_VERSION } else { UPDATES_VERSION };
-        if self.replicas_speak(route, wire) {
-            Ok(())
-        } else {
-            Err(failure::from_kind(route, FailureKind::OldReplica, false))
-        }
-    }
-
-    /// Returns false if a replica of the key is known to use a wire version below `wire`.
-    pub(super) fn replicas_speak(&self, route: &KeyRoute, wire: u16) -> bool {
-        route.nodes().iter().all(|node| self.members.local.wire_version(*node).is_none_or(|version| version >= wire))
-    }
-
     /// Fails if the connected replicas are too few, or all in one of several zones. Otherwise the vote could succeed,
     /// and the write would then block the key's queue until its deadline.
     pub(super) fn check_reachable(&self, route: &KeyRoute, consistency: Consistency) -> Result<(), FailedOperation> {

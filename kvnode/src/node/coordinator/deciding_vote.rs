@@ -19,7 +19,6 @@ use super::request::{self, RequestPayload, Voters};
 use super::{hedging, write};
 use crate::node::operation::{FailedOperation, WriteReceipt};
 use crate::node::replica::fence;
-use crate::peer::wire::LEADERLESS;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteOrigin;
@@ -69,7 +68,6 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
 /// Returns this node's replica if its vote plus any other replica's vote can decide the proposal.
 fn first_voter(OperationContext { coordinator, route, .. }: &OperationContext) -> Option<ReplicaIndex> {
     let is_possible = (DecidingVote::is_possible(route.participants()) || !Safeguard::MajorityOfTwo.is_on())
-        && coordinator.replicas_speak(route, LEADERLESS)
         && !(coordinator.is_own_disk_slow(hedging::MAX_HEDGE_DELAY) && Safeguard::LateOwnVote.is_on())
         && coordinator.disk_full_failure(route, Consistency::Quorum).is_none();
     route.preference().iter().copied().find(|replica| is_possible && route.is_self(*replica))

@@ -16,7 +16,7 @@ use protocol::register::ReplicaRefusal;
 use super::flight::OperationContext;
 use super::route::KeyRoute;
 use super::state::Coordinator;
-use super::{expired, forward, handover, listing, request, write};
+use super::{expired, forward, listing, request, write};
 use crate::node::operation::{
     FailedOperation, ListQuery, ListResult, OperationOptions, PutValue, ReadResult, WriteReceipt,
 };
@@ -27,6 +27,9 @@ use crate::runtime::safeguard::Safeguard;
 /// How long an operation that found too few replicas is retried: longer than a reconnect after a restart, and short
 /// compared with any deadline.
 const RETRY_WINDOW: Duration = Duration::from_millis(300);
+/// The failure that makes the sender of a forwarded operation try the next replica.
+const NOT_STARTED: OperationFailure =
+    OperationFailure { kind: FailureKind::NotReplica, may_be_applied: false, required: 1, received: 0 };
 /// The pause between two attempts.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(30);
 
@@ -178,11 +181,7 @@ pub(in crate::node) fn handle_forwarded(
         Ok(route) if route.epoch_number() != epoch => {
             return respond(PeerReply::Refused(ReplicaRefusal::WrongEpoch { current: route.epoch_number() }));
         }
-        _ => {
-            let failure =
-                OperationFailure { kind: FailureKind::NotReplica, may_be_applied: false, required: 1, received: 0 };
-            return respond(PeerReply::Forward(ForwardReply::Failed(failure)));
-        }
+        _ => return respond(PeerReply::Forward(ForwardReply::Failed(NOT_STARTED))),
     };
     let (respond, owned) = (move |reply| respond(PeerReply::Forward(reply)), Arc::clone(coordinator));
     let failed = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
@@ -198,20 +197,8 @@ pub(in crate::node) fn handle_forwarded(
                 move |result: Result<WriteReceipt, FailedOperation>| respond(result.map_or_else(failed, wrote));
             write::write_with_callback(target, write::WriteInput::New(value), on_result);
         }
-        ForwardedOperation::Change { consistency, change, .. } => {
-            coordinator.tasks.spawn_to_end("forwarded", async move {
-                respond(
-                    handover::handle_legacy_change(
-                        &owned,
-                        route,
-                        key,
-                        change,
-                        OperationOptions { consistency, deadline },
-                    )
-                    .await,
-                );
-            });
-        }
+        // This form has no issue time, so the write could be applied twice. Peers use `handover` instead.
+        ForwardedOperation::Change { .. } => respond(ForwardReply::Failed(NOT_STARTED)),
     }
 }
 

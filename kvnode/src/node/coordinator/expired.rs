@@ -22,7 +22,6 @@ use super::state::Coordinator;
 use super::write::{self, WriteInput};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions};
-use crate::peer::wire::CONDITIONAL_WRITES_VERSION;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -53,9 +52,6 @@ pub(super) async fn read_settled(
     options: OperationOptions,
     (mut record, mut version): (Option<Record>, Version),
 ) -> Result<Option<Record>, FailedOperation> {
-    if !coordinator.replicas_speak(route, CONDITIONAL_WRITES_VERSION) {
-        return Ok(record);
-    }
     let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
     let _turn = turn.ok_or_else(|| failure::timed_out(route, false))?;
     // The ballots below outbid the kept one.

@@ -19,7 +19,6 @@ use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::write;
 use crate::node::operation::{FailedOperation, OperationOptions, WriteReceipt};
-use crate::peer::wire::FORWARD_UNTIL_VERSION;
 use crate::peer::{
     CallError, FailureKind, ForwardReply, ForwardedOperation, OperationFailure, PeerReply, PeerRequest, TrafficClass,
 };
@@ -126,21 +125,6 @@ async fn next_reply<A: Future>(pending: &mut FuturesUnordered<A>, hedge_at: Opti
     }
 }
 
-/// Builds the request that forwards an operation, with an absolute deadline if the node supports that.
-pub(super) fn build_forward_request(
-    coordinator: &Coordinator,
-    route: &KeyRoute,
-    node: NodeId,
-    operation: ForwardedOperation,
-    deadline: Instant,
-) -> PeerRequest {
-    let epoch = route.epoch_number();
-    if !coordinator.members.supports_wire_version(node, FORWARD_UNTIL_VERSION) {
-        return PeerRequest::Forward { epoch, operation };
-    }
-    PeerRequest::ForwardUntil { until: wall_micros_at(deadline), epoch, operation }
-}
-
 /// Converts a deadline to this node's wall clock, which its peers can compare with their own.
 pub(super) fn wall_micros_at(deadline: Instant) -> u64 {
     let left = deadline.saturating_duration_since(clock::monotonic_now());
@@ -155,7 +139,8 @@ async fn forward_to(
     deadline: Instant,
     idempotent: bool,
 ) -> ForwardAttempt {
-    let request = build_forward_request(coordinator, route, node, operation.clone(), deadline);
+    let until = wall_micros_at(deadline);
+    let request = PeerRequest::ForwardUntil { until, epoch: route.epoch_number(), operation: operation.clone() };
     match coordinator.peers.request(node, &request, TrafficClass::Client, deadline).await {
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) if failure.kind == FailureKind::NotReplica => {
             ForwardAttempt::Next(None)

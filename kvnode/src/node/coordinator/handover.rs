@@ -7,21 +7,16 @@ use std::time::Instant;
 
 use protocol::id::NodeId;
 use protocol::key::Key;
-use protocol::record::Version;
 use protocol::register::ReplicaRefusal;
-use protocol::register::cas::CasWrite;
-use protocol::register::retries::Issuer;
 use protocol::register::update::UpdateStatus;
-use protocol::stamp::Stamp;
 
 use super::contention::OnContention;
 use super::route::KeyRoute;
 use super::state::Coordinator;
-use super::{failure, forward, proposer, queued_writes};
+use super::{failure, forward, queued_writes};
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt};
 use crate::peer::wire::update::{ForwardedWrite, QueuedWrite, UpdateMessage};
-use crate::peer::wire::{LEADERLESS, UPDATES_VERSION};
-use crate::peer::{CallError, FailureKind, ForwardReply, ForwardedOperation, PeerReply, PeerRequest, TrafficClass};
+use crate::peer::{CallError, FailureKind, ForwardReply, PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 
 /// The result of handing a conditional write or an update to one replica.
@@ -44,7 +39,7 @@ pub(super) async fn send(
     options: OperationOptions,
 ) -> HandoverResult {
     if node != coordinator.id {
-        return send_to_peer(coordinator, route, node, key, &work, options).await;
+        return send_to_peer(coordinator, route, node, key, work, options).await;
     }
     match coordinate(coordinator, route.clone(), key.clone(), work, options, on_contention).await {
         Err(failed) if failed.failure.kind == FailureKind::NotReplica => HandoverResult::Declined(failed),
@@ -52,56 +47,27 @@ pub(super) async fn send(
     }
 }
 
-/// Returns the request that hands work to a peer; `None` if the peer would not understand it.
-fn build_handover_request(
-    coordinator: &Coordinator,
-    route: &KeyRoute,
-    node: NodeId,
-    key: Key,
-    mut work: QueuedWrite,
-    OperationOptions { consistency, deadline }: OperationOptions,
-) -> Option<PeerRequest> {
-    if !coordinator.members.supports_wire_version(node, LEADERLESS) {
-        // An older release would not store the result under the session that this node chose.
-        if work.issued().is_some_and(|issued| matches!(issued.issuer, Issuer::Node | Issuer::NodeRetry)) {
-            return None;
-        }
-        work.set_issued(None);
-    }
-    if coordinator.members.supports_wire_version(node, UPDATES_VERSION) {
-        let run = ForwardedWrite {
-            until: forward::wall_micros_at(deadline),
-            epoch: route.epoch_number(),
-            key,
-            consistency,
-            work,
-        };
-        return UpdateMessage::Run(run).encode().ok().map(PeerRequest::Update);
-    }
-    let QueuedWrite::Change(change) = work else { return None };
-    Some(forward::build_forward_request(
-        coordinator,
-        route,
-        node,
-        ForwardedOperation::Change { key, consistency, change },
-        deadline,
-    ))
-}
-
 async fn send_to_peer(
     coordinator: &Arc<Coordinator>,
     route: &KeyRoute,
     node: NodeId,
     key: &Key,
-    work: &QueuedWrite,
+    work: QueuedWrite,
     options: OperationOptions,
 ) -> HandoverResult {
-    let Some(request) = build_handover_request(coordinator, route, node, key.clone(), work.clone(), options) else {
+    let run = ForwardedWrite {
+        until: forward::wall_micros_at(options.deadline),
+        epoch: route.epoch_number(),
+        key: key.clone(),
+        consistency: options.consistency,
+        work,
+    };
+    let Ok(request) = UpdateMessage::Run(run).encode().map(PeerRequest::Update) else {
         return HandoverResult::NotStarted;
     };
     let reply = coordinator.peers.request(node, &request, TrafficClass::Client, options.deadline).await;
-    let (verdict, acked) = match (reply, work) {
-        (Ok(PeerReply::Update(body)), _) => match UpdateMessage::decode(body) {
+    let (verdict, acked) = match reply {
+        Ok(PeerReply::Update(body)) => match UpdateMessage::decode(body) {
             Ok(UpdateMessage::Done(verdict, acked)) => (verdict, acked),
             Ok(UpdateMessage::ContendedDone(verdict, acked)) => {
                 coordinator.activities.mark_contended(key, clock::monotonic_now());
@@ -109,26 +75,20 @@ async fn send_to_peer(
             }
             _ => return HandoverResult::Lost,
         },
-        (Ok(PeerReply::Forward(ForwardReply::Wrote { stamp, replaced, acked })), QueuedWrite::Change(change)) => {
-            (proposer::applied_result(change, stamp, replaced), acked)
-        }
-        (Ok(PeerReply::Forward(ForwardReply::NotMet(version))), _) => {
-            return HandoverResult::Finished(Ok(proposer::not_met_result(coordinator, route, version)));
-        }
-        (Ok(PeerReply::Forward(ForwardReply::Failed(failure))), _) => {
+        Ok(PeerReply::Forward(ForwardReply::Failed(failure))) => {
             let is_local = matches!(failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
             let failed = failure::with_context(route, failure);
             return if is_local { HandoverResult::Declined(failed) } else { HandoverResult::Finished(Err(failed)) };
         }
-        (Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge), _) => {
+        Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
         }
-        (Ok(PeerReply::Refused(refusal)), _) => {
+        Ok(PeerReply::Refused(refusal)) => {
             coordinator.record_refusal(refusal);
             return HandoverResult::NotStarted;
         }
-        (Err(CallError::TimedOut), _) => return HandoverResult::Finished(Err(failure::timed_out(route, true))),
-        (Err(CallError::Broken) | Ok(_), _) => return HandoverResult::Lost,
+        Err(CallError::TimedOut) => return HandoverResult::Finished(Err(failure::timed_out(route, true))),
+        Err(CallError::Broken) | Ok(_) => return HandoverResult::Lost,
     };
     let wrote = forward::build_receipt(route, verdict.stamp, verdict.ending == UpdateStatus::Replaced, acked);
     HandoverResult::Finished(Ok(UpdateReceipt { verdict, wrote }))
@@ -151,12 +111,8 @@ pub(super) async fn handle_forwarded(
     };
     let (activities, options) = (&coordinator.activities, OperationOptions { consistency, deadline });
     let _active = activities.start(&key, from, clock::monotonic_now());
-    let reports_contention = || {
-        coordinator.members.supports_wire_version(from, LEADERLESS)
-            && activities.is_contended(&key, clock::monotonic_now())
-    };
     match coordinate(coordinator, route, key.clone(), work, options, OnContention::Retry).await {
-        Ok(UpdateReceipt { verdict, wrote }) if reports_contention() => {
+        Ok(UpdateReceipt { verdict, wrote }) if activities.is_contended(&key, clock::monotonic_now()) => {
             encode_reply(&UpdateMessage::ContendedDone(verdict, wrote.acked))
         }
         Ok(UpdateReceipt { verdict, wrote }) => encode_reply(&UpdateMessage::Done(verdict, wrote.acked)),
@@ -169,27 +125,6 @@ pub(super) fn encode_reply(message: &UpdateMessage) -> PeerReply {
     PeerReply::Update(message.encode().unwrap_or_default())
 }
 
-/// Proposes a conditional write that a node of release 0.2.0 handed over.
-pub(super) async fn handle_legacy_change(
-    coordinator: &Arc<Coordinator>,
-    route: KeyRoute,
-    key: Key,
-    change: CasWrite,
-    options: OperationOptions,
-) -> ForwardReply {
-    match coordinate(coordinator, route, key, QueuedWrite::Change(change), options, OnContention::Retry).await {
-        Ok(UpdateReceipt { verdict, wrote }) if verdict.ending.is_applied() => {
-            ForwardReply::Wrote { stamp: wrote.stamp, replaced: wrote.replaced, acked: wrote.acked }
-        }
-        Ok(UpdateReceipt { verdict, .. }) => ForwardReply::NotMet(Version {
-            stamp: verdict.stamp,
-            is_value: verdict.stamp != Stamp::ZERO,
-            expires_at: None,
-        }),
-        Err(failed) => ForwardReply::Failed(failed.failure),
-    }
-}
-
 /// Proposes work on this node, which must be a replica of the key.
 async fn coordinate(
     coordinator: &Arc<Coordinator>,
@@ -199,7 +134,6 @@ async fn coordinate(
     options: OperationOptions,
     on_contention: OnContention,
 ) -> Result<UpdateReceipt, FailedOperation> {
-    coordinator.check_supported(&route, &work)?;
     coordinator.check_reachable(&route, options.consistency)?;
     match work {
         QueuedWrite::Change(change) => {
@@ -219,7 +153,7 @@ mod tests {
     use protocol::quorum::Consistency;
     use protocol::record::Content;
     use protocol::register::acceptor::OperationId;
-    use protocol::register::cas::{CasCondition, PriorAttempt};
+    use protocol::register::cas::{CasCondition, CasWrite, PriorAttempt};
 
     use super::*;
     use crate::node::tests::{rings, start_alone};

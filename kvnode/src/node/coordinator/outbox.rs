@@ -2,7 +2,7 @@
 //!
 //! Operations put their requests into an [`Outbox`]. Those of one outbox that go to the same replica share a message,
 //! and the requests that its replies cause go into one outbox again. So operations that start together stay together.
-//! Each request still gets its own reply. Peers before wire version 4 get one message for each request.
+//! Each request still gets its own reply.
 
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -16,7 +16,7 @@ use crate::node::membership::members::Members;
 use crate::node::replica::state::Replica;
 use crate::node::replica::{fence, shared_message};
 use crate::peer::client::PeerPool;
-use crate::peer::{CallError, MAX_SHARED_REQUESTS, PeerReply, PeerRequest, TrafficClass, wire};
+use crate::peer::{CallError, MAX_SHARED_REQUESTS, PeerReply, PeerRequest, TrafficClass};
 use crate::storage::WriteOrigin;
 
 /// Maximum key and value bytes per shared message: enough to make its overhead negligible, and quick to send.
@@ -245,10 +245,7 @@ impl ReplicaTransport {
             }
         }
         for SharedMessage { node, requests: group, .. } in messages {
-            let is_worth_it = group.len() > 1 || group[0].sharing == MessageSharing::Always;
-            if is_worth_it
-                && (node == self.id || self.members.supports_wire_version(node, wire::SHARED_MESSAGES_VERSION))
-            {
+            if group.len() > 1 || group[0].sharing == MessageSharing::Always {
                 self.send_shared(node, group, follow_up.clone());
             } else {
                 group.into_iter().for_each(|outgoing| self.send_alone(outgoing, follow_up.clone()));

@@ -27,7 +27,6 @@ use super::{failure, forward, hedging, result_lookup};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt, WriteReceipt};
 use crate::peer::FailureKind;
-use crate::peer::wire::{REPORTS_VERSION, UPDATES_VERSION};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -50,7 +49,7 @@ pub(super) fn not_met_result(coordinator: &Coordinator, route: &KeyRoute, versio
 }
 
 /// Builds the result of an applied write, with its expiry time unless an earlier attempt may have set another.
-pub(super) fn applied_result(change: &CasWrite, stamp: Stamp, replaced: bool) -> UpdateResult {
+fn applied_result(change: &CasWrite, stamp: Stamp, replaced: bool) -> UpdateResult {
     let expires_at = match &change.content {
         Content::Value(value) if change.earlier == PriorAttempt::None => value.expires_at,
         _ => None,
@@ -139,7 +138,7 @@ impl Proposer {
         Ballot { epoch: self.route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() }
     }
 
-    /// Enables the features that all replicas support, and returns the first step of a shortcut if there is one.
+    /// Configures the state machine, and returns the first step of a shortcut if there is one.
     fn configure(&self, cas: &mut Cas) -> Option<CasStep> {
         let (coordinator, route) = (&self.coordinator, &self.route);
         let kept = coordinator.key_queues.take_kept_ballot(&self.key);
@@ -147,15 +146,9 @@ impl Proposer {
         if Safeguard::ClusterInEtags.is_on() {
             cas.set_cluster(route.epoch.cluster());
         }
-        // Pinning and epoch tags were added in the same release as `REPORTS_VERSION`.
-        if coordinator.replicas_speak(route, REPORTS_VERSION) {
-            cas.pin_name();
-            if Safeguard::EpochInEtags.is_on() {
-                cas.tag_stamps();
-            }
-        }
-        if !coordinator.replicas_speak(route, UPDATES_VERSION) {
-            return None;
+        cas.pin_name();
+        if Safeguard::EpochInEtags.is_on() {
+            cas.tag_stamps();
         }
         cas.set_time(clocks::now_micros(&coordinator.members));
         if let Some(kept) = kept {

@@ -15,7 +15,6 @@ use protocol::register::result_cache::CachedResults;
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use crate::peer::wire::update::UpdateMessage;
-use crate::peer::wire::{LEADERLESS, UPDATES_VERSION};
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 
@@ -24,15 +23,12 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 fn peer_replicas<'a>(coordinator: &'a Coordinator, route: &'a KeyRoute) -> impl Iterator<Item = NodeId> + 'a {
     let members = &coordinator.members;
-    route.nodes().iter().copied().filter(move |node| {
-        *node != coordinator.id && members.is_usable(*node) && members.supports_wire_version(*node, UPDATES_VERSION)
-    })
+    route.nodes().iter().copied().filter(move |node| *node != coordinator.id && members.is_usable(*node))
 }
 
 /// Sends results to the caches of all replicas, without waiting for them.
-pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, mut evicted: EvictedResults) {
+pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, evicted: EvictedResults) {
     coordinator.results.learn(&evicted);
-    evicted.mark.take_if(|_| !coordinator.replicas_speak(route, LEADERLESS));
     let Ok(request) = UpdateMessage::Learn(evicted).encode().map(PeerRequest::Update) else { return };
     for node in peer_replicas(coordinator, route) {
         coordinator.peers.call(

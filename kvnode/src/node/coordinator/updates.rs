@@ -23,7 +23,6 @@ use crate::node::operation::{
     ConditionalResult, ConditionalWrite, FailedOperation, OperationOptions, PutValue, UpdateReceipt, UpdateWrite,
     WriteReceipt,
 };
-use crate::peer::wire::LEADERLESS;
 use crate::peer::wire::update::{QueuedWrite, UpdateMessage};
 use crate::peer::{FailureKind, OperationFailure, PeerReply, Responder};
 use crate::runtime::clock;
@@ -134,7 +133,7 @@ async fn run_with_retries(
     };
     result.map_err(|mut failed: FailedOperation| {
         let may_be_retry = has_idempotency_key && Safeguard::UnknownRetries.is_on();
-        failed.failure.may_be_applied |= may_be_retry && failed.failure.kind != FailureKind::OldReplica;
+        failed.failure.may_be_applied |= may_be_retry;
         failed
     })
 }
@@ -209,10 +208,7 @@ pub(in crate::node) fn handle_peer_message(
             respond(PeerReply::Update(Bytes::new()));
         }
         Ok(UpdateMessage::Recall(sought)) => {
-            let mut recalled = coordinator.results.recall(&sought);
-            if !coordinator.members.supports_wire_version(from, LEADERLESS) {
-                recalled.marks.clear();
-            }
+            let recalled = coordinator.results.recall(&sought);
             respond(handover::encode_reply(&UpdateMessage::Recalled(recalled)));
         }
         Ok(UpdateMessage::Done(..) | UpdateMessage::ContendedDone(..) | UpdateMessage::Recalled(_)) | Err(_) => {

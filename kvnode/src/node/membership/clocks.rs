@@ -21,11 +21,8 @@ use crate::runtime::safeguard::Safeguard;
 /// How often clocks are checked for changes to log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The first wire version whose pongs carry the wall clock.
-const CLOCK_PONG_VERSION: u16 = 2;
-
 /// Returns this node's clock reading and those to compare it with. Returns `None` if no comparison is possible by
-/// design, because the ring has one node or only peers of release 0.1.0 reply.
+/// design, because the ring has one node.
 fn readings(members: &Members) -> Option<(ClockReading, Vec<ClockReading>)> {
     let (own, connected) = members.peers.wall_clocks();
     if connected.len() < 2 && !Safeguard::ConfirmedClocks.is_on() {
@@ -36,9 +33,7 @@ fn readings(members: &Members) -> Option<(ClockReading, Vec<ClockReading>)> {
         0 | 1 => members.peers.remembered_clocks(),
         _ => connected.into_iter().map(|(_, reading)| reading).collect(),
     };
-    let ring_peers = members.ring_peers.load();
-    let is_old = |node: &NodeId| members.local.wire_version(*node).is_some_and(|version| version < CLOCK_PONG_VERSION);
-    let is_alone = (ring_peers.is_empty() && others.len() < 2) || (others.is_empty() && ring_peers.iter().any(is_old));
+    let is_alone = members.ring_peers.load().is_empty() && others.len() < 2;
     (!is_alone).then_some((own, others))
 }
 

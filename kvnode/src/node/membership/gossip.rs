@@ -23,7 +23,7 @@ use protocol::id::NodeId;
 use protocol::membership::config::{MembershipConfig, SettingOutOfRange};
 use protocol::membership::machine::{self, Membership, MembershipInit};
 use protocol::membership::member::{Incarnation, Member, MemberFacts, State};
-use protocol::membership::message::{Packet, PacketBody, StateExchange};
+use protocol::membership::message::{Packet, StateExchange};
 use protocol::membership::{
     ContactAddress, MembershipEvent, MembershipInput, MembershipOutput, MonotonicTime, SavedGossipState,
 };
@@ -274,14 +274,6 @@ impl GossipHandle {
     /// Adds seeds to contact.
     pub fn join(&self, seeds: Vec<ContactAddress>) {
         self.shared.input(MembershipInput::Join(seeds));
-    }
-    /// Pings a node that need not be a member. It replies only if it has this node's key.
-    pub(crate) fn ping(&self, target: NodeId, to: SocketAddr) {
-        self.shared.step(|core, _, out| {
-            let body = PacketBody::Ping { sequence: core.rng.next_u64(), target };
-            let packet = Packet { sender: Arc::clone(core.machine.local()), body, updates: Vec::new() };
-            out.push(MembershipOutput::Send { to, packet });
-        });
     }
     /// Announces that this node is leaving, and waits two gossip rounds for that to spread. Call it only at shutdown.
     pub async fn leave(&self) {

@@ -91,11 +91,6 @@ impl Members {
         }
     }
 
-    /// Whether a peer is known to speak this wire version, or a later one.
-    pub(in crate::node) fn supports_wire_version(&self, node: NodeId, version: u16) -> bool {
-        self.local.wire_version(node).is_some_and(|theirs| theirs >= version)
-    }
-
     pub(in crate::node) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Relaxed)
     }

@@ -16,7 +16,7 @@ use protocol::throttle::MIN_PAUSE_FACTOR;
 
 use super::pull::{LocalCompleteness, PartitionPull};
 use super::state::Repair;
-use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass, wire};
+use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -102,8 +102,9 @@ async fn lasting_differences(
     source: NodeId,
     partitions: &[PartitionId],
 ) -> Option<BTreeMap<PartitionId, PartitionDigest>> {
-    (repair.members.is_usable(source) && repair.members.supports_wire_version(source, wire::DIGESTS_VERSION))
-        .then_some(())?;
+    if !repair.members.is_usable(source) {
+        return None;
+    }
     let mut lasting = compare_digests(repair, ring.number(), source, partitions.to_vec()).await?;
     for _ in 0..CONFIRMATIONS {
         if lasting.is_empty() {

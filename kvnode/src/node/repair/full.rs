@@ -1,6 +1,6 @@
 //! Full repair: compares this node's partitions with the other replicas key by key, and pulls newer records.
 //!
-//! Unlike `anti_entropy` it relies on no digest, and it works with release 0.1.0. It runs daily, on an operator's
+//! Unlike `anti_entropy` it relies on no digest. It runs daily, on an operator's
 //! request, and before tombstone GC. It reads keys and stamps, and values only where the other replica is newer. It is
 //! heavily throttled unless an operator is waiting. A ring change aborts it, and the next run starts from the
 //! beginning.

@@ -58,7 +58,7 @@ impl Repair {
             members: Arc::clone(members),
             replica: Arc::clone(replica),
             capacity: Arc::clone(capacity),
-            throttle: Arc::new(NodeThrottle::new(parts, members)),
+            throttle: Arc::new(NodeThrottle::new(parts)),
             gc_progress: GcProgress::default(),
             filled_pages: AtomicU64::new(0),
             full_repair_requests: watch::Sender::new(0),

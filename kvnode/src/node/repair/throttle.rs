@@ -8,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use protocol::id::NodeId;
-use protocol::throttle::{LatencyWindow, MAX_PAUSE_FACTOR, MIN_PAUSE_FACTOR, TransferThrottle as Policy};
+use protocol::throttle::{LatencyWindow, MAX_PAUSE_FACTOR, TransferThrottle as Policy};
 
 use crate::metrics::Metrics;
-use crate::node::membership::members::Members;
 use crate::node::parts::NodeParts;
 use crate::peer::client::PeerPool;
-use crate::peer::{PeerReply, PeerRequest, TrafficClass, wire};
+use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 
 /// The sampling interval for client latency.
@@ -26,16 +25,19 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 pub(in crate::node) struct NodeThrottle {
     peers: PeerPool,
     metrics: Metrics,
-    members: Arc<Members>,
     policy: Mutex<Policy>,
     /// When a transfer last asked how long to pause.
     asked_at: Mutex<Option<Instant>>,
 }
 
 impl NodeThrottle {
-    pub(super) fn new(parts: &NodeParts, members: &Arc<Members>) -> Self {
-        let (peers, metrics, members) = (parts.peers.clone(), parts.metrics.clone(), Arc::clone(members));
-        Self { peers, metrics, members, policy: Mutex::default(), asked_at: Mutex::default() }
+    pub(super) fn new(parts: &NodeParts) -> Self {
+        Self {
+            peers: parts.peers.clone(),
+            metrics: parts.metrics.clone(),
+            policy: Mutex::default(),
+            asked_at: Mutex::default(),
+        }
     }
 
     /// Returns the pause after a page, as a multiple of its duration, and records that a transfer is running.
@@ -64,17 +66,10 @@ pub(in crate::node) async fn run(throttle: Arc<NodeThrottle>) {
 
 /// Pauses after a page from `source`, by the largest of `least` and the two nodes' pause factors.
 pub(super) async fn pause_after_page(throttle: &NodeThrottle, source: NodeId, took: Duration, least: u8) {
-    let theirs = if throttle.members.supports_wire_version(source, wire::DIGESTS_VERSION) {
-        match throttle
-            .peers
-            .request(source, &PeerRequest::Pace, TrafficClass::Sync, clock::monotonic_now() + SAMPLE_INTERVAL)
-            .await
-        {
-            Ok(PeerReply::Pace(rest)) => rest,
-            _ => MAX_PAUSE_FACTOR,
-        }
-    } else {
-        MIN_PAUSE_FACTOR
+    let deadline = clock::monotonic_now() + SAMPLE_INTERVAL;
+    let theirs = match throttle.peers.request(source, &PeerRequest::Pace, TrafficClass::Sync, deadline).await {
+        Ok(PeerReply::Pace(rest)) => rest,
+        _ => MAX_PAUSE_FACTOR,
     };
     let times = least.max(theirs).max(throttle.pause_factor());
     clock::sleep(MAX_PAUSE.min(took * u32::from(times))).await;

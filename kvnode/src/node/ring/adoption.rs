@@ -62,7 +62,7 @@ pub(in crate::node) fn load(state: &Arc<RingState>) -> Result<(), LoadError> {
 }
 
 /// Reads the last adopted epoch from the store.
-pub(crate) fn read_stored_epoch(storage: &Storage) -> Result<Option<RingEpoch>, LoadError> {
+fn read_stored_epoch(storage: &Storage) -> Result<Option<RingEpoch>, LoadError> {
     let bytes = storage.document(EPOCH_DOCUMENT).map_err(LoadError::Store)?;
     bytes.map(|bytes| RingEpoch::from_bytes(&bytes).map_err(LoadError::Damaged)).transpose()
 }
@@ -96,9 +96,6 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
 
 fn install(state: &Arc<RingState>, ring: RingEpoch) {
     state.members.local.set_cluster(ring.cluster());
-    if let Some(trust) = state.members.local.trust() {
-        trust.retain_exempt(|id| ring.node(id).is_some());
-    }
     state.replica.install(ring);
     state.replica.advertise();
     refresh_peers(state);

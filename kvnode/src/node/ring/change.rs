@@ -84,8 +84,7 @@ pub(super) fn local_epoch_author(state: &RingState) -> EpochAuthor {
     EpochAuthor { name: state.members.name.clone(), at_micros: clock::wall_micros() }
 }
 
-/// Checks that all live ring nodes and all `new` nodes support ring changes. Release 0.1.0 does not, and would stay on
-/// the old epoch.
+/// Checks that all live ring nodes and all `new` nodes respond, so that none stays on the old epoch.
 pub(super) async fn check_change_support(
     state: &Arc<RingState>,
     ring: &RingEpoch,
@@ -102,7 +101,7 @@ pub(super) async fn check_change_support(
     while let Some((node, reply)) = replies.next().await {
         if !matches!(reply, Some(NextEpochReply::Standing { .. })) {
             let name = ring.node(node).map_or_else(|| node.to_string(), |node| node.name.to_string());
-            return Err(format!("{name} does not answer, or runs a release that does not support ring changes"));
+            return Err(format!("{name} does not answer"));
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use super::report::{self, ReportMessage};
 use super::slowness::PeerSample;
 use super::state::StatusState;
 use super::view;
-use crate::peer::{CallError, PeerReply, PeerRequest, TrafficClass, wire};
+use crate::peer::{CallError, PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 
 /// The mean pause between background rounds.
@@ -61,9 +61,8 @@ fn plan_round(status: &StatusState, neighbours: &[NodeId], may_ask_others: bool)
     // This renews the fields that the fingerprint leaves out.
     let oldest = exchange.least_recently_asked();
     let request = |peer: NodeId| {
-        let knows_notices = status.members.supports_wire_version(peer, wire::REPORT_NOTICES_VERSION);
-        let needs_notice = knows_notices && fingerprint.is_some_and(|it| exchange.is_outdated_at(peer, it));
-        let has_reason = needs_notice || !knows_notices || !exchange.has_report(peer) || oldest == Some(peer);
+        let needs_notice = fingerprint.is_some_and(|it| exchange.is_outdated_at(peer, it));
+        let has_reason = needs_notice || !exchange.has_report(peer) || oldest == Some(peer);
         let request = if needs_notice { PeerRequest::ReportChanged } else { PeerRequest::Report };
         (neighbours.contains(&peer) || (may_ask_others && has_reason)).then_some((peer, request))
     };
@@ -144,8 +143,7 @@ fn plain_requests(peers: impl IntoIterator<Item = NodeId>) -> Vec<(NodeId, PeerR
 async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerRequest)>) -> BTreeMap<NodeId, PeerSample> {
     let began = clock::monotonic_now();
     let asked = requests.into_iter().map(|(peer, request)| async move {
-        let is_asked =
-            status.peers.is_connected(peer) && status.members.supports_wire_version(peer, wire::REPORTS_VERSION);
+        let is_asked = status.peers.is_connected(peer);
         let contact = request_report(status, peer, &request, began + REPORT_TIMEOUT).await;
         status.replica.set_disk_full(peer, matches!(&contact, Contact::Reported(report) if report.disk_full));
         let started = if let Contact::Reported(report) = &contact { Some(report.started.clone()) } else { None };
@@ -158,9 +156,6 @@ async fn collect_reports(status: &StatusState, requests: Vec<(NodeId, PeerReques
 async fn request_report(status: &StatusState, peer: NodeId, request: &PeerRequest, deadline: Instant) -> Contact {
     for _ in 0..ATTEMPTS {
         if status.peers.is_connected(peer) {
-            if !status.members.supports_wire_version(peer, wire::REPORTS_VERSION) {
-                return Contact::Unreported;
-            }
             // Not `TrafficClass::Sync`: on that connection it would wait behind the pages of a transfer.
             match status.peers.request(peer, request, TrafficClass::Repair, deadline).await {
                 Ok(PeerReply::Report(bytes)) => return ingest_peer_report(status, peer, &bytes),

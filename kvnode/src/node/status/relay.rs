@@ -10,7 +10,7 @@ use protocol::register::ReplicaRefusal;
 
 use super::state::StatusState;
 use crate::node::admin::RelayError;
-use crate::peer::{CallError, PeerReply, PeerRequest, TrafficClass, wire};
+use crate::peer::{CallError, PeerReply, PeerRequest, TrafficClass};
 
 pub(in crate::node) async fn send(
     status: &StatusState,
@@ -20,9 +20,6 @@ pub(in crate::node) async fn send(
 ) -> Result<Bytes, RelayError> {
     if !status.peers.is_connected(peer) {
         return Err(RelayError::Unreachable);
-    }
-    if !status.members.supports_wire_version(peer, wire::RELAY_VERSION) {
-        return Err(RelayError::OldRelease);
     }
     // Not `TrafficClass::Sync`: on that connection it would wait behind the pages of a transfer.
     match status.peers.request(peer, &PeerRequest::Relay(request), TrafficClass::Repair, deadline).await {

@@ -34,7 +34,6 @@ use crate::node::coordinator::dispatch;
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions};
 use crate::node::replica::confirmation;
-use crate::peer::wire::{CHANGE_FEED_VERSION, LEADERLESS};
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
@@ -234,9 +233,8 @@ impl FollowSession {
         for node in due {
             self.next_poll.remove(&node);
             let hub = Arc::clone(&self.hub);
-            let can_filter = node == hub.id || hub.members.supports_wire_version(node, LEADERLESS);
             // Without a poll, the next refresh tries again.
-            let Some(poll) = hub.follower.lock().begin_poll(node, can_filter) else { continue };
+            let Some(poll) = hub.follower.lock().begin_poll(node, true) else { continue };
             self.polls.push(Box::pin(async move {
                 let page = send_poll(&hub, &poll).await;
                 (poll, page)
@@ -403,7 +401,7 @@ async fn poll_peer(
     wait: Duration,
     request: impl FnOnce(u32) -> PeerRequest,
 ) -> Option<PeerReply> {
-    if !hub.members.is_usable(node) || !hub.members.supports_wire_version(node, CHANGE_FEED_VERSION) {
+    if !hub.members.is_usable(node) {
         return None;
     }
     let request = request(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));

@@ -1,13 +1,11 @@
 //! Chooses the feeds that a new watch follows, and waits until they are received.
 //!
-//! A watch of one key follows only that key's replicas, and its cursor is a version. Release 0.3.0 can resume only from
-//! a position in every feed. So while the ring has such a node, and for a client that brings such a cursor, the key is
-//! followed like a prefix.
+//! A watch of one key follows only that key's replicas, and its cursor is a version. A client may still bring
+//! a cursor of release 0.3.0, with a position in every feed. Its key is then followed like a prefix.
 
 use std::pin::pin;
 use std::time::Instant;
 
-use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::watch::follower::FeedFollower;
 use protocol::watch::scopes::WatchScope;
@@ -16,7 +14,6 @@ use protocol::watch::single_key;
 use super::follow::{FIRST_POLL_WAIT, STRAGGLER_WAIT};
 use super::notice::{WatchQuery, WatchStart};
 use super::state::WatchHub;
-use crate::peer::wire::LEADERLESS;
 use crate::runtime::clock;
 
 /// Returns the key of a watch of one key.
@@ -25,30 +22,12 @@ pub(super) fn watched_key(query: &WatchQuery) -> Option<Key> {
     Key::parse(query.prefix.clone()).ok().filter(|_| is_single)
 }
 
-pub(super) fn choose(hub: &WatchHub, query: &WatchQuery) -> WatchScope {
-    let needs_all_feeds = || match &query.start {
-        WatchStart::Cursor(cursor) if !cursor.positions.is_empty() => cursor.has_feed_positions(),
-        _ => !do_all_nodes_resume_keys(hub),
-    };
-    let key = watched_key(query).filter(|_| !needs_all_feeds());
-    key.map_or_else(|| WatchScope::Prefix(query.prefix.clone()), WatchScope::Key)
-}
-
-/// Whether every node of the ring can resume a watch from the version of its key.
-pub(super) fn do_all_nodes_resume_keys(hub: &WatchHub) -> bool {
-    let Some(ring) = hub.replica.ring() else { return false };
-    let mut never_connected: Vec<NodeId> = Vec::new();
-    for node in ring.nodes().iter().filter(|node| node.id != hub.id) {
-        match hub.members.local.wire_version(node.id) {
-            Some(version) if version < LEADERLESS => return false,
-            Some(_) => {}
-            None => never_connected.push(node.id),
-        }
+pub(super) fn choose(query: &WatchQuery) -> WatchScope {
+    let needs_all_feeds = matches!(&query.start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
+    match watched_key(query) {
+        Some(key) if !needs_all_feeds => WatchScope::Key(key),
+        _ => WatchScope::Prefix(query.prefix.clone()),
     }
-    never_connected.is_empty()
-        || hub.members.gossip.members().iter().all(|record| {
-            record.member.release.as_str() == env!("CARGO_PKG_VERSION") || !never_connected.contains(&record.member.id)
-        })
 }
 
 /// Waits until the feeds report every future write in a scope that was just added. Returns false at the deadline.

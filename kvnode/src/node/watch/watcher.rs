@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use protocol::key::Key;
-use protocol::ring::epoch::RingEpoch;
 use protocol::watch::WatchCursor;
 use protocol::watch::scopes::WatchScope;
 use protocol::watch::single_key::{KeyFeeds, KeyFeedsVerdict, KeyState, KeyView};
@@ -25,7 +24,6 @@ use super::subscriptions::{Subscription, to_viewer_change};
 use super::{resume, scope};
 use crate::admission::{AdmissionTicket, RequestCost, SlotHandle, TokenAccount};
 use crate::node::membership::clocks;
-use crate::peer::wire::CHANGE_FEED_VERSION;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -85,11 +83,10 @@ pub(in crate::node) async fn watch(
     query: WatchQuery,
     account: Arc<TokenAccount>,
 ) -> Result<NoticeStream, WatchError> {
-    let ring = hub.replica.ring().ok_or(WatchError::NoRing)?;
-    refuse_old_nodes(hub, &ring)?;
+    hub.replica.ring().ok_or(WatchError::NoRing)?;
     let is_listing = matches!(query.start, WatchStart::Present);
     let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, is_listing));
-    let scope = scope::choose(hub, &query);
+    let scope = scope::choose(&query);
     let WatchQuery { prefix, end, start } = query;
     let reads_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
     // This precedes the subscription, which starts the follower.
@@ -124,13 +121,6 @@ pub(in crate::node) async fn watch(
         clock::until(deadline, watcher.read_baseline()).await.ok_or(WatchError::Unreachable)?;
     }
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
-}
-
-/// Fails if a ring node is known to lack change feeds. Nodes of unknown version are treated as being down.
-fn refuse_old_nodes(hub: &WatchHub, ring: &RingEpoch) -> Result<(), WatchError> {
-    let is_old = |id| hub.members.local.wire_version(id).is_some_and(|version| version < CHANGE_FEED_VERSION);
-    let old = ring.nodes().iter().find(|node| is_old(node.id));
-    old.map_or(Ok(()), |node| Err(WatchError::OldNode { node: node.name.clone() }))
 }
 
 impl Watcher {
@@ -252,14 +242,8 @@ impl Watcher {
     fn advance_key_view(&mut self, change: &WatchedChange) -> bool {
         let Some(view) = &mut self.key_view else { return true };
         let state = KeyState { stamp: change.seen.stamp, has_value: change.value.is_some() };
-        if self.key_feeds.is_some() {
-            return view.advance(state);
-        }
-        // After an upgrade the client gets the key's cursor, so that its next connection follows only the replicas.
-        if view.is_known() || scope::do_all_nodes_resume_keys(&self.hub) {
-            view.advance(state);
-        }
-        true
+        // A client that follows all feeds gets the key's cursor too, so that its next connection follows only the replicas.
+        view.advance(state) || self.key_feeds.is_none()
     }
 
     /// Returns the cursor to send now, if any. `feed_cursor` is set if the client has all changes before it.

@@ -12,7 +12,7 @@ mod once;
 mod pending;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -312,24 +312,7 @@ impl PeerPool {
         request: &PeerRequest,
         deadline: Instant,
     ) -> Result<(PeerIdentity, PeerReply), RequestAddressError> {
-        once::request(&self.shared.tls, &self.shared.local, address, self.shared.listening, None, request, deadline)
-            .await
-    }
-
-    /// Sends one request to a node without checking its keys. The request must hold nothing confidential, and the reply
-    /// must not be trusted.
-    pub(crate) async fn request_untrusted(
-        &self,
-        id: NodeId,
-        address: SocketAddr,
-        request: &PeerRequest,
-        deadline: Instant,
-    ) -> Option<PeerReply> {
-        // A separate identity, so that nothing in this handshake affects the node.
-        let (local, address) = (LocalIdentity::new(self.shared.local.identity().clone(), None), address.to_string());
-        let sent =
-            once::request(&self.shared.tls, &local, &address, self.shared.listening, Some(id), request, deadline);
-        sent.await.ok().map(|(_, reply)| reply)
+        once::request(&self.shared.tls, &self.shared.local, address, self.shared.listening, request, deadline).await
     }
 
     /// Repeats the handshake with a peer on a temporary connection, to get a new report on this node's id. `request` is

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use certificates::NODE_DOMAIN;
-use protocol::id::NodeId;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -44,13 +43,20 @@ pub enum RequestAddressError {
 }
 
 impl RequestAddressError {
-    /// Whether either end refused the other as not belonging to its cluster.
+    /// Whether either end refused the other for its cluster or its release.
     pub(crate) fn is_foreign(&self) -> bool {
         let Self::Dial(DialError::Greeting(error)) = self else { return false };
-        let (HandshakeError::Refused { refusal } | HandshakeError::Objected { refusal, .. }) = error else {
-            return false;
-        };
-        matches!(refusal, HelloRefusal::Cluster { .. } | HelloRefusal::Keyring | HelloRefusal::NoProof)
+        match error {
+            HandshakeError::Refused { refusal } | HandshakeError::Objected { refusal, .. } => matches!(
+                refusal,
+                HelloRefusal::Cluster { .. }
+                    | HelloRefusal::Keyring
+                    | HelloRefusal::NoProof
+                    | HelloRefusal::Version { .. }
+            ),
+            HandshakeError::UnsupportedRelease { .. } => true,
+            HandshakeError::Io { .. } | HandshakeError::Malformed { .. } => false,
+        }
     }
 }
 
@@ -59,7 +65,6 @@ pub(super) async fn request(
     local: &LocalIdentity,
     address: &str,
     listening: Option<IpAddr>,
-    expected: Option<NodeId>,
     request: &PeerRequest,
     deadline: Instant,
 ) -> Result<(PeerIdentity, PeerReply), RequestAddressError> {
@@ -68,9 +73,6 @@ pub(super) async fn request(
         let name = ServerName::try_from(NODE_DOMAIN).expect("invariant: the domain is a DNS name");
         let (identity, _, mut stream) =
             dial::dial(address, listening, tls.dial_unnamed(), name, local, ConnectionPurpose::Once).await?;
-        if expected.is_some_and(|id| id != identity.id) {
-            return Err(DialError::Replaced { found: identity }.into());
-        }
         let mut out = BytesMut::new();
         let remaining = deadline.saturating_duration_since(clock::monotonic_now());
         codec::put_request(&mut out, 0, remaining, TrafficClass::Sync, request)?;

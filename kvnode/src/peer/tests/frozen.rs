@@ -1,24 +1,25 @@
 //! Replays the frozen messages of a release against today's server and pool, over real connections.
 //!
-//! The `release_*` files hold the bytes and never change. This file may follow the code.
+//! The `release_*` file holds the bytes and never changes. This file may follow the code.
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::*;
+use crate::peer::trust::HandshakeSide;
 
 /// Frame kinds.
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 const PING: u8 = 3;
-/// The offset of the newest supported version, which later releases may raise.
-const NEWEST_IN_HELLO: usize = 6;
-const NEWEST_IN_WELCOME: usize = 9;
+/// The offset of the range of supported versions, which later releases may change.
+const VERSIONS_IN_HELLO: usize = 4;
+const VERSIONS_IN_WELCOME: usize = 7;
 
 /// The messages of a release in hexadecimal, and their meaning.
 pub(super) struct FrozenRelease {
-    pub(super) release: &'static str,
     pub(super) wire_version: u16,
-    /// Both come from node `a1` with id 0xabc and [`process`], without a ring.
+    /// Both come from node `a1` with id 0xabc and [`process`], without a ring. The key proofs are left out, because
+    /// they differ for each connection.
     pub(super) hello: &'static str,
     pub(super) welcome: &'static str,
     pub(super) requests: Vec<(&'static str, PeerRequest)>,
@@ -29,10 +30,10 @@ impl FrozenRelease {
     /// Replays the frozen release as the dialer, against the current server.
     pub(super) async fn check_as_dialer(&self) {
         let ca = TestCa::new();
-        let node = TestPeer::start(ca.tls("b1"), self.current_node()).await;
-        let (mut stream, _) = connect_tls(&ca.tls("a1"), node.address).await.expect("TLS");
-        send_message(&mut stream, &bytes(self.hello)).await;
-        check_handshake(receive_message(&mut stream).await, self.welcome, NEWEST_IN_WELCOME);
+        let node = TestPeer::start(ca.tls("b1"), current_node()).await;
+        let (mut stream, binding) = connect_tls(&ca.tls("a1"), node.address).await.expect("TLS");
+        send_message(&mut stream, &with_proof(self.hello, HandshakeSide::Dialer, &binding)).await;
+        check_handshake(receive_message(&mut stream).await, self.welcome, VERSIONS_IN_WELCOME);
         for (id, (request_hex, request, reply_hex, reply)) in (0u64..).zip(self.calls()) {
             let (id, millis, class) = (id.to_be_bytes(), 10_000u32.to_be_bytes(), [1]);
             send_message(&mut stream, &[&[REQUEST], &id[..], &millis, &class, &bytes(request_hex)].concat()).await;
@@ -50,7 +51,7 @@ impl FrozenRelease {
 
     /// Replays the frozen release as the acceptor, against the current pool.
     pub(super) async fn check_as_acceptor(&self) {
-        let (ca, local) = (TestCa::new(), self.current_node());
+        let (ca, local) = (TestCa::new(), current_node());
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let (id, address) = (NodeId::from_bits(0xabc), listener.local_addr().expect("bound").to_string());
         let limits = PoolLimits { connect: TEST_TIMEOUT, silence: 3 * TEST_TIMEOUT, ..PoolLimits::default() };
@@ -58,8 +59,9 @@ impl FrozenRelease {
         pool.set_peers(vec![PeerAddress { id, name: name("a1"), address }]);
         let (tcp, _) = listener.accept().await.expect("dialed");
         let mut stream = tokio_rustls::TlsAcceptor::from(ca.tls("a1").accept()).accept(tcp).await.expect("TLS");
-        check_handshake(receive_message(&mut stream).await, self.hello, NEWEST_IN_HELLO);
-        send_message(&mut stream, &bytes(self.welcome)).await;
+        check_handshake(receive_message(&mut stream).await, self.hello, VERSIONS_IN_HELLO);
+        let binding = stream.get_ref().1.export_keying_material([0; _], EXPORTER_LABEL, None).expect("exported");
+        send_message(&mut stream, &with_proof(self.welcome, HandshakeSide::Acceptor, &binding)).await;
         eventually("connected", || pool.is_connected(id)).await;
         assert_eq!(local.wire_version(id), Some(self.wire_version));
         for (request_hex, request, reply_hex, reply) in self.calls() {
@@ -75,13 +77,6 @@ impl FrozenRelease {
         }
     }
 
-    /// Returns node `b1` with id 0xdef, which has received a gossip datagram from the old node.
-    fn current_node(&self) -> Arc<LocalIdentity> {
-        let local = identity_with_keys("b1", 0xdef, &[1]);
-        local.trust().expect("keys").datagram_from(NodeId::from_bits(0xabc), self.release, clock::monotonic_now());
-        local
-    }
-
     /// Pairs requests with replies so that each occurs at least once. The transport does not check that they match.
     fn calls(&self) -> impl Iterator<Item = (&str, &PeerRequest, &str, &PeerReply)> {
         let pairs = self.requests.iter().cycle().zip(self.replies.iter().cycle());
@@ -90,12 +85,23 @@ impl FrozenRelease {
     }
 }
 
-/// Today's message must begin like the release's own, apart from the sender and the newest version.
-fn check_handshake(mut received: Vec<u8>, frozen: &str, newest: usize) {
+/// Returns node `b1` with id 0xdef.
+fn current_node() -> Arc<LocalIdentity> {
+    identity_with_keys("b1", 0xdef, &[1])
+}
+
+fn with_proof(frozen: &str, side: HandshakeSide, binding: &ChannelBinding) -> Vec<u8> {
+    [&bytes(frozen)[..], &[1], keyring(&[1]).prove(side.nonce(binding)).as_flattened()].concat()
+}
+
+/// Today's message must begin like the release's own, apart from the sender and the versions. Those must include the
+/// release's newest.
+fn check_handshake(mut received: Vec<u8>, frozen: &str, versions: usize) {
     let expected = bytes(&frozen.replace("0abc01026131", "0def01026231"));
     assert!(received.len() <= 1024, "older releases refuse a longer message");
-    assert!(received[newest..newest + 2] >= expected[newest..newest + 2]);
-    received[newest..newest + 2].copy_from_slice(&expected[newest..newest + 2]);
+    let newest = &expected[versions + 2..versions + 4];
+    assert!(&received[versions..versions + 2] <= newest && newest <= &received[versions + 2..versions + 4]);
+    received[versions..versions + 4].copy_from_slice(&expected[versions..versions + 4]);
     assert_eq!(hex::encode(&received[..expected.len()]), hex::encode(expected));
 }
 

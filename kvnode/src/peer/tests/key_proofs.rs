@@ -1,19 +1,16 @@
-//! Key proofs in the handshake: who is admitted, in both directions, and the rules for releases without proofs.
-
-use std::collections::BTreeSet;
+//! Key proofs in the handshake: who is admitted, in both directions.
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 
 use super::frozen::{receive_message, send_message};
 use super::*;
-use crate::gossip::keyring::KeyProof;
 use crate::peer::trust::HandshakeSide;
 use crate::peer::wire::{self, Hello, HelloRefusal, Welcome};
 
 fn hello(node: &str, id: u128) -> Hello {
     let identity = PeerIdentity { name: name(node), id: NodeId::from_bits(id) };
-    Hello { versions: 1..=4, cluster: None, identity, purpose: ConnectionPurpose::Clients, process: Some(process()) }
+    Hello { versions: 5..=5, cluster: None, identity, purpose: ConnectionPurpose::Clients, process: Some(process()) }
 }
 
 /// Connects, and returns the side that refused and its reason; `None` if the connection is accepted.
@@ -81,7 +78,7 @@ async fn the_dialer_refuses_an_echo_of_its_own_proof() {
         let mut stream = tokio_rustls::TlsAcceptor::from(ca.tls("a").accept()).accept(tcp).await.expect("TLS");
         let (_, proofs) = wire::decode_hello_with_proofs(receive_message(&mut stream).await.into()).expect("a hello");
         let mut message = BytesMut::new();
-        wire::encode_welcome(&mut message, &Welcome::Accepted { version: 4, hello: hello("a", 1), others: Vec::new() });
+        wire::encode_welcome(&mut message, &Welcome::Accepted { version: 5, hello: hello("a", 1), others: Vec::new() });
         wire::encode_proofs(&mut message, &proofs);
         send_message(&mut stream, &message).await;
         stream
@@ -103,36 +100,6 @@ async fn only_a_clone_with_the_key_can_displace_a_node() {
         assert!(handshake_refusal(&ca.tls("a"), &local, clone.address).await.is_some());
         assert_eq!(local.claim().expect("a claim").contested().now_or_never().is_some(), displaces, "{keys:?}");
     }
-}
-
-#[test]
-fn a_datagram_admits_a_legacy_peer_until_it_expires_or_the_peer_is_upgraded() {
-    let trust = PeerTrust::new(keyring(&[1]), BTreeSet::new(), Box::new(|_| {}));
-    let (id, now) = (NodeId::from_bits(2), clock::monotonic_now());
-    let admits = |id, seconds| trust.admit(&hello("b", id), &[], [0; _], now + Duration::from_secs(seconds)).is_ok();
-    assert!(!admits(2, 0));
-    assert_eq!(trust.next_challenges().now_or_never(), Some([(id, process().address)].into()));
-    for (release, expected) in [("0.3.0", true), ("0.4.0", false), ("0.3.1", true), ("0.30.0", false)] {
-        trust.datagram_from(id, release, now);
-        assert_eq!([admits(2, 599), admits(2, 600), admits(3, 0)], [expected, false, false], "{release}");
-    }
-    assert!((10..100).all(|id| !admits(id, 0)));
-    assert_eq!(trust.next_challenges().now_or_never().map(|due| due.len()), Some(16));
-}
-
-#[test]
-fn an_exemption_ends_with_the_first_proof_and_never_excuses_a_wrong_one() {
-    let saved = Arc::new(Mutex::new(Vec::new()));
-    let (sink, exempt) = (Arc::clone(&saved), [2, 3].map(NodeId::from_bits));
-    let trust = PeerTrust::new(keyring(&[1]), exempt.into(), Box::new(move |ids| sink.lock().push(ids.len())));
-    let admit = |id, proofs: &[KeyProof]| trust.admit(&hello("b", id), proofs, [0; _], clock::monotonic_now());
-    assert_eq!(admit(2, &keyring(&[2]).prove([0; _])), Err(HelloRefusal::Keyring));
-    assert_eq!(admit(2, &[]), Ok(()));
-    assert_eq!(admit(2, &keyring(&[1]).prove([0; _])), Ok(()));
-    assert_eq!([admit(2, &[]), admit(3, &[])], [Err(HelloRefusal::NoProof), Ok(())]);
-    trust.retain_exempt(|_| false);
-    assert_eq!(admit(3, &[]), Err(HelloRefusal::NoProof));
-    assert_eq!(*saved.lock(), [1, 0]);
 }
 
 #[test]

@@ -7,10 +7,9 @@ mod calls;
 mod connections;
 mod frozen;
 mod key_proofs;
+mod old_releases;
 mod rejection;
-mod release_0_1_0;
-mod release_0_2_0;
-mod release_0_3_0;
+mod release_0_4_0;
 mod rotation;
 
 use std::net::SocketAddr;
@@ -195,7 +194,7 @@ fn process() -> ProcessIdentity {
     ProcessIdentity { writer: 1, start: 2, batch: 3, began_micros: 4, address: ([127, 0, 0, 1], 7946).into() }
 }
 
-/// Returns a serving identity without a ring. It proves and requires one of `keys`; without keys it acts like 0.3.0.
+/// Returns a serving identity without a ring. It proves and requires one of `keys`; without keys it does neither.
 fn identity_with_keys(node: &str, id: u128, keys: &[u8]) -> Arc<LocalIdentity> {
     let claim =
         NodeIdClaim::new(StoreLineage { past: Vec::new(), own: process() }, Box::new(|| 3), ProcessRegistry::default());
@@ -207,6 +206,6 @@ fn identity_with_claim(node: &str, id: u128, keys: &[u8], claim: NodeIdClaim) ->
     let local = LocalIdentity::new(PeerIdentity { name: name(node), id: NodeId::from_bits(id) }, None);
     Arc::new(match keys {
         [] => local.claiming(claim),
-        keys => local.authenticating(claim, Arc::new(PeerTrust::new(keyring(keys), [].into(), Box::new(|_| {})))),
+        keys => local.authenticating(claim, Arc::new(PeerTrust::new(keyring(keys)))),
     })
 }

@@ -1,8 +1,8 @@
 //! Encodes the handshake: the dialer's [`Hello`] and the acceptor's [`Welcome`].
 //!
 //! These layouts can never change, because they are read before a version is negotiated. Fields may be appended, and
-//! readers ignore unknown trailing bytes. Messages of release 0.1.0 end after the name or the refusal, so all later
-//! fields are optional. Release 0.4.0 appends key proofs.
+//! readers ignore unknown trailing bytes. Everything after the name or the refusal is optional, so that a peer of any
+//! release can be refused by name.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -13,7 +13,7 @@ use protocol::membership::duplicate_id::{OtherProcess, ProcessIdentity, ProcessL
 use protocol::membership::registry::MAX_PROCESSES;
 
 use super::record::{decode_name, put_name};
-use super::{Malformed, OLDEST_WIRE_VERSION, Reader, WIRE_VERSION};
+use super::{Malformed, Reader, describe_release};
 use crate::gossip::keyring::{KeyProof, MAX_KEYS};
 use crate::peer::PeerIdentity;
 
@@ -68,7 +68,7 @@ pub enum Welcome {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloRefusal {
     /// No wire version in common.
-    #[error("it supports only wire versions {} to {}", versions.start(), versions.end())]
+    #[error("it runs {}, and only consecutive releases can share a cluster", describe_release(*versions.end()))]
     Version {
         /// The versions that the refusing node supports.
         versions: RangeInclusive<u16>,
@@ -97,11 +97,8 @@ pub enum HelloRefusal {
     /// None of the key proofs matches.
     #[error("the two nodes share no gossip key: they belong to different clusters, or one has the wrong keyring")]
     Keyring,
-    /// There are no key proofs, and no other evidence of a key.
-    #[error(
-        "the peer runs a release before 0.4.0 and has not shown a gossip key yet; if this lasts, it belongs to another \
-         cluster, has the wrong keyring, or UDP gossip is blocked"
-    )]
+    /// There are no key proofs.
+    #[error("the peer sent no proof of a gossip key")]
     NoProof,
     /// A refusal reason that this release does not know.
     #[error("reason {code}, which this release does not know")]
@@ -168,9 +165,6 @@ fn decode_welcome_fields(reader: &mut Reader) -> Result<Welcome, Malformed> {
     match reader.u8("welcome")? {
         ACCEPTED => {
             let version = reader.u16("wire version")?;
-            if !(OLDEST_WIRE_VERSION..=WIRE_VERSION).contains(&version) {
-                return Err(Malformed { what: "wire version" });
-            }
             let hello = decode_body(reader)?;
             let others = hello.process.and_then(|_| decode_other_processes(reader).ok()).unwrap_or_default();
             Ok(Welcome::Accepted { version, hello, others })

@@ -34,28 +34,19 @@ type Reader = protocol::reader::Reader<Bytes, Malformed>;
 
 /// The newest wire version that this release supports.
 pub const WIRE_VERSION: u16 = 5;
-/// The first version in which forwarded operations carry an absolute deadline.
-pub const FORWARD_UNTIL_VERSION: u16 = 2;
-/// The first version with conditional writes.
-pub const CONDITIONAL_WRITES_VERSION: u16 = 2;
-/// The first version with change feeds.
-pub const CHANGE_FEED_VERSION: u16 = 3;
-/// The first version with partition digests and transfer throttling.
-pub const DIGESTS_VERSION: u16 = 3;
-/// The first version with health reports.
-pub const REPORTS_VERSION: u16 = 4;
-/// The first version in which a node announces that its health report has changed.
-pub(crate) const REPORT_NOTICES_VERSION: u16 = 5;
-/// The first version in which requests to a replica can share a message.
-pub const SHARED_MESSAGES_VERSION: u16 = 4;
-/// The first version with atomic updates, and with proposals that need no prepare.
-pub const UPDATES_VERSION: u16 = 4;
-/// The first wire version with issue times and deciding votes, in which every replica proposes its own requests.
-pub(crate) const LEADERLESS: u16 = 5;
-/// The first version in which a node relays API requests to another.
-pub(crate) const RELAY_VERSION: u16 = 5;
-/// The oldest supported version, used by release 0.1.0.
-pub const OLDEST_WIRE_VERSION: u16 = 1;
+/// The oldest supported version: that of the previous release, 0.4.0.
+pub const OLDEST_WIRE_VERSION: u16 = 5;
+
+/// Names the release whose newest wire version is `version`.
+pub(crate) fn describe_release(version: u16) -> &'static str {
+    match version {
+        0..=1 => "release 0.1.0",
+        2..=3 => "release 0.2.0",
+        4 => "release 0.3.0",
+        5 => "release 0.4.0 or 0.5.0",
+        _ => "a release after 0.5.0",
+    }
+}
 
 /// Returns the newest version that both ends support, if any.
 #[must_use]
@@ -111,6 +102,22 @@ fn decode_all<T>(bytes: Bytes, decode: impl FnOnce(&mut Reader) -> Result<T, Mal
     reader.finish()?;
     Ok(decoded)
 }
+
+// Earlier releases published the first wire version of each feature. Every supported peer has them all.
+#[doc(hidden)]
+pub const FORWARD_UNTIL_VERSION: u16 = 2;
+#[doc(hidden)]
+pub const CONDITIONAL_WRITES_VERSION: u16 = 2;
+#[doc(hidden)]
+pub const CHANGE_FEED_VERSION: u16 = 3;
+#[doc(hidden)]
+pub const DIGESTS_VERSION: u16 = 3;
+#[doc(hidden)]
+pub const REPORTS_VERSION: u16 = 4;
+#[doc(hidden)]
+pub const SHARED_MESSAGES_VERSION: u16 = 4;
+#[doc(hidden)]
+pub const UPDATES_VERSION: u16 = 4;
 
 // Names of release 0.3.0.
 #[doc(hidden)]

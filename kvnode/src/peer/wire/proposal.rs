@@ -1,4 +1,4 @@
-//! Encodes the ballots, proposals and conditions of conditional writes (wire version 2 and later).
+//! Encodes the ballots, proposals and conditions of conditional writes.
 //!
 //! Golden tests pin the bytes. `protocol::register` defines their meaning.
 

@@ -32,20 +32,16 @@ const GOSSIP_EXCHANGE: u8 = 10;
 const EPOCH: u8 = 11;
 const RING_COMMIT: u8 = 12;
 const REFUSED: u8 = 13;
-// From wire version 2 on.
 const PROMISED: u8 = 14;
 const ACCEPTED: u8 = 15;
 const OUTBID: u8 = 16;
 const FORWARD_NOT_MET: u8 = 17;
-// From wire version 3 on.
 const CHANGES: u8 = 18;
 const DIGESTS: u8 = 19;
 const PACE: u8 = 20;
-// From wire version 4 on.
 const REPORT: u8 = 21;
 const UPDATE: u8 = 22;
 const MANY: u8 = 32;
-// From wire version 5 on.
 const CONFIRMED_CHANGES: u8 = 23;
 const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
@@ -61,7 +57,6 @@ fn failure_number(kind: FailureKind) -> u8 {
         FailureKind::StoreFailed => 5,
         FailureKind::NoRing => 6,
         FailureKind::NotReplica => 7,
-        // Sent only in reply to a conditional write, so older peers never see it.
         FailureKind::OldReplica => 8,
     }
 }
@@ -227,7 +222,6 @@ fn put_refusal(out: &mut BytesMut, refusal: ReplicaRefusal) {
         ReplicaRefusal::DiskFull => out.put_u8(4),
         ReplicaRefusal::StoreFailed => out.put_u8(5),
         ReplicaRefusal::Expired => out.put_u8(6),
-        // Only in rings that release 0.1.0 cannot read.
         ReplicaRefusal::Rebuilding => out.put_u8(7),
     }
 }

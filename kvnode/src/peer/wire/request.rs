@@ -30,21 +30,17 @@ const SCAN: u8 = 8;
 const GOSSIP_EXCHANGE: u8 = 9;
 const FETCH_EPOCH: u8 = 10;
 const RING_COMMIT: u8 = 11;
-// From wire version 2 on.
 const PREPARE: u8 = 12;
 const ACCEPT: u8 = 13;
 const FORWARD_CHANGE: u8 = 14;
 const FORWARD_UNTIL: u8 = 15;
 const SCAN_VOTES: u8 = 16;
-// From wire version 3 on.
 const CHANGES: u8 = 17;
 const DIGESTS: u8 = 18;
 const PACE: u8 = 19;
-// From wire version 4 on.
 const REPORT: u8 = 20;
 const UPDATE: u8 = 21;
 const MANY: u8 = 31;
-// From wire version 5 on.
 const DECIDE: u8 = 22;
 const CONFIRMED_CHANGES: u8 = 23;
 const RELAY: u8 = 29;

@@ -314,15 +314,9 @@ fn golden_report_notice_of_version_5() {
 
 #[test]
 fn versions_are_negotiated_down_to_a_common_one() {
-    for (theirs, expected) in [
-        (1..=1, Some(1)),
-        (1..=2, Some(2)),
-        (0..=1, Some(1)),
-        (2..=3, Some(3)),
-        (1..=4, Some(4)),
-        (3..=6, Some(5)),
-        (6..=7, None),
-    ] {
+    for (theirs, expected) in
+        [(1..=1, None), (1..=4, None), (1..=5, Some(5)), (5..=5, Some(5)), (3..=6, Some(5)), (6..=7, None)]
+    {
         assert_eq!(negotiate_version(&theirs), expected, "{theirs:?}");
     }
 }

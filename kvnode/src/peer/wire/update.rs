@@ -1,4 +1,4 @@
-//! Encodes the bodies of `PeerRequest::Update` and `PeerReply::Update` (wire version 4 and later).
+//! Encodes the bodies of `PeerRequest::Update` and `PeerReply::Update`.
 //!
 //! `protocol::register::update` defines their meaning.
 
@@ -21,7 +21,7 @@ const DONE: u8 = 2;
 const LEARN: u8 = 3;
 const RECALL: u8 = 4;
 const RECALLED: u8 = 5;
-// From wire version 5 on. Each has the fields of the older message, followed by its own.
+// Each of these has the fields of one of the above, followed by its own.
 const TIMED_RUN: u8 = 6;
 const CONTENDED_DONE: u8 = 7;
 const MARKED_LEARN: u8 = 8;

@@ -8,9 +8,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
 use kvclient::{Error, Options};
-use kvnode_api::health::Journal;
 use kvnode_api::types::ClusterDocument;
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -29,8 +27,6 @@ const SIGN_IN_PAGE: &str = "<!doctype html><html lang=\"en\"><title>kvstore</tit
 pub(super) struct DashboardBackend<'a> {
     name: String,
     endpoints: EndpointTracker<'a>,
-    /// Health events, recorded here if the cluster's release does not record them itself.
-    journal: Mutex<Journal>,
 }
 
 /// One node's view and metrics.
@@ -43,7 +39,7 @@ struct NodeViewWithMetrics<'a> {
 
 impl<'a> DashboardBackend<'a> {
     pub(super) fn new(name: String, endpoints: EndpointTracker<'a>) -> Self {
-        Self { name, endpoints, journal: Mutex::default() }
+        Self { name, endpoints }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -82,11 +78,8 @@ impl<'a> DashboardBackend<'a> {
 
     /// Fetches the cluster's health, and updates the endpoints from it.
     async fn survey(&self) -> Result<HealthSurvey, Error> {
-        let mut survey = health::survey(&self.endpoints.client()).await?;
+        let survey = health::survey(&self.endpoints.client()).await?;
         self.endpoints.follow(&survey.health);
-        if survey.is_local {
-            self.journal.lock().record(&mut survey.health);
-        }
         Ok(survey)
     }
 

@@ -179,7 +179,7 @@ impl ClientHandler {
         }
     }
 
-    /// Records the peer's wall clock from its pongs. Release 0.1.0 echoes the ping's payload instead, which is ignored.
+    /// Records the peer's wall clock from its pongs.
     fn note_clock(&mut self, port: &SendQueue<LaneState>) {
         let now = clock::monotonic_now();
         for reported in self.pongs.drain(..) {

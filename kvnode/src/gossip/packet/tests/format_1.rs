@@ -1,7 +1,7 @@
-//! Gossip compatibility with release 0.1.0: the exact bytes that it sends and expects.
+//! The exact bytes of gossip format 1, which every release so far sends and expects.
 //!
-//! These bytes are history and never change. A release that fails here cannot be rolled out over 0.1.0, nor rolled back
-//! to it: see the versioning rule in `docs/internals/wire.md`.
+//! These bytes never change. A release that fails here cannot share a cluster with its predecessor: see the versioning
+//! rule in `docs/internals/wire.md`.
 
 use std::net::SocketAddr;
 
@@ -38,7 +38,7 @@ fn node(random: &mut StdRng) -> Membership {
 }
 
 #[test]
-fn ping_from_0_1_0_gets_compatible_ack() {
+fn frozen_ping_gets_compatible_ack() {
     let keyring = Keyring::new(GossipKey::from_bytes([1; 32]));
     let packet = decode(&keyring.open(&bytes(PING)).expect("sealed by the same key")).expect("a packet");
     assert_eq!((&*packet.sender, packet.updates.len()), (&plain_member(), 1));
@@ -54,7 +54,7 @@ fn ping_from_0_1_0_gets_compatible_ack() {
 }
 
 #[test]
-fn exchange_from_0_1_0_gets_compatible_reply() {
+fn frozen_exchange_gets_compatible_reply() {
     let exchange = decode_exchange(&bytes(EXCHANGE)).expect("an exchange");
     assert_eq!((&*exchange.sender, exchange.members.len()), (&plain_member(), 1));
     let (mut random, mut out) = (StdRng::seed_from_u64(1), Vec::new());

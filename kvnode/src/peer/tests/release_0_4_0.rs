@@ -1,4 +1,4 @@
-//! The messages that release 0.2.0 added (wire versions 2 and 3), and its handshake. It also uses those of 0.1.0.
+//! The handshake of release 0.4.0 and messages of its wire version 5. The golden tests in `wire` pin the others.
 //!
 //! These bytes never change: see the versioning rule in `docs/internals/wire.md`.
 
@@ -8,7 +8,6 @@ use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Value, Version};
 use protocol::register::acceptor::{AcceptedProposal, Ballot, OperationId, Proposal, RecordedOutcome};
-use protocol::register::cas::{CasCondition, CasWrite, PriorAttempt};
 use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use protocol::stamp::Stamp;
 use protocol::watch::feed::{FeedPage, FeedStart};
@@ -19,8 +18,8 @@ use crate::peer::{
     FailureKind, ForwardReply, ForwardedOperation, OperationFailure, PeerReply, PeerRequest, ScanRequest,
 };
 
-const HELLO: &str = "6b766e5000010003000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a";
-const WELCOME: &str = "6b766e5000000300010003000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a00";
+const HELLO: &str = "6b766e5000010005000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a";
+const WELCOME: &str = "6b766e5000000500010005000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a00";
 
 const STAMP: Stamp = Stamp { time: 0xa1, writer: 0xb2, rmw: 0xc3 };
 const BALLOT: Ballot = Ballot { epoch: EpochNumber(7), round: 8, proposer: 9 };
@@ -39,21 +38,22 @@ fn proposal() -> Proposal {
     Proposal { stamp: STAMP, record: Some(Record { stamp: STAMP, content: content() }), count: 6, decided }
 }
 
-pub(super) fn requests() -> Vec<(&'static str, PeerRequest)> {
+fn requests() -> Vec<(&'static str, PeerRequest)> {
     let (epoch, partition, consistency) = (EpochNumber(7), PartitionId(1), Consistency::Quorum);
     let register = |request| PeerRequest::Register { epoch, request };
-    let change = |condition, content| {
-        let change = CasWrite {
-            id: OperationId(5),
-            issued: None,
-            session: None,
-            earlier: PriorAttempt::Perhaps,
-            condition,
-            content,
-        };
-        PeerRequest::Forward { epoch, operation: ForwardedOperation::Change { key: key(), consistency, change } }
-    };
     let changes = |since| PeerRequest::Changes { since, wait_millis: 1000 };
+    let listing = |option| {
+        let limit = ScanRequest::limit_of(1000, 2048) | option;
+        let partitions = vec![partition];
+        PeerRequest::Scan(ScanRequest {
+            epoch,
+            partitions,
+            start: "a".into(),
+            end: "".into(),
+            limit,
+            with_values: true,
+        })
+    };
     let partitions = vec![PartitionId(1), PartitionId(2)];
     let scan = ScanRequest { epoch, partitions, start: "a".into(), end: "".into(), limit: 1000, with_values: true };
     vec![
@@ -64,18 +64,6 @@ pub(super) fn requests() -> Vec<(&'static str, PeerRequest)> {
         (
             "0d0000000000000007000100016b00000000000000070000000000000008000000000000000900000000000000a100000000000000b2000000c3000000000000000601000000000000000000000000000000050100000000000000a100000000000000b2000000c3000100000000000000a100000000000000b2000000c3010000000176",
             register(ReplicaRequest::Accept { partition, key: key(), ballot: BALLOT, proposal: proposal() }),
-        ),
-        (
-            "0e00000000000000070200016b000000000000000000000000000000050101010000000176",
-            change(CasCondition::Absent, content()),
-        ),
-        (
-            "0e00000000000000070200016b00000000000000000000000000000005010200",
-            change(CasCondition::Present, Content::Tombstone),
-        ),
-        (
-            "0e00000000000000070200016b0000000000000000000000000000000501030100000000000000a100000000000000b2000000c300",
-            change(CasCondition::OneOf(vec![STAMP]), Content::Tombstone),
         ),
         (
             "0f00000000000000d40500000000000000070200016b",
@@ -94,10 +82,20 @@ pub(super) fn requests() -> Vec<(&'static str, PeerRequest)> {
             PeerRequest::Digests { epoch, roots: vec![(PartitionId(2), 0xab)] },
         ),
         ("13", PeerRequest::Pace),
+        ("14", PeerRequest::Report),
+        ("15626f6479", PeerRequest::Update("body".into())),
+        ("1d626f6479", PeerRequest::Relay("body".into())),
+        ("1e", PeerRequest::ReportChanged),
+        (
+            "1f0001030000000000000007000100016b",
+            PeerRequest::Many(vec![(epoch, ReplicaRequest::LatestVersion { partition, key: key() })]),
+        ),
+        ("080000000000000007000100010001610000800203e801", listing(ScanRequest::MARK_CORRUPT)),
+        ("080000000000000007000100010001610000400203e801", listing(ScanRequest::LIVE_ONLY)),
     ]
 }
 
-pub(super) fn replies() -> Vec<(String, PeerReply)> {
+fn replies() -> Vec<(String, PeerReply)> {
     let newest = Version { stamp: STAMP, is_value: true, expires_at: None };
     let accepted = Some(Box::new(AcceptedProposal { ballot: BALLOT, proposal: proposal() }));
     let page = FeedPage {
@@ -109,6 +107,7 @@ pub(super) fn replies() -> Vec<(String, PeerReply)> {
     };
     let failure = OperationFailure { kind: FailureKind::OldReplica, may_be_applied: true, required: 2, received: 1 };
     let digests = format!("1300010002{}", "00000000000000ab".repeat(64));
+    let many = vec![Some(ReplicaReply::Written), None, Some(ReplicaReply::Refused(ReplicaRefusal::DiskFull))];
     let replies = [
         (
             "0e00000000000000a100000000000000b2000000c30100",
@@ -132,21 +131,25 @@ pub(super) fn replies() -> Vec<(String, PeerReply)> {
         ),
         (&digests, PeerReply::Digests(vec![(PartitionId(2), PartitionDigest([0xab; 64]))])),
         ("1408", PeerReply::Pace(8)),
+        ("157b7d", PeerReply::Report("{}".into())),
+        ("16626f6479", PeerReply::Update("body".into())),
+        ("1d626f6479", PeerReply::Relay("body".into())),
+        ("20000303000404", PeerReply::Many(many)),
     ];
     replies.map(|(bytes, reply)| (bytes.to_owned(), reply)).into()
 }
 
 fn release() -> FrozenRelease {
     let (requests, replies) = (requests(), replies());
-    FrozenRelease { release: "0.2.0", wire_version: 3, hello: HELLO, welcome: WELCOME, requests, replies }
+    FrozenRelease { wire_version: 5, hello: HELLO, welcome: WELCOME, requests, replies }
 }
 
 #[tokio::test]
-async fn serves_release_0_2_0() {
+async fn serves_release_0_4_0() {
     release().check_as_dialer().await;
 }
 
 #[tokio::test]
-async fn calls_release_0_2_0() {
+async fn calls_release_0_4_0() {
     release().check_as_acceptor().await;
 }

@@ -1,0 +1,121 @@
+//! Refuses a roll that would put releases into one cluster that are not consecutive, because they refuse each other.
+//!
+//! The new binary is asked for its release. One for another platform is searched for the mark that kvnode has had since
+//! 0.5.0. If the release stays unknown, the roll starts, and its first node is rolled back if it cannot connect.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use kvnode_runtime::clock;
+use tokio::process::Command;
+
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::rolling::journal::RollJournal;
+use crate::rolling::observation::ClusterObservation;
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Precedes the release in a kvnode binary. `>` follows it.
+const RELEASE_MARK: &[u8] = b"<kvnode release ";
+const MAX_RELEASE_BYTES: usize = 32;
+
+/// The part of a version that decides which nodes can share a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ReleaseSeries {
+    major: u32,
+    minor: u32,
+}
+
+impl ReleaseSeries {
+    fn parse(version: &str) -> Option<Self> {
+        let mut numbers = version.split('.').map(|number| number.parse().ok());
+        Some(Self { major: numbers.next()??, minor: numbers.next()?? })
+    }
+
+    /// Returns the next release towards `target`, unless that is `target` itself. The numbers do not show which
+    /// releases lie between two major versions.
+    fn first_skipped(self, target: Self) -> Option<Self> {
+        if self.major != target.major || self.minor.abs_diff(target.minor) < 2 {
+            return None;
+        }
+        Some(Self { minor: if self.minor < target.minor { self.minor + 1 } else { self.minor - 1 }, ..self })
+    }
+}
+
+/// Fails if the roll's binary could not work with a node that runs while it starts.
+pub(super) async fn refuse_skipped_release(
+    observation: &ClusterObservation,
+    journal: &RollJournal,
+) -> Result<(), CommandError> {
+    let Some(binary) = &journal.change.program else { return Ok(()) };
+    let Some(target) = release_of(binary).await else { return Ok(()) };
+    // The first node stops before the new release starts. So a node that was upgraded too far can be taken back.
+    let others = observation.answering().filter(|(node, _)| journal.left.first() != Some(*node));
+    check_releases(others.map(|(node, report)| (node.as_str(), report.version.as_str())), &target)
+}
+
+fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, target: &str) -> Result<(), CommandError> {
+    for (node, version) in running {
+        let series = ReleaseSeries::parse(version).zip(ReleaseSeries::parse(target));
+        if let Some(ReleaseSeries { major, minor }) = series.and_then(|(from, to)| from.first_skipped(to)) {
+            let message = format!(
+                "{node} runs release {version} and the new kvnode is {target}, but only consecutive releases can share \
+                 a cluster"
+            );
+            let hint = format!("no node was stopped; roll out release {major}.{minor} to all nodes first");
+            return Err(CommandError::new(Exit::Refused, message).hint(hint));
+        }
+    }
+    Ok(())
+}
+
+async fn release_of(binary: &Path) -> Option<String> {
+    let mut command = Command::new(binary);
+    command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
+    if let Some(Ok(output)) = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output()).await
+        && let Some(release) = String::from_utf8_lossy(&output.stdout).trim().strip_prefix("kvnode ")
+    {
+        return Some(release.to_owned());
+    }
+    marked_release(&std::fs::read(binary).ok()?).map(str::to_owned)
+}
+
+fn marked_release(binary: &[u8]) -> Option<&str> {
+    // The mark's first part also occurs without a release, in the code that removes it.
+    let starts = (0..binary.len()).filter(|start| binary[*start] == RELEASE_MARK[0]);
+    starts.filter_map(|start| binary[start..].strip_prefix(RELEASE_MARK)).find_map(|rest| {
+        let length = rest.iter().take(MAX_RELEASE_BYTES).position(|byte| *byte == b'>')?;
+        str::from_utf8(&rest[..length]).ok().filter(|release| ReleaseSeries::parse(release).is_some())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_skipped_release_is_refused() {
+        for (running, target, first) in [
+            (["0.4.0", "0.4.0"], "0.5.0", None),
+            (["0.5.0", "0.4.2"], "0.4.0", None),
+            (["0.4.0", "0.3.0"], "0.5.0", Some("0.4")),
+            (["0.2.0", "0.2.0"], "0.5.1-rc1", Some("0.3")),
+            (["0.5.0", "0.5.0"], "0.3.0", Some("0.4")),
+            (["0.9.0", "0.9.0"], "0.10.0", None),
+            (["0.9.0", "unknown"], "1.0.0", None),
+        ] {
+            let refusal = check_releases(["a1", "b1"].into_iter().zip(running), target).err().map(|it| it.render());
+            assert_eq!(refusal.is_some(), first.is_some(), "{running:?} to {target}");
+            if let Some((refusal, first)) = refusal.zip(first) {
+                assert!(refusal.contains(&format!("roll out release {first} ")), "{refusal}");
+            }
+        }
+    }
+
+    #[test]
+    fn release_is_found_by_its_mark() {
+        assert_eq!(marked_release(b"\x7fELF<kvnode release <kvnode release 0.5.0>\0"), Some("0.5.0"));
+        assert_eq!(marked_release(b"\x7fELF0.3.0<kvnode release "), None);
+    }
+}
