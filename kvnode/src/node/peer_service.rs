@@ -12,7 +12,7 @@ use protocol::register::{ReplicaRefusal, ReplicaRequest};
 use protocol::watch::feed::FeedStart;
 use protocol::watch::filter::KeyFilter;
 
-use super::coordinator::{dispatch, updates};
+use super::coordinator::{dispatch, result_lookup, updates};
 use super::groups::Groups;
 use super::node::Node;
 use super::repair::anti_entropy;
@@ -48,8 +48,8 @@ impl PeerService for Node {
                 self.handle_forwarded(epoch, operation, until, respond);
             }
             PeerRequest::WriteMany { epoch, records } => fence::write_many(replica, epoch, records, respond),
-            PeerRequest::Scan(request) => self.scan(ScanKind::Records, request, deadline, respond),
-            PeerRequest::ScanVotes(request) => self.scan(ScanKind::Votes, request, deadline, respond),
+            PeerRequest::Scan(request) => self.scan(from.id, ScanKind::Records, request, deadline, respond),
+            PeerRequest::ScanVotes(request) => self.scan(from.id, ScanKind::Votes, request, deadline, respond),
             PeerRequest::Changes { since, wait_millis } => self.handle_feed_poll(since, wait_millis, None, respond),
             PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {
                 self.handle_feed_poll(since, wait_millis, Some((from.id, filter)), respond);
@@ -129,12 +129,13 @@ impl Node {
         });
     }
 
-    fn scan(&self, kind: ScanKind, request: ScanRequest, deadline: Instant, respond: Responder) {
+    fn scan(&self, from: NodeId, kind: ScanKind, request: ScanRequest, deadline: Instant, respond: Responder) {
         let replica = &self.groups.replica;
         if let Some(reply) = pages::try_read_inline(replica, kind, &request) {
             return respond(reply);
         }
         let (replica, capacity) = (Arc::clone(replica), Arc::clone(&self.groups.capacity));
+        let coordinator = Arc::clone(&self.groups.coordinator);
         // Only listings and watches limit the bytes of a page. It may exceed that limit by one value.
         let transfer = if request.max_bytes() == usize::MAX { TransferKind::Source } else { TransferKind::Listing };
         let bytes = request.max_bytes().saturating_add(LARGEST_VALUE_BYTES).min(PAGE_BYTES);
@@ -142,7 +143,11 @@ impl Node {
             let Some(_memory) = clock::until(deadline, capacity.reserve(transfer, bytes)).await else {
                 return respond(PeerReply::Refused(ReplicaRefusal::Expired));
             };
-            respond(pages::read_on_pool(&replica, kind, request, deadline).await);
+            let page = pages::read_on_pool(&replica, kind, request, deadline).await;
+            if let (ScanKind::Votes, PeerReply::Scanned { items, .. }) = (kind, &page) {
+                result_lookup::hand_over_results(&coordinator, from, items, deadline).await;
+            }
+            respond(page);
         });
     }
 }

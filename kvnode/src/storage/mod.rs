@@ -37,6 +37,7 @@ pub use disk::directory::DirectoryError;
 pub use disk::disk_guard::{DiskFloor, DiskSpace};
 pub use disk::reclaim::ReclaimProgress;
 use engine::memory::MemoryStore;
+pub(crate) use format::proposal::accepted_proposal;
 pub(crate) use handle::KeyChange;
 pub use handle::{ExpiryScan, Storage};
 pub use integrity::quarantine::QuarantinedStore;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvclient::{Changed, Client, Config, IssueTime, Options, Precondition, PutOptions, WriteError};
 use kvnode::api::tokens::Role;
+use kvnode::api::types::RingChangeRequest;
 use kvnode::runtime::clock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,6 +18,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::bad_input::tls_stream;
 use super::cluster::{ProcessCluster, WAIT_TIMEOUT, next_address};
+use super::rebalance::{await_stable_ring, names, request_ring_change};
 
 const STALE: &str =
     r#"{"type":"urn:kvstore:error:stale-request","title":"","status":409,"detail":"","outcome":"unknown"}"#;
@@ -189,4 +191,39 @@ async fn old_etag_fails_its_condition() {
     }
     let result = write(&client, &conditions[1]).await;
     assert!(matches!(result, Ok(Changed::NotMet { etag: Some(_) })), "{result:?}");
+}
+
+/// Creates a key like a client that sends no issue time. Returns the new ETag, or `None` if the key exists.
+async fn create_untimed(client: &Client, name: &str) -> Option<String> {
+    let options = super::workload::put_options();
+    let result = client.put_if(b"busy", Bytes::new(), &options, &Precondition::Absent, Some(name)).await;
+    match result.expect("a known outcome") {
+        Changed::Done(receipt) => Some(receipt.etag),
+        Changed::NotMet { .. } => None,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_of_a_busy_key_move_to_its_new_replicas() {
+    let mut cluster = ProcessCluster::start().await;
+    cluster.add_nodes(&["a", "b", "c"], 2);
+    cluster.start_all();
+    let (old, new) = (cluster.client(0), cluster.client(3));
+    // More results than the key stores, and than the outcomes that its votes list.
+    let mut etags = Vec::new();
+    for number in 0..100 {
+        etags.push(create_untimed(&old, &format!("early-{number}")).await.expect("absent"));
+        old.delete(b"busy", super::workload::options()).await.expect("deleted");
+    }
+    let grow = RingChangeRequest { add: names(&["a2", "b2", "c2"]), ..RingChangeRequest::default() };
+    let leave = RingChangeRequest { remove: names(&["a1", "b1", "c1"]), ..RingChangeRequest::default() };
+    for change in [grow, leave] {
+        request_ring_change(&old, &change).await;
+        await_stable_ring(&old).await;
+    }
+    await_stable_ring(&new).await;
+    (0..3).for_each(|index| cluster.kill(index));
+    assert_eq!(create_untimed(&new, "early-0").await.as_ref(), Some(&etags[0]), "a retry gets its first result");
+    assert_eq!(new.get(b"busy", Options::default()).await.expect("read"), None, "and is not applied again");
+    assert!(create_untimed(&new, "late").await.is_some());
 }

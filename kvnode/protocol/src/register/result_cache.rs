@@ -1,14 +1,16 @@
 //! A replica's cache of the results that busy keys evicted from their [history](super::history) too soon.
 //!
 //! The cache is bounded and does not survive a crash. It therefore reports which entry numbers it covers: a proposer
-//! combines the caches of the replicas, and relies on them only as far as together they leave no gap.
+//! combines the caches of the replicas, and relies on them only as far as together they leave no gap. A node that
+//! copies the votes on a key gets its cached results too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 
-use super::history::{EvictedResults, HistoryEntry};
+use super::acceptor::Proposal;
+use super::history::{EvictedResults, HistoryEntry, UpdateHistory};
 
 /// The time span of one cache generation. Entries are dropped a generation at a time.
 const GENERATION_DURATION: Duration = Duration::from_secs(15);
@@ -85,6 +87,21 @@ struct CoveredRange {
     mark: Option<u32>,
 }
 
+impl CacheGeneration {
+    /// Returns the first run of entries without a gap. A later run is left out, because an entry in it may have been
+    /// superseded by one before it, which the receiver would ignore.
+    fn export(&self, lineage: u64) -> Option<EvictedResults> {
+        let mut ranges = self.covered.get(&lineage)?.clone();
+        ranges.sort_unstable_by_key(|range| range.from);
+        let first = ranges.first()?;
+        let extend = |to: u64, range: &CoveredRange| if range.from <= to { to.max(range.to) } else { to };
+        let covers = (first.from, ranges.iter().fold(first.to, extend));
+        let mut entries: Vec<_> = self.entries.range((lineage, 0)..=(lineage, u128::MAX)).map(|(_, it)| *it).collect();
+        entries.sort_unstable_by_key(|entry| entry.serial);
+        Some(EvictedResults { lineage, covers, entries, mark: first.mark })
+    }
+}
+
 /// Orders the entries of one session. A late request can get a higher entry number than its evicted successor.
 fn precedence(entry: &HistoryEntry) -> (u64, u64) {
     (entry.name.sequence, entry.serial)
@@ -143,6 +160,15 @@ impl RecentResults {
         recalled
     }
 
+    /// Returns the cached results of the key with this proposal, for a node that becomes its replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn export(&self, proposal: &Proposal, now: Duration) -> Vec<EvictedResults> {
+        let lineage = UpdateHistory::from_proposal(proposal, 0).lineage;
+        let current = self.generations.iter().filter(|generation| now < generation.began + CACHE_RETENTION);
+        current.filter_map(|generation| generation.export(lineage)).collect()
+    }
+
     /// Encodes the generations that have not expired, for the next process.
     ///
     /// ```text
@@ -198,3 +224,42 @@ impl RecentResults {
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::{CachedResults as Recalled, RecentResults as Memory, ResultQuery as Sought};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::register::update::{UpdateId, UpdateResult, UpdateStatus};
+    use crate::stamp::Stamp;
+
+    fn results(lineage: u64, from: u64, to: u64) -> EvictedResults {
+        let verdict = UpdateResult::of(UpdateStatus::Created, Stamp::ZERO);
+        let name = |serial: u64| UpdateId { slot: serial.into(), sequence: 0 };
+        let entries = (from + 1..=to).map(|serial| HistoryEntry { name: name(serial), serial, seconds: 9, verdict });
+        EvictedResults { lineage, covers: (from, to), entries: entries.collect(), mark: u32::try_from(from).ok() }
+    }
+
+    #[test]
+    fn exported_results_cover_no_gap_and_no_other_key() {
+        let mut source = RecentResults::default();
+        let learned = [(7, 10, 20, 0), (7, 0, 12, 1), (8, 20, 30, 1), (7, 25, 30, 2), (7, 30, 40, 20)];
+        for (lineage, from, to, seconds) in learned {
+            source.learn(&results(lineage, from, to), Duration::from_secs(seconds));
+        }
+        let mut proposal = Proposal::NONE;
+        UpdateHistory::from_proposal(&Proposal::NONE, 7).store(&mut proposal, 0);
+        assert_eq!(source.export(&proposal, Duration::ZERO), [], "a key without results has no lineage");
+        let mut history = UpdateHistory::from_proposal(&Proposal::NONE, 7);
+        let entry = results(7, 0, 1).entries[0];
+        history.record(&[(entry.name, entry.seconds, entry.verdict)], 0);
+        history.store(&mut proposal, 0);
+
+        let mut receiver = RecentResults::default();
+        for exported in source.export(&proposal, Duration::from_secs(30)) {
+            receiver.learn(&exported, Duration::ZERO);
+        }
+        let recalled = receiver.recall(&ResultQuery { lineage: 7, range: (0, 40), slots: (1..=40).collect() });
+        assert_eq!((&recalled.covered[..], &recalled.marks[..]), (&[(0, 20), (30, 40)][..], &[(0, 0), (30, 30)][..]));
+        assert!((1..=20).chain(31..=40).all(|slot| recalled.find(slot).is_some()));
+        assert_eq!(source.export(&proposal, Duration::from_secs(600)), []);
+    }
+}

@@ -28,7 +28,7 @@ mod proposer;
 mod queued_writes;
 mod request;
 mod result_cache;
-mod result_lookup;
+pub(super) mod result_lookup;
 mod route;
 mod routing;
 mod scan_plan;

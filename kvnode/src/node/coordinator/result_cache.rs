@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use protocol::register::acceptor::Proposal;
 use protocol::register::history::EvictedResults;
 use protocol::register::result_cache::{CachedResults, RecentResults, ResultQuery};
 
@@ -58,6 +59,10 @@ impl ResultCache {
 
     pub(super) fn recall(&self, sought: &ResultQuery) -> CachedResults {
         self.memory.lock().recall(sought)
+    }
+
+    pub(super) fn export(&self, proposal: &Proposal) -> Vec<EvictedResults> {
+        self.memory.lock().export(proposal, self.age())
     }
 
     fn age(&self) -> Duration {

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use protocol::id::NodeId;
+use protocol::key::Key;
+use protocol::record::Record;
 use protocol::register::cas::Cas;
 use protocol::register::history::EvictedResults;
 use protocol::register::result_cache::CachedResults;
@@ -17,9 +19,12 @@ use super::state::Coordinator;
 use crate::peer::wire::update::UpdateMessage;
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
+use crate::storage;
 
 /// How long a replica gets to reply. The key's queue waits meanwhile.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Messages in flight while results are handed to a new replica. Each may fill a frame.
+const CONCURRENT_HANDOVERS: usize = 4;
 
 fn peer_replicas<'a>(coordinator: &'a Coordinator, route: &'a KeyRoute) -> impl Iterator<Item = NodeId> + 'a {
     let members = &coordinator.members;
@@ -39,6 +44,36 @@ pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, evi
             Box::new(drop),
         );
     }
+}
+
+/// Sends the cached results of the keys in a page of votes to the node that copies that page.
+///
+/// Otherwise a key whose replicas all move would lose its recent results, and requests without an issue time would have
+/// an unknown outcome for a minute. This takes at most half of the time that is left for the page.
+pub(in crate::node) async fn hand_over_results(
+    coordinator: &Coordinator,
+    receiver: NodeId,
+    votes: &[(Key, Record)],
+    page_deadline: Instant,
+) {
+    let now = clock::monotonic_now();
+    let deadline = now + page_deadline.saturating_duration_since(now) / 2;
+    let mut in_flight = FuturesUnordered::new();
+    for (_, record) in votes {
+        let Some(proposal) = storage::accepted_proposal(record) else { continue };
+        for results in coordinator.results.export(&proposal) {
+            if in_flight.len() == CONCURRENT_HANDOVERS {
+                in_flight.next().await;
+            }
+            if clock::monotonic_now() >= deadline {
+                return;
+            }
+            let Ok(request) = UpdateMessage::Learn(results).encode().map(PeerRequest::Update) else { continue };
+            in_flight
+                .push(async move { coordinator.peers.request(receiver, &request, TrafficClass::Sync, deadline).await });
+        }
+    }
+    while in_flight.next().await.is_some() {}
 }
 
 /// Gives a proposer the cached results that it needs: this node's, and those of the other replicas if that leaves a

@@ -93,6 +93,12 @@ pub(crate) fn decode(mut stored: Bytes) -> Option<Acceptor> {
     bytes.is_empty().then_some(Acceptor { promised, accepted })
 }
 
+/// Returns the accepted proposal in a record from a scan of votes; `None` if it has none or is malformed.
+pub(crate) fn accepted_proposal(votes: &Record) -> Option<Proposal> {
+    let Content::Value(value) = &votes.content else { return None };
+    Some(decode(value.bytes.clone())?.accepted?.proposal)
+}
+
 fn decode_ballot(bytes: &mut Bytes) -> Option<Ballot> {
     let epoch = EpochNumber(bytes.try_get_u64().ok()?);
     Some(Ballot { epoch, round: bytes.try_get_u64().ok()?, proposer: bytes.try_get_u64().ok()? })
