@@ -123,6 +123,7 @@ async fn get(client: &Client, key: &[u8]) -> Result<Option<Bytes>, Error> {
 async fn list_keys(client: &Client, prefix: Vec<u8>) -> Result<BTreeMap<Vec<u8>, Vec<u64>>, Error> {
     let mut query = ListQuery { prefix, limit: Some(kvnode_api::limits::MAX_LIST_KEYS), ..ListQuery::default() };
     let mut states = BTreeMap::<_, Vec<_>>::new();
+    let client = client.listing_history(true);
     loop {
         let page = client.list(&query).await?;
         for key in page.items.iter().filter_map(|item| key_text::decode(item.key.as_bytes()).ok()) {

@@ -123,6 +123,8 @@ pub struct Client {
     may_be_balanced: bool,
     /// The encoded prefix that this client's batches delete.
     deleted_prefix: Option<String>,
+    /// Whether pages of keys include the saved versions of Terraform states; `None` for the default.
+    lists_history: Option<bool>,
     /// The node to which the endpoint relays views and admin requests.
     relay_target: Option<Arc<str>>,
     sessions: Arc<sessions::SessionPool>,
@@ -150,6 +152,7 @@ impl Client {
             repeat_unknown_writes: config.repeat_unknown_writes,
             may_be_balanced: true,
             deleted_prefix: None,
+            lists_history: None,
             relay_target: None,
             sessions: sessions::SessionPool::new(),
             cluster_time: Arc::default(),
@@ -204,6 +207,13 @@ impl Client {
     #[must_use]
     pub fn deleting_prefix(&self, prefix: &[u8]) -> Self {
         Self { deleted_prefix: Some(kvnode_api::key_text::encode(prefix)), ..self.clone() }
+    }
+
+    /// Returns a client whose [`Client::list`] includes or omits the saved versions of Terraform states.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn listing_history(&self, is_included: bool) -> Self {
+        Self { lists_history: Some(is_included), ..self.clone() }
     }
 
     /// Returns a client that starts with endpoint `number`, modulo the number of endpoints, unless that has

@@ -155,9 +155,12 @@ impl Client {
 
     /// Lists one page of keys. Pass its `next` as the `cursor` of the following query.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
-        let pairs = list_parameters(query);
+        let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
+        // Backup tools read records, so the node decides for those.
+        let default = (query.form != Some(Form::Records)).then_some(false);
+        call.headers.extend(self.lists_history.or(default).map(|it| (kvnode_api::headers::KV_HISTORY, it.to_string())));
         // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
-        Box::pin(async move { self.read_json(with_query("/v1/kv".to_owned(), &pairs)).await })
+        Box::pin(async move { self.send(&call).await?.json() })
     }
 
     /// Runs up to 100 operations concurrently. Each result has its own status.

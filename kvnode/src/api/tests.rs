@@ -10,6 +10,7 @@ mod fairness;
 mod fake;
 mod gateway;
 mod health;
+mod internal_keys;
 mod listings;
 mod openapi;
 mod operation;

@@ -28,7 +28,7 @@ pub struct ExportArgs {
 pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, CommandError> {
     let prefix = decode(export.prefix.as_bytes(), export.key_encoding)?;
     let query = ListQuery { prefix, form: Some(Form::Records), ..ListQuery::default() };
-    let mut pages = PageCursor::new(bulk::client(session)?, query);
+    let mut pages = PageCursor::new(bulk::client(session)?.listing_history(false), query);
     let mut text = Vec::new();
     while let Some(items) = pages.next().await? {
         text.clear();

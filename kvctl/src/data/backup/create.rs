@@ -166,7 +166,7 @@ impl BackupTransfer<'_> {
             consistency: Some(self.options.consistency),
             ..ListQuery::default()
         };
-        let mut pages = PageCursor::new(client, query);
+        let mut pages = PageCursor::new(client.listing_history(true), query);
         loop {
             let items = tokio::select! {
                 biased;

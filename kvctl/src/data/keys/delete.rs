@@ -62,7 +62,9 @@ pub(crate) async fn delete_prefix(
     undo_file: Option<&Path>,
 ) -> Result<PrefixDeleteOutcome, CommandError> {
     undo_file.map(undo::check_path).transpose()?;
-    let (client, shown) = (bulk::client(session)?, key_text::encode(prefix));
+    // Saved Terraform versions hold the same secrets as their states, so they are deleted too.
+    let client = bulk::client(session)?.listing_history(true);
+    let shown = key_text::encode(prefix);
     let query = ListQuery { prefix: prefix.to_vec(), ..ListQuery::default() };
     let count = count_keys(session, PageCursor::new(client.clone(), query.clone())).await?;
     let what = if shown.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {shown}") };

@@ -179,6 +179,12 @@ fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
     shop/prod       12      14 B  0%        1        al�ice     2026-03-02T09:14:07Z  7
     ");
     assert!(local.exits(1, "tfstate show shop").contains("was deleted"));
+    assert_eq!(local.succeeds("kv count terraform/").trim(), "2");
+    for (command, versions) in
+        [("kv list terraform/", 0), ("kv export", 0), ("kv export terraform/shop#", 1), ("backup -", 2)]
+    {
+        assert_eq!(local.succeeds(command).matches("version-00").count(), versions, "{command}");
+    }
     assert_eq!(local.succeeds("tfstate show shop --version 1"), one);
     assert!(local.exits(1, "tfstate show shop/prod --version 3").contains("has no version 3"));
     assert!(local.exits(1, "tfstate versions notes").contains("no Terraform state notes"));
@@ -200,6 +206,8 @@ fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
     local.succeeds(&format!("kv get terraform/shop/prod --file {file}"));
     local.succeeds(&format!("kv put terraform/shop/prod#version-0000000002 --file {file}"));
     assert_eq!(local.json(0, "tfstate versions shop/prod"), versions);
+    local.succeeds("kv delete --prefix terraform/shop --yes");
+    assert_eq!(local.json(0, "tfstate list"), serde_json::json!([]), "the history is deleted too");
 }
 
 #[test]

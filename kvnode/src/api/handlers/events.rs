@@ -14,6 +14,7 @@ use protocol::key::Key;
 use protocol::watch::WatchCursor;
 
 use super::auth::{self, AccessPolicy};
+use super::internal_keys::KeyVisibility;
 use super::query::{QueryError, for_each_parameter, invalid_value, key_after_prefix, parse_bytes, parse_flag};
 use super::state::Api;
 use super::{cursor, media, outcome};
@@ -101,6 +102,7 @@ pub(super) async fn watch<S: NodeService>(
     session: &ConnectionSession,
 ) -> Result<HttpResponse, ApiError> {
     let query = parse_query(parts)?;
+    let visibility = KeyVisibility::of(parts)?;
     let mut response = with_content_type(StatusCode::OK, "text/event-stream", Bytes::new());
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
@@ -127,6 +129,13 @@ pub(super) async fn watch<S: NodeService>(
         error => watch_error(&error),
     })?;
     let notices = notices.take_while(move |_| future::ready(permit.is_still_valid()));
+    // A hidden change still moves the cursor, and stands in for the heartbeat that it has put off.
+    let notices = notices.map(move |notice| match notice {
+        WatchNotice::Changed { change, cursor } if !visibility.shows(change.key.as_bytes()) => {
+            WatchNotice::Quiet(cursor)
+        }
+        notice => notice,
+    });
     let texts = notices.then(render_unshared_change).flat_map(move |notice| {
         let _on_connection = &on_connection;
         stream::iter(render_notice(notice).into_iter().filter(|text| !text.is_empty()))

@@ -24,6 +24,7 @@ use serde::Serialize;
 
 use self::shape::ListingShape;
 use self::walk::WalkResult;
+use super::internal_keys::KeyVisibility;
 use super::query::{ListParameters, QueryError, encode_cursor};
 use super::state::Api;
 use super::{media, outcome};
@@ -60,6 +61,7 @@ pub(super) async fn list<S: NodeService>(
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
     let (ListingFormat { fields, shape }, requested) = parse_parameters(parts.uri.query())?;
+    let visibility = KeyVisibility::of(parts)?;
     // Reporting the size of a value requires reading it.
     let with_values = fields.values || fields.details;
     let query = ListQuery {
@@ -80,13 +82,15 @@ pub(super) async fn list<S: NodeService>(
     // A count, or a listing of sizes or prefixes, reads much more than its response shows.
     let read_bytes = AtomicUsize::new(0);
     let read = |query| {
-        api.node.list(query).inspect_ok(|page| {
+        api.node.list(query).map_ok(|mut page| {
             let bytes = page.items.iter().map(|(_, record)| WORK_PER_KEY + record.value_bytes()).sum();
             read_bytes.fetch_add(bytes, Ordering::Relaxed);
+            page.items.retain(|(key, record)| visibility.lists(key.as_bytes(), record.version().expires_at.is_some()));
+            page
         })
     };
     let found = match &shape {
-        ListingShape::Keys => read(query).await.map(WalkResult::from),
+        ListingShape::Keys => walk::list_keys(read, query).await,
         ListingShape::Delimited(delimiter) => walk::list_with_delimiter(read, query, delimiter).await,
         ListingShape::Count => walk::count(read, query).await,
     };

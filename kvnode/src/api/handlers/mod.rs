@@ -5,7 +5,7 @@
 //! and `load` for operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` writes the audit log.
 //! Handlers share `state`, and key handlers get a ticket on the token's account (`accounts`). `terraform` is the state
 //! backend. `issue_time` has the time headers that retries rely on, and `locate` those that lead clients to a replica.
-//! `relay` passes a request on to another node.
+//! `relay` passes a request on to another node. `internal_keys` keeps our own keys out of listings and watches.
 
 mod accounts;
 pub(super) mod action;
@@ -22,6 +22,7 @@ mod forwarded;
 pub(crate) mod fuzzing;
 pub(super) mod headers;
 mod health;
+mod internal_keys;
 mod issue_time;
 mod key_in_query;
 mod kv;

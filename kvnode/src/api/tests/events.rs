@@ -8,7 +8,7 @@ use super::*;
 use crate::api::transport::outgoing::OutgoingBody;
 
 /// Watches with the admin token until the fake node ends the stream.
-async fn watch(node: &FakeNode, target: &str) -> (HeaderMap, String) {
+pub(super) async fn watch(node: &FakeNode, target: &str) -> (HeaderMap, String) {
     let api = api(node, Limits::default());
     let request =
         Request::get(target).header("host", "node").header("authorization", format!("Bearer {}", token(Role::Admin)));

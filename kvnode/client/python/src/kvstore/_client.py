@@ -196,7 +196,7 @@ class AsyncClient:
 
     async def _pages(self, query: dict[str, str | bytes | None]) -> AsyncIterator[dict[str, Any]]:
         while True:
-            reply = await self._caller.send(Call("GET", "/v1/kv", query))
+            reply = await self._caller.send(Call("GET", "/v1/kv", query, {"kv-history": "false"}))
             with parsing():
                 page = json.loads(reply.body)
                 query["cursor"] = page.get("next")

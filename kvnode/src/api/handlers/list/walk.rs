@@ -1,6 +1,6 @@
-//! Counts keys, and groups them by a delimiter, by reading ordinary pages one after another.
+//! Lists keys, counts them, and groups them by a delimiter, by reading ordinary pages one after another.
 //!
-//! Replicas need no support for either, so both work while some run an older release. If a page ends inside a common
+//! Replicas need no support for this. A page may be short or empty, because it lacks the internal keys. If a page ends inside a common
 //! prefix, the next one starts after that prefix. Pages stay small while most of their keys are skipped, so the cost is
 //! proportional to the result. A walk returns a cursor after half of its timeout, or if a page fails after it has made
 //! progress.
@@ -21,6 +21,8 @@ use crate::runtime::clock;
 const KEYS_PER_ENTRY: usize = 16;
 /// The number of keys between two pauses. A node that needs no peer would otherwise block its event loop throughout.
 const KEYS_PER_TURN: usize = 8192;
+/// A plain listing that has this many bytes of values is returned, even if it is short.
+const MAX_VALUE_BYTES_BEFORE_PAGE: usize = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The result of a plain, delimited or counting listing.
@@ -72,6 +74,42 @@ impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperatio
             page => page.map(Some),
         }
     }
+}
+
+/// Lists up to `query.limit` keys. It usually reads one page, and more if that was short.
+pub(super) async fn list_keys<F>(read: impl Fn(ListQuery) -> F, query: ListQuery) -> Result<WalkResult, FailedOperation>
+where
+    F: Future<Output = Result<ListResult, FailedOperation>>,
+{
+    let mut pages = PageReader::new(read, query.deadline);
+    let mut found = pages.next(query.clone(), false).await?.map(WalkResult::from).unwrap_or_default();
+    let mut value_bytes: usize = found.items.iter().map(|(_, record)| record.value_bytes()).sum();
+    let mut detached = 0;
+    // The memory that is reserved for values has room for a further page only beside a few of them.
+    while found.items.len() < query.limit
+        && value_bytes < MAX_VALUE_BYTES_BEFORE_PAGE
+        && let Some(start) = found.next.clone()
+    {
+        found.items[detached..].iter_mut().for_each(detach_from_message);
+        detached = found.items.len();
+        let room = query.limit - found.items.len();
+        let limit = if query.with_values { query.limit } else { query.limit.max(2 * KEYS_PER_ENTRY) };
+        let Some(mut page) = pages.next(ListQuery { start, limit, ..query.clone() }, true).await? else { break };
+        found.next = page.items.get(room).map(|(key, _)| key.to_bytes()).or(page.next);
+        found.epoch = page.epoch.0;
+        page.items.truncate(room);
+        value_bytes += page.items.iter().map(|(_, record)| record.value_bytes()).sum::<usize>();
+        found.items.append(&mut page.items);
+    }
+    Ok(found)
+}
+
+/// Copies an item's bytes, because slices would keep the whole peer message of every page in memory.
+fn detach_from_message((key, record): &mut (Key, Record)) {
+    if let Content::Value(value) = &mut record.content {
+        value.bytes = Bytes::copy_from_slice(&value.bytes);
+    }
+    *key = key.detached();
 }
 
 /// Counts the live keys of a range, `query.limit` at a time.
@@ -148,7 +186,7 @@ impl<'a> DelimiterWalk<'a> {
         let lacks_values = self.query.with_values && run_end.is_none();
         let mut next = page.next.or(run_end);
         let mut items = page.items.into_iter().peekable();
-        while let Some((key, mut record)) = items.next() {
+        while let Some((key, record)) = items.next() {
             if self.room() == 0 {
                 next = Some(key.to_bytes());
                 break;
@@ -165,12 +203,10 @@ impl<'a> DelimiterWalk<'a> {
                 next = Some(key.to_bytes());
                 break;
             } else {
-                // Copy the bytes, because slices would keep the whole peer message of every page in memory.
-                if let Content::Value(value) = &mut record.content {
-                    value.bytes = Bytes::copy_from_slice(&value.bytes);
-                }
                 self.value_bytes += record.value_bytes();
-                self.found.items.push((key.detached(), record));
+                let mut item = (key, record);
+                detach_from_message(&mut item);
+                self.found.items.push(item);
             }
         }
         self.batch = (room - self.room()).max(2) * KEYS_PER_ENTRY;

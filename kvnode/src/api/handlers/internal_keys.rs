@@ -1,0 +1,93 @@
+//! Decides which of this project's own keys a listing or a watch shows: lock queues and saved Terraform versions.
+//!
+//! They are stored beside the user's keys, so that the same token prefixes cover them, but they are not the user's
+//! data. A request shows them only if it names them, or asks for the history. Reads and writes of one key are not
+//! affected. The node that receives the request filters, so its replicas may run any release.
+
+use http::header::USER_AGENT;
+use http::request::Parts;
+use kvnode_api::headers::KV_HISTORY;
+use kvnode_api::terraform::{KEY_PREFIX, split_version_key};
+
+use super::query::parse_bytes;
+use crate::api::problem::{ApiError, INVALID_HEADER};
+
+/// Follows the name of a lock in the key of its queue's counter. A ticket's key adds a dot and a number.
+const QUEUE_SUFFIX: &[u8] = b".~queue";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InternalKind {
+    LockQueue,
+    StateVersion,
+}
+
+/// A key that a lock client or the Terraform backend keeps for the key of a user.
+struct InternalKey<'a> {
+    kind: InternalKind,
+    /// The user's key and the next `.~` or `#`. A request whose range begins with these bytes names the key.
+    stem: &'a [u8],
+}
+
+impl<'a> InternalKey<'a> {
+    fn parse(key: &'a [u8]) -> Option<Self> {
+        if let Some((state, _)) = split_version_key(key)
+            && state.starts_with(KEY_PREFIX.as_bytes())
+        {
+            return Some(Self { kind: InternalKind::StateVersion, stem: &key[..state.len() + "#".len()] });
+        }
+        let digits = key.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+        let counter = if digits == 0 { key } else { key[..key.len() - digits].strip_suffix(b".")? };
+        let lock = counter.strip_suffix(QUEUE_SUFFIX)?;
+        Some(Self { kind: InternalKind::LockQueue, stem: &key[..lock.len() + ".~".len()] })
+    }
+}
+
+/// The internal keys that one request shows.
+#[derive(Debug)]
+pub(super) struct KeyVisibility {
+    /// The request's `prefix`, `start` and `key`.
+    bounds: Vec<Vec<u8>>,
+    has_history: bool,
+}
+
+impl KeyVisibility {
+    /// Reads a listing or a watch whose query is valid.
+    pub(super) fn of(parts: &Parts) -> Result<Self, ApiError> {
+        let pairs = parts.uri.query().unwrap_or_default().split('&');
+        let parameters: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+        let bounds = parameters.iter().filter(|(name, _)| matches!(*name, "prefix" | "start" | "key"));
+        let bounds = bounds.filter_map(|(_, value)| parse_bytes("prefix", value).ok()).collect();
+        let has_history = match parts.headers.get(KV_HISTORY).map(http::HeaderValue::as_bytes) {
+            Some(b"true") => true,
+            Some(b"false") => false,
+            Some(_) => return Err(ApiError::new(INVALID_HEADER, "kv-history must be true or false")),
+            None => released_kvctl_needs_history(parts, &parameters),
+        };
+        Ok(Self { bounds, has_history })
+    }
+
+    /// Whether a watch reports the key.
+    pub(super) fn shows(&self, key: &[u8]) -> bool {
+        InternalKey::parse(key).is_none_or(|internal| {
+            (self.has_history && internal.kind == InternalKind::StateVersion)
+                || self.bounds.iter().any(|bound| bound.starts_with(internal.stem))
+        })
+    }
+
+    /// Whether a listing has the key. Queue keys always expire, so a backup keeps a key that only looks like one.
+    pub(super) fn lists(&self, key: &[u8], expires: bool) -> bool {
+        self.shows(key) || (self.has_history && !expires)
+    }
+}
+
+/// Recognizes the two listings by which kvctl 0.4.0 and older read the history, because they cannot send the header.
+fn released_kvctl_needs_history(parts: &Parts, parameters: &[(&str, &str)]) -> bool {
+    let is_backup = parameters.contains(&("form", "records")) && parameters.iter().any(|(name, _)| *name == "limit");
+    let is_tfstate = match parameters {
+        [("prefix", prefix), ("limit", "1000")] | [("prefix", prefix), ("limit", "1000"), ("cursor", _)] => {
+            prefix.starts_with(KEY_PREFIX) && !parts.headers.contains_key(USER_AGENT)
+        }
+        _ => false,
+    };
+    is_backup || is_tfstate
+}
