@@ -56,6 +56,27 @@ pub struct Header {
     /// Metadata of the state's write. Release 0.3.0 drops this field whenever it changes the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written: Option<WriteInfo>,
+    /// Releases up to 0.4.0 drop this field whenever they change the value.
+    #[serde(default, skip_serializing_if = "RunHistory::is_empty")]
+    pub runs: RunHistory,
+}
+
+/// What a state remembers of its runs. A run lasts from a lock to its release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunHistory {
+    /// The number of the last version that was saved.
+    pub newest_version: Option<u64>,
+    /// Whether the last run to take the lock has saved a version.
+    pub has_saved_version: bool,
+    /// Fingerprints of the lock ids of the last runs that ended, newest first.
+    pub ended: Vec<u64>,
+}
+
+impl RunHistory {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Splits a value into its header and the rest of the gzip file, which is absent until a state is written. Returns none

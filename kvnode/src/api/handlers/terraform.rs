@@ -2,7 +2,7 @@
 //!
 //! A state and its lock are one value (`stored`) under the key `terraform/NAME`. Every change reads that value, applies
 //! `rules`, and writes the result on the condition that the value is unchanged. A write can therefore never succeed
-//! after its lock was lost. `upload` receives states, and `history` saves those that are replaced.
+//! after its lock was lost. `upload` receives states, and `history` saves the one from before each run.
 
 mod history;
 mod rules;
@@ -20,8 +20,8 @@ use protocol::key::Key;
 
 use self::history::StateHistory;
 use self::rules::{TerraformChange, TerraformDecision};
-use self::stored::{MAX_INFO_BYTES, StoredState};
-use self::values::{default_deadline, load, write_if};
+use self::stored::{CODEC_BYTES, MAX_INFO_BYTES, StoredState};
+use self::values::{default_deadline, load, working_memory, write_if};
 use super::action::{STATE_PREFIX, StateAction};
 #[cfg(test)]
 use super::openapi;
@@ -42,8 +42,6 @@ use crate::runtime::clock;
 
 /// Longest lock id in bytes. Terraform's are UUIDs.
 const MAX_ID_BYTES: usize = 128;
-/// Memory of a compressor or decompressor.
-const CODEC_BYTES: usize = 512 * 1024;
 /// The maximum number of attempts for one change. Each conflict means that another client's change succeeded.
 const MAX_ATTEMPTS: usize = 16;
 /// How many of those attempts may fail for lack of replicas. Terraform itself retries only twice.
@@ -203,13 +201,9 @@ async fn try_apply<S: NodeService>(
 ) -> Result<Option<HttpResponse>, ApiError> {
     // Reserve again, because the value of an earlier attempt took part of the reservation with it.
     api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
-    let mut history = match change {
-        TerraformChange::Write { .. } | TerraformChange::Delete { .. } => StateHistory::list(api, key).await?,
-        TerraformChange::Lock(_) | TerraformChange::Unlock(_) | TerraformChange::ForceUnlock => None,
-    };
-    let (condition, stored) = match load(api, key).await? {
-        Some((stamp, value)) => (CasCondition::OneOf(vec![stamp]), StoredState::parse(&value)?),
-        None => (CasCondition::Absent, StoredState::default()),
+    let (stamp, stored) = match load(api, key).await? {
+        Some((stamp, value)) => (Some(stamp), StoredState::parse(&value)?),
+        None => (None, StoredState::default()),
     };
     let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
     let verdict = rules::decide(stored.clone(), change)?;
@@ -218,19 +212,25 @@ async fn try_apply<S: NodeService>(
         *change = TerraformChange::Unlock(id);
     }
     let done = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
-    let next = match verdict {
+    let mut next = match verdict {
         TerraformDecision::Done => return Ok(done()),
         TerraformDecision::Held(lock) => return Ok(Some(json(StatusCode::LOCKED, &lock.info))),
         TerraformDecision::Remove => None,
         TerraformDecision::Store(next) => Some(next),
     };
-    let is_replaced = next.as_ref().is_none_or(|next| next.compressed != stored.compressed);
-    if let Some(history) = history.as_mut().filter(|_| is_replaced && stored.compressed.is_some()) {
-        if !history.save(api, stored, ticket).await? {
-            return Ok(None);
+    let mut history = None;
+    if rules::needs_version(&stored, next.as_ref()) {
+        history = StateHistory::open(api, key, &stored.header).await;
+    }
+    if let Some((history, stamp)) = history.as_mut().zip(stamp) {
+        let Some(number) = history.save(api, stamp, stored, ticket).await? else { return Ok(None) };
+        if let Some(next) = &mut next {
+            next.header.runs.newest_version = Some(number);
+            next.header.runs.has_saved_version = true;
         }
         api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
     }
+    let condition = stamp.map_or(CasCondition::Absent, |stamp| CasCondition::OneOf(vec![stamp]));
     if !write_if(api, key, condition, next, api.shared.limits.max_value_bytes, ticket).await? {
         return Ok(None);
     }
@@ -238,12 +238,6 @@ async fn try_apply<S: NodeService>(
         history.prune(api).await;
     }
     Ok(done())
-}
-
-/// Returns the memory for one change: the old value, the new value, an upload buffer that may have doubled, and the
-/// codec.
-fn working_memory<S>(api: &Api<S>) -> usize {
-    4 * api.shared.limits.max_value_bytes + CODEC_BYTES
 }
 
 /// The key of the state that a path names.

@@ -42,6 +42,10 @@ pub(super) struct FakeState {
     pub(super) failure: Option<(FailureKind, bool)>,
     /// Number of operations that succeed before the disk is reported full.
     pub(super) operations_until_disk_full: Option<usize>,
+    /// Keys whose partitions have no quorum. While there is one, listings fail too.
+    pub(super) unavailable: Vec<String>,
+    /// Whether one replica of those keys is left.
+    pub(super) has_last_replica: bool,
     /// Whether gets, listings and conditional writes let other requests run first.
     pub(super) yields: bool,
     /// Whether gets and watches wait for ever.
@@ -70,6 +74,15 @@ impl FakeNode {
         };
         let (required, received) = if kind == FailureKind::NoRing { (0, 0) } else { (2, 1) };
         let failure = OperationFailure { kind, may_be_applied, required, received };
+        Err(FailedOperation { failure, epoch: EpochNumber(7), partition: Some(PartitionId(113)), replicas_total: 3 })
+    }
+
+    fn check_available(&self, is_needed: impl Fn(&str) -> bool) -> Result<(), FailedOperation> {
+        if !self.state.lock().unavailable.iter().any(|key| is_needed(key)) {
+            return Ok(());
+        }
+        let failure =
+            OperationFailure { kind: FailureKind::QuorumUnavailable, may_be_applied: false, required: 2, received: 1 };
         Err(FailedOperation { failure, epoch: EpochNumber(7), partition: Some(PartitionId(113)), replicas_total: 3 })
     }
 
@@ -108,6 +121,7 @@ impl NodeService for FakeNode {
             std::future::pending::<()>().await;
         }
         self.begin(options)?;
+        self.check_available(|other| other.as_bytes() == key.as_bytes())?;
         let state = self.state.lock();
         let value = state.keys.get(&key).and_then(|record| Some((record.stamp, record.live_value(0)?.clone())));
         Ok(ReadResult { value, epoch: EpochNumber(7) })
@@ -132,6 +146,7 @@ impl NodeService for FakeNode {
     ) -> Result<ConditionalResult, FailedOperation> {
         self.maybe_yield().await;
         self.begin(options)?;
+        self.check_available(|other| other.as_bytes() == key.as_bytes())?;
         self.state.lock().conditional_writes.push((write.issued, write.session));
         let before = protocol::record::version_of(self.state.lock().keys.get(&key));
         if !write.condition.is_met_by(before, 0) {
@@ -145,6 +160,8 @@ impl NodeService for FakeNode {
     async fn list(&self, query: ListQuery) -> Result<ListResult, FailedOperation> {
         self.maybe_yield().await;
         self.begin(OperationOptions { consistency: protocol::quorum::Consistency::Quorum, deadline: query.deadline })?;
+        let is_served = query.consistency == protocol::quorum::Consistency::One && self.state.lock().has_last_replica;
+        self.check_available(|_| !is_served)?;
         let state = self.state.lock();
         let inside =
             |key: &Key| key.as_bytes() >= &*query.start && (query.end.is_empty() || key.as_bytes() < &*query.end);

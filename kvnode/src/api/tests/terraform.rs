@@ -95,6 +95,23 @@ async fn retries_succeed_and_late_ones_change_nothing() {
 }
 
 #[tokio::test]
+async fn a_late_lock_does_not_lock_the_state_of_a_finished_run() {
+    let api = api(&node(), Limits::default());
+    let runs: Vec<_> = (0..64).map(|run| lock_info_json(&format!("9db590f1-b6fe-c5f2-2678-{run:012x}"))).collect();
+    for (number, info) in runs.iter().enumerate() {
+        // Every other run is ended by force-unlock.
+        let unlock = if number % 2 == 0 { info.as_str() } else { "" };
+        assert_statuses(&api, &[("LOCK", "", info, 200), ("UNLOCK", "", unlock, 200), ("LOCK", "", info, 409)]).await;
+    }
+    for info in &runs {
+        assert_statuses(&api, &[("LOCK", "", info, 409)]).await;
+    }
+    // A script may use one id for all its runs.
+    let script = &*lock_info_json("nightly");
+    assert_statuses(&api, &[("LOCK", "", script, 200), ("UNLOCK", "", script, 200), ("LOCK", "", script, 200)]).await;
+}
+
+#[tokio::test]
 async fn a_write_fails_if_its_lock_is_lost_during_the_upload() {
     let api = api(&node(), Limits::default());
     assert_statuses(&api, &[("LOCK", "", &lock_info_json("a"), 200), ("POST", "?ID=a", &state(1), 200)]).await;

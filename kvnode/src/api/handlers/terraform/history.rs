@@ -1,25 +1,26 @@
 //! Keeps the earlier versions of a Terraform state, each under a key of its own.
 //!
-//! A write or delete lists the saved versions, reads the state, saves it under the next number if that key is free, and
-//! then replaces exactly the value that it read. So a state is durable in the history before it is gone. Listing comes
-//! first: a request that stalls with an outdated state finds its number taken, and cannot save it out of order.
+//! The first write of a run that replaces a state saves it under the next free number, and so does a delete. The change
+//! then replaces exactly the value that it read. So a state is durable in the history before it is gone.
 //!
-//! Numbers come from the keys alone, so they survive deletes, restores, wrong clocks and nodes that keep no history.
+//! A run that cannot save its state loses track of resources, so only the state's key and one version's key must be
+//! available. A number whose key cannot be written is skipped, and the listing of versions may fail. The listing shows
+//! the versions that the state's header does not know: after a delete, a restore, or a write through release 0.4.0.
 
 use bytes::Bytes;
 use kvnode_api::terraform::{Header, MAX_VALUE_BYTES, VERSION_MARKER, split_version_key, version_key};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
+use protocol::stamp::Stamp;
 
 use super::stored::StoredState;
-use super::values::{default_deadline, load, quorum_options, write_if};
+use super::values::{default_deadline, load, quorum_options, working_memory, write_if};
 use crate::admission::AdmissionTicket;
-use crate::api::handlers::outcome::record_failure;
 use crate::api::handlers::state::Api;
 use crate::api::problem::{ApiError, DEADLINE};
-use crate::metrics::Operation;
 use crate::node::operation::{CasCondition, ListQuery};
 use crate::node::service::NodeService;
+use crate::runtime::clock;
 
 /// Number of Terraform state versions kept besides the current one.
 const KEPT_VERSIONS: usize = 20;
@@ -27,73 +28,123 @@ const KEPT_VERSIONS: usize = 20;
 const PAGE_KEYS: usize = 100;
 /// The maximum number of pages read when listing versions.
 const MAX_PAGES: usize = 16;
+/// Failures after which no further number is tried. With half of the partitions down, 1 in 65 000 saves gets that far.
+const MAX_FAILED_NUMBERS: usize = 16;
+/// Numbers that are tried in all. Without a listing, those that a restored state does not know are found taken.
+const MAX_NUMBERS: u64 = 64;
 
 /// The saved versions of one Terraform state.
-pub(super) struct StateHistory {
-    /// The keys of the saved versions, oldest first.
-    saved: Vec<Key>,
-    /// The key for the next version.
-    next: Key,
+pub(super) struct StateHistory<'a> {
+    state_key: &'a Key,
+    /// The numbers of the versions in ascending order; empty if no quorum could list them.
+    listed: Vec<u64>,
+    /// The highest number that is known to be in use.
+    newest: u64,
 }
 
-impl StateHistory {
-    /// Returns none if the name is so long that its key has no room for a version number.
-    pub(super) async fn list<S: NodeService>(api: &Api<S>, state: &Key) -> Result<Option<Self>, ApiError> {
-        let state = state.as_bytes();
-        let Ok(first) = Key::parse(version_key(state, 1)) else {
+impl<'a> StateHistory<'a> {
+    /// Finds the newest version. Returns none if the name is so long that its key has no room for a version number.
+    pub(super) async fn open<S: NodeService>(api: &Api<S>, state_key: &'a Key, header: &Header) -> Option<Self> {
+        if Key::parse(version_key(state_key.as_bytes(), 1)).is_err() {
             tracing::warn!("the name of a Terraform state is too long to keep its history; use at most 995 bytes");
-            return Ok(None);
-        };
-        // `:` sorts just after the digits, so it ends the range.
-        let (mut start, end) = (first.to_bytes(), Bytes::from([state, VERSION_MARKER.as_bytes(), b":"].concat()));
-        let (mut saved, mut newest) = (Vec::new(), 0);
-        for _ in 0..MAX_PAGES {
-            let (end, consistency, deadline) = (end.clone(), Consistency::Quorum, default_deadline());
-            let query = ListQuery { start, end, limit: PAGE_KEYS, with_values: false, consistency, deadline };
-            let page = api.node.list(query).await.map_err(|failed| record_failure(api, Operation::List, &failed))?;
-            for (key, _) in page.items {
-                if let Some((_, number)) = split_version_key(key.as_bytes()).filter(|(owner, _)| *owner == state) {
-                    newest = number;
-                    saved.push(key.detached());
-                }
-            }
-            match page.next {
-                Some(next) => start = next,
-                None => return Ok(Key::parse(version_key(state, newest + 1)).ok().map(|next| Self { saved, next })),
-            }
+            return None;
         }
-        Err(ApiError::new(DEADLINE, "the state has too many saved versions to list")
-            .with_hint("delete old keys that begin with terraform/NAME#version-"))
+        let remembered = header.runs.newest_version;
+        let listed = list_versions(api, state_key, Consistency::Quorum).await;
+        let last_of = |numbers: &[u64]| numbers.last().copied().unwrap_or(0);
+        let newest = match (&listed, remembered) {
+            (Some(listed), _) => last_of(listed).max(remembered.unwrap_or(0)),
+            (None, Some(remembered)) => remembered,
+            (None, None) => match list_versions(api, state_key, Consistency::One).await {
+                Some(unconfirmed) => last_of(&unconfirmed),
+                // The time in seconds is above every earlier number, so the new version is not pruned before those.
+                None => clock::wall_micros() / 1_000_000,
+            },
+        };
+        Some(Self { state_key, listed: listed.unwrap_or_default(), newest })
     }
 
-    /// Saves a state as the newest version, unless an earlier attempt did. Returns false if another request took the
-    /// number, and the change must start again.
+    /// Saves the state that has this stamp as the newest version, unless an earlier attempt did. Returns its number, or
+    /// none if another request has changed the state, and the change must start again.
     pub(super) async fn save<S: NodeService>(
         &mut self,
         api: &Api<S>,
+        stamp: Stamp,
         state: StoredState,
         ticket: &mut AdmissionTicket,
-    ) -> Result<bool, ApiError> {
-        if let Some(newest) = self.saved.last()
-            && let Some((_, value)) = load(api, newest).await?
-            && StoredState::parse(&value).is_ok_and(|saved| saved.compressed == state.compressed)
-        {
-            return Ok(true);
-        }
+    ) -> Result<Option<u64>, ApiError> {
         let version = StoredState { header: Header { written: state.header.written, ..Header::default() }, ..state };
-        // Not the configured limit, which may have been lowered since the state was written.
-        let is_saved = write_if(api, &self.next, CasCondition::Absent, Some(version), MAX_VALUE_BYTES, ticket).await?;
-        self.saved.push(self.next.clone());
-        Ok(is_saved)
+        if self.newest > 0 && has_content(api, &self.key_of(self.newest)?, &version).await {
+            return Ok(Some(self.newest));
+        }
+        let mut failures = Vec::new();
+        for number in self.newest + 1..=self.newest + MAX_NUMBERS {
+            // A request that stalled with an outdated state must not save it after the versions that followed it.
+            if load(api, self.state_key).await?.is_none_or(|(current, _)| current != stamp) {
+                return Ok(None);
+            }
+            let key = self.key_of(number)?;
+            api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
+            // Not the configured limit, which may have been lowered since the state was written.
+            match write_if(api, &key, CasCondition::Absent, Some(version.clone()), MAX_VALUE_BYTES, ticket).await {
+                Ok(is_written) if is_written || has_content(api, &key, &version).await => {
+                    self.listed.push(number);
+                    return Ok(Some(number));
+                }
+                Ok(_) => {}
+                Err(failed) => failures.push(failed),
+            }
+            if failures.len() == MAX_FAILED_NUMBERS {
+                break;
+            }
+        }
+        Err(failures.pop().unwrap_or_else(no_free_number))
     }
 
-    /// Deletes the versions that are no longer kept. After a failure, the next change deletes the rest.
+    /// Deletes the versions that are no longer kept. After a failure, the next run deletes the rest.
     pub(super) async fn prune<S: NodeService>(self, api: &Api<S>) {
-        let (excess, options) = (self.saved.len().saturating_sub(KEPT_VERSIONS), quorum_options());
-        for key in self.saved.into_iter().take(excess) {
+        let options = quorum_options();
+        for number in &self.listed[..self.listed.len().saturating_sub(KEPT_VERSIONS)] {
+            let Ok(key) = self.key_of(*number) else { return };
             if api.node.delete(key, options).await.is_err() {
                 return;
             }
         }
     }
+
+    fn key_of(&self, number: u64) -> Result<Key, ApiError> {
+        Key::parse(version_key(self.state_key.as_bytes(), number)).map_err(|_| no_free_number())
+    }
+}
+
+fn no_free_number() -> ApiError {
+    ApiError::new(DEADLINE, "no number is free for the next saved version of the state")
+        .with_hint("delete old keys that begin with terraform/NAME#version-")
+}
+
+/// Whether a saved version is known to hold this state.
+async fn has_content<S: NodeService>(api: &Api<S>, key: &Key, state: &StoredState) -> bool {
+    let Ok(Some((_, value))) = load(api, key).await else { return false };
+    StoredState::parse(&value).is_ok_and(|saved| saved.compressed == state.compressed)
+}
+
+/// Returns the numbers of a state's versions in ascending order; none if the listing fails or is too long.
+async fn list_versions<S: NodeService>(api: &Api<S>, state_key: &Key, consistency: Consistency) -> Option<Vec<u64>> {
+    let state = state_key.as_bytes();
+    let mut start = Bytes::from(version_key(state, 1));
+    // `:` sorts just after the digits, so it ends the range.
+    let end = Bytes::from([state, VERSION_MARKER.as_bytes(), b":"].concat());
+    let mut numbers = Vec::new();
+    for _ in 0..MAX_PAGES {
+        let deadline = default_deadline();
+        let query = ListQuery { start, end: end.clone(), limit: PAGE_KEYS, with_values: false, consistency, deadline };
+        let page = api.node.list(query).await.ok()?;
+        let versions = page.items.iter().filter_map(|(key, _)| split_version_key(key.as_bytes()));
+        numbers.extend(versions.filter(|(owner, _)| *owner == state).map(|(_, number)| number));
+        match page.next {
+            Some(next) => start = next,
+            None => return Some(numbers),
+        }
+    }
+    None
 }

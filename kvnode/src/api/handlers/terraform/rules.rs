@@ -3,7 +3,7 @@
 //! Terraform repeats a request after a broken connection or a 5xx, and sends no idempotency key. Every rule therefore
 //! recognises a request that has already taken effect, and reports it as a success.
 
-use kvnode_api::terraform::{Lock, WriteInfo};
+use kvnode_api::terraform::{Header, Lock, WriteInfo};
 
 use super::stored::StoredState;
 use super::upload::UploadedState;
@@ -11,6 +11,8 @@ use crate::api::problem::{ApiError, LOCK_NOT_HELD, STALE_STATE};
 
 /// How many released locks are remembered, so that a repeated unlock succeeds after others have taken the lock.
 const MAX_RELEASED_LOCK_IDS: usize = 4;
+/// How many ended runs are remembered, so that a late lock request cannot lock the state again.
+const MAX_ENDED_RUNS: usize = 64;
 /// Characters of the writer's name that are kept, so that the header fits its reserved space.
 const MAX_WHO_CHARS: usize = 128;
 
@@ -45,11 +47,20 @@ pub(super) enum TerraformDecision {
 
 pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Result<TerraformDecision, ApiError> {
     match (change, stored.header.lock.take()) {
-        (TerraformChange::Lock(lock), None) => stored.header.lock = Some(lock.clone()),
+        // An attempt that was stuck in a paused node can arrive after its run has ended. Nobody would release its lock.
+        (TerraformChange::Lock(lock), None) if has_ended(&stored.header, &lock.id) => {
+            let refused = ApiError::new(LOCK_NOT_HELD, "the lock with this ID has already been released");
+            return Err(refused.with_hint("use a new ID for each run"));
+        }
+        (TerraformChange::Lock(lock), None) => {
+            stored.header.lock = Some(lock.clone());
+            stored.header.runs.has_saved_version = false;
+        }
         (TerraformChange::Lock(lock), Some(held)) if lock.id == held.id => return Ok(TerraformDecision::Done),
         (TerraformChange::Unlock(_) | TerraformChange::ForceUnlock, None) => return Ok(TerraformDecision::Done),
-        (TerraformChange::ForceUnlock, Some(_)) => {}
+        (TerraformChange::ForceUnlock, Some(held)) => record_end(&mut stored.header, &held.id),
         (TerraformChange::Unlock(id), Some(held)) if *id == held.id => {
+            record_end(&mut stored.header, &held.id);
             stored.header.released.insert(0, held.id);
             stored.header.released.truncate(MAX_RELEASED_LOCK_IDS);
         }
@@ -82,6 +93,39 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
     Ok(TerraformDecision::Store(stored))
 }
 
+/// Whether the stored state must be saved before `next` replaces it. A long apply writes its progress every 20 s, so
+/// only one version is saved for the writes of a run.
+pub(super) fn needs_version(stored: &StoredState, next: Option<&StoredState>) -> bool {
+    match (&stored.compressed, next.and_then(|next| next.compressed.as_ref())) {
+        (None, _) => false,
+        (Some(_), None) => true,
+        (Some(old), Some(new)) => old != new && !stored.header.runs.has_saved_version,
+    }
+}
+
+/// Shortens a lock id that is a UUID, as Terraform's are. Other ids have no fingerprint, because a script may use the
+/// same one for every run.
+fn fingerprint(id: &str) -> Option<u64> {
+    let digits = id.replace('-', "");
+    let (high, low) = digits.split_at_checked(16)?;
+    if low.len() != 16 {
+        return None;
+    }
+    Some(u64::from_str_radix(high, 16).ok()? ^ u64::from_str_radix(low, 16).ok()?.rotate_left(1))
+}
+
+fn record_end(header: &mut Header, id: &str) {
+    if let Some(fingerprint) = fingerprint(id) {
+        header.runs.ended.insert(0, fingerprint);
+        header.runs.ended.truncate(MAX_ENDED_RUNS);
+    }
+}
+
+/// `released` also has the runs that ended through a node of release 0.4.0.
+fn has_ended(header: &Header, id: &str) -> bool {
+    fingerprint(id).is_some_and(|it| header.runs.ended.contains(&it) || header.released.iter().any(|other| other == id))
+}
+
 fn lock_not_held_error(has_id: bool, held: Option<Lock>) -> ApiError {
     let (detail, hint) = match (held, has_id) {
         (Some(held), _) => (format!("the state is locked by {}", held.id), "wait for that run to finish"),
@@ -92,4 +136,31 @@ fn lock_not_held_error(has_id: bool, held: Option<Lock>) -> ApiError {
         ),
     };
     ApiError::new(LOCK_NOT_HELD, detail).with_hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvnode_api::terraform::{HEADER_BYTES, RunHistory};
+
+    use super::super::MAX_ID_BYTES;
+    use super::super::stored::MAX_INFO_BYTES;
+    use super::*;
+
+    #[test]
+    fn the_largest_header_fits_its_reserved_space() {
+        let id = "\"".repeat(MAX_ID_BYTES);
+        let who = Some("\u{1}".repeat(MAX_WHO_CHARS));
+        let header = Header {
+            lock: Some(Lock { id: id.clone(), info: "x".repeat(MAX_INFO_BYTES).into(), serial: Some(u64::MAX) }),
+            released: vec![id; MAX_RELEASED_LOCK_IDS],
+            written: Some(WriteInfo { at_micros: u64::MAX, who, limit_bytes: usize::MAX }),
+            runs: RunHistory {
+                newest_version: Some(u64::MAX),
+                has_saved_version: false,
+                ended: vec![u64::MAX; MAX_ENDED_RUNS],
+            },
+        };
+        let bytes = StoredState { header, compressed: None }.to_value().len();
+        assert!(bytes <= HEADER_BYTES, "{bytes}");
+    }
 }

@@ -18,6 +18,8 @@ const _: () = assert!(terraform::MAX_STATE_BYTES <= crate::api::limits::MAX_UNSE
 
 /// Maximum size of the lock info. Terraform sends about 250 bytes.
 pub(super) const MAX_INFO_BYTES: usize = terraform::HEADER_BYTES / 2;
+/// Memory of a compressor or decompressor.
+pub(super) const CODEC_BYTES: usize = 512 * 1024;
 /// Bytes that are compressed or decompressed in one go, which takes a few milliseconds.
 pub(super) const SLICE_BYTES: usize = 128 * 1024;
 
@@ -78,11 +80,14 @@ mod tests {
     #[test]
     fn the_stored_bytes_stay_the_same() {
         let lock = terraform::Lock { id: "a".to_owned(), info: serde_json::json!({"ID": "a"}), serial: Some(3) };
-        let header = Header { lock: Some(lock), released: vec!["b".to_owned()], written: None };
+        let header = Header { lock: Some(lock), released: vec!["b".to_owned()], ..Header::default() };
         let stored = StoredState { header, compressed: None };
         let comment = br#"{"lock":{"id":"a","info":{"ID":"a"},"serial":3},"released":["b"]}"#;
         let golden = [&b"\x1f\x8b\x08\x10\0\0\0\0\0\xff"[..], comment, b"\0\x03\0\0\0\0\0\0\0\0\0"].concat();
         assert_eq!(stored.to_value(), golden);
         assert_eq!(StoredState::parse(&golden.into()).expect("a state"), stored);
+        let runs = terraform::RunHistory { newest_version: Some(7), has_saved_version: true, ended: vec![9] };
+        let pinned = r#"{"newest_version":7,"has_saved_version":true,"ended":[9]}"#;
+        assert_eq!(serde_json::to_string(&runs).expect("JSON"), pinned);
     }
 }

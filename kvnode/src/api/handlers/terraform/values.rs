@@ -7,7 +7,7 @@ use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::stamp::Stamp;
 
-use super::stored::StoredState;
+use super::stored::{CODEC_BYTES, StoredState};
 use crate::admission::AdmissionTicket;
 use crate::api::body;
 use crate::api::handlers::outcome::record_failure;
@@ -53,6 +53,12 @@ pub(super) async fn write_if<S: NodeService>(
         .await;
     let changed = changed.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
     Ok(matches!(changed, ConditionalResult::Wrote(_)))
+}
+
+/// Returns the memory for one change: the old value, the new value, an upload buffer that may have doubled, and the
+/// codec.
+pub(super) fn working_memory<S>(api: &Api<S>) -> usize {
+    4 * api.shared.limits.max_value_bytes + CODEC_BYTES
 }
 
 pub(super) fn default_deadline() -> std::time::Instant {
