@@ -61,7 +61,7 @@ pub struct Header {
     pub runs: RunHistory,
 }
 
-/// What a state remembers of its runs. A run lasts from a lock to its release.
+/// The record of a state's runs. A run lasts from a lock to its release.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunHistory {

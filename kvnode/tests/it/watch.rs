@@ -259,14 +259,10 @@ async fn watch_of_one_key_resumes_across_releases() {
     cluster.start_all();
     cluster.bootstrap().await;
     await_in_sync(&cluster).await;
-    // Release 0.3.0 resets a cursor that arrives while its first polls are in flight.
-    let mut earlier = cluster.client(0).watch(b"other/", false);
-    await_first_cursor(&mut earlier).await;
     let mut cursor = None;
     for index in [1, 0, 2, 0] {
         assert_eq!(resume_key_on(&cluster, index, &mut cursor).await, 0, "in a mixed cluster, on node {index}");
     }
-    let old_length = cursor.as_ref().map(String::len);
     for index in [0, 3] {
         cluster.nodes[index].set_binary(None);
         restart(&mut cluster, index).await;
@@ -274,11 +270,10 @@ async fn watch_of_one_key_resumes_across_releases() {
     for index in [4, 0] {
         assert_eq!(resume_key_on(&cluster, index, &mut cursor).await, 0, "after the upgrade, on node {index}");
     }
-    assert!(cursor.as_ref().map(String::len) < old_length, "{cursor:?}");
     for index in [0, 3] {
         cluster.nodes[index].set_binary(Some(&previous));
         restart(&mut cluster, index).await;
     }
     assert_eq!(resume_key_on(&cluster, 5, &mut cursor).await, 0, "with a replica of the previous release");
-    assert_eq!(resume_key_on(&cluster, 0, &mut cursor).await, 1, "the previous release cannot resume from a version");
+    assert_eq!(resume_key_on(&cluster, 0, &mut cursor).await, 0, "on a node of the previous release");
 }

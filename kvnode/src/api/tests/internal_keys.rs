@@ -64,8 +64,8 @@ async fn backups_and_tfstate_of_every_release_get_the_history() {
     let api = api(&node_with_internal_keys().await, Limits::default());
     let backup = "limit=1000&timeout=10000ms&form=records";
     let tfstate = "prefix=terraform/&limit=1000";
-    let cases: [(&str, &[(&str, &str)], bool); 6] = [
-        (backup, &[], true),
+    let cases = [
+        (backup, &[][..], true),
         (backup, &[("kv-history", "false")], false),
         (tfstate, &[], true),
         (tfstate, &[("user-agent", "python-httpx/0.28.1")], false),
@@ -87,7 +87,7 @@ async fn watch_reports_internal_keys_only_if_it_names_them() {
     let node = node_with_internal_keys().await;
     send_request(&api(&node, Limits::default()), "DELETE /v1/kv/l/a.~queue.69", &[], "").await;
     for (query, expected) in [("", VISIBLE.len()), ("&key=l/a.~queue.69", 1), ("&prefix=terraform/a%23", 1)] {
-        let (_, text) = super::events::watch(&node, &format!("/v1/kv?watch{query}")).await;
+        let (_, text) = events::watch(&node, &format!("/v1/kv?watch{query}")).await;
         assert_eq!(text.matches(r#"data: {"key""#).count(), expected, "{text}");
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, evi
 /// Sends the cached results of the keys in a page of votes to the node that copies that page.
 ///
 /// Otherwise a key whose replicas all move would lose its recent results, and requests without an issue time would have
-/// an unknown outcome for a minute. This takes at most half of the time that is left for the page.
+/// an unknown outcome for a minute. This takes at most half of the time until `page_deadline`.
 pub(in crate::node) async fn hand_over_results(
     coordinator: &Coordinator,
     receiver: NodeId,

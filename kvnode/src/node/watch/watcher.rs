@@ -242,7 +242,7 @@ impl Watcher {
     fn advance_key_view(&mut self, change: &WatchedChange) -> bool {
         let Some(view) = &mut self.key_view else { return true };
         let state = KeyState { stamp: change.seen.stamp, has_value: change.value.is_some() };
-        // A client that follows all feeds gets the key's cursor too, so that its next connection follows only the replicas.
+        // A client that follows all feeds gets the key's cursor too, and follows only the replicas next time.
         view.advance(state) || self.key_feeds.is_none()
     }
 

@@ -1,9 +1,9 @@
 //! Lists keys, counts them, and groups them by a delimiter, by reading ordinary pages one after another.
 //!
-//! Replicas need no support for this. A page may be short or empty, because it lacks the internal keys. If a page ends inside a common
-//! prefix, the next one starts after that prefix. Pages stay small while most of their keys are skipped, so the cost is
-//! proportional to the result. A walk returns a cursor after half of its timeout, or if a page fails after it has made
-//! progress.
+//! Replicas need no support for this. A page may be short or empty, because it lacks the internal keys. If a page
+//! ends inside a common prefix, the next one starts after that prefix. Pages stay small while most of their keys are
+//! skipped, so the cost is proportional to the result. A walk returns a cursor after half of its timeout, or if a page
+//! fails after it has made progress.
 
 use std::time::{Duration, Instant};
 
