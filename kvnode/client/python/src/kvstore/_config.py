@@ -31,6 +31,9 @@ class Config:
         self._reload_at = 0.0
 
     def reload_if_due(self, now: float) -> None:
+        # A context from before gevent or eventlet patched `ssl`, as under `gunicorn --preload`, cannot wrap sockets.
+        if self._context_class is not ssl.SSLContext:
+            self._load_ca(self._loaded[0])
         if now >= self._reload_at:
             self._reload_at = now + RELOAD_SECONDS
             self.reload()
@@ -62,6 +65,7 @@ class Config:
         except (ssl.SSLError, ValueError) as error:
             raise ConfigError(f"{self.ca_file} contains no usable CA certificate: {error}") from error
         self.tls, self._loaded = tls, loaded
+        self._context_class = ssl.SSLContext
 
 
 def _parse_trust(setting: File) -> tuple[bool, File | None]:

@@ -2,8 +2,12 @@
 
 Nothing here waits: a driver waits for the socket and calls `advance`. One thread or task can therefore run several
 exchanges, and closing one cannot be interrupted. There are no proxies, redirects or cookies, and values are not decoded.
+
+gevent, eventlet and truststore replace classes of `socket` and `ssl`, before or after this module is imported. Nothing
+here may therefore depend on a socket's class, or on the identity of its `context`.
 """
 
+import ipaddress
 import os
 import socket
 import ssl
@@ -13,7 +17,7 @@ from collections.abc import Generator, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import h11
@@ -39,29 +43,35 @@ class Request:
     body: bytes | None
 
 
+class _IdleConnection(NamedTuple):
+    connection: ssl.SSLSocket
+    tls: ssl.SSLContext
+    since: float
+
+
 class Pool:
     """The idle connections of one process. It uses only operations that are atomic between threads."""
 
     def __init__(self) -> None:
-        self._idle: dict[str, deque[tuple[ssl.SSLSocket, float]]] = {}
+        self._idle: dict[str, deque[_IdleConnection]] = {}
         self._is_closed = False
 
     def take(self, endpoint: str, tls: ssl.SSLContext) -> ssl.SSLSocket | None:
         self._close_older_than(now() - IDLE_SECONDS)
         with suppress(LookupError):
             while True:
-                connection, _ = self._idle[endpoint].pop()
-                if connection.context is tls and _is_open(connection):
-                    return connection
-                connection.close()
+                idle = self._idle[endpoint].pop()
+                if idle.tls is tls and _is_open(idle.connection):
+                    return idle.connection
+                idle.connection.close()
         return None
 
-    def give_back(self, endpoint: str, connection: ssl.SSLSocket) -> None:
+    def give_back(self, endpoint: str, tls: ssl.SSLContext, connection: ssl.SSLSocket) -> None:
         idle = self._idle.setdefault(endpoint, deque())
         if self._is_closed or len(idle) >= MAX_CONCURRENT_CALLS:
             connection.close()
         else:
-            idle.append((connection, now()))
+            idle.append(_IdleConnection(connection, tls, now()))
 
     def close(self) -> None:
         """Sends nothing, so a forked child may close its copies of the parent's connections."""
@@ -71,8 +81,8 @@ class Pool:
     def _close_older_than(self, limit: float) -> None:
         for idle in list(self._idle.values()):
             with suppress(IndexError):
-                while idle and idle[0][1] <= limit:
-                    idle.popleft()[0].close()
+                while idle and idle[0].since <= limit:
+                    idle.popleft().connection.close()
 
 
 def _is_open(idle: ssl.SSLSocket) -> bool:
@@ -146,15 +156,12 @@ class Exchange:
         return b"".join(self._parser.send(event) or b"" for event in events)
 
     def _run(self, message: bytes) -> Steps:
-        self._socket = self._pool.take(self.endpoint, self.tls)
-        if not self._socket:
-            yield from self._connect()
-        connection = self._socket
-        assert isinstance(connection, ssl.SSLSocket)
+        self._socket = connection = self._pool.take(self.endpoint, self.tls) or (yield from self._connect())
         self.is_sent, self.connect_deadline, unsent = True, None, memoryview(message)
         while unsent:
             try:
-                unsent, self.last_progress = unsent[connection.send(unsent[:CHUNK_BYTES]) :], now()
+                # Unlike `send`, `write` also raises under gevent if it would block.
+                unsent, self.last_progress = unsent[connection.write(unsent[:CHUNK_BYTES]) :], now()
             except WOULD_BLOCK as blocked:
                 yield isinstance(blocked, ssl.SSLWantWriteError)
             except OSError:
@@ -163,7 +170,7 @@ class Exchange:
         yield from self._receive(connection)
         if not unsent and self._parser.their_state is h11.DONE and not any(self._parser.trailing_data):
             self._socket = None
-            self._pool.give_back(self.endpoint, connection)
+            self._pool.give_back(self.endpoint, self.tls, connection)
 
     def _receive(self, connection: ssl.SSLSocket) -> Steps:
         while not isinstance(event := self._parser.next_event(), h11.EndOfMessage):
@@ -183,7 +190,7 @@ class Exchange:
                         raise OSError("the connection was closed without a response")
                     self._parser.receive_data(data)
 
-    def _connect(self) -> Steps:
+    def _connect(self) -> Generator[bool, None, ssl.SSLSocket]:
         host = self._url.hostname or ""
         addresses = yield from self._resolve(host, self._url.port or 443)
         for number, (family, _, _, _, address) in enumerate(addresses, 1):
@@ -192,8 +199,9 @@ class Exchange:
             except OSError as error:
                 if number == len(addresses) or isinstance(error, ssl.SSLCertVerificationError):
                     raise
+        raise OSError(f"{host} has no address")
 
-    def _connect_to(self, host: str, family: int, address: Any) -> Steps:
+    def _connect_to(self, host: str, family: int, address: Any) -> Generator[bool, None, ssl.SSLSocket]:
         self.connect_deadline = deadline = now() + CONNECT_SECONDS
         self._replace_socket(plain := socket.socket(family))
         plain.setblocking(False)
@@ -206,13 +214,15 @@ class Exchange:
         self._socket = secure = self.tls.wrap_socket(plain, server_hostname=host, do_handshake_on_connect=False)
         while True:
             try:
-                return secure.do_handshake()
+                secure.do_handshake()
+                return secure
             except WOULD_BLOCK as blocked:
                 _check_connect_deadline(deadline)
                 yield isinstance(blocked, ssl.SSLWantWriteError)
 
     def _resolve(self, host: str, port: int) -> Generator[bool, None, list[Any]]:
-        with suppress(socket.gaierror):
+        # A replaced resolver may ignore AI_NUMERICHOST, and look a name up without our timeout.
+        if _is_ip_address(host):
             return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
         # The system's resolver blocks and has no timeout, so it runs in a thread that reports through a socket.
         result: Future[list[Any]] = Future()
@@ -221,7 +231,7 @@ class Exchange:
         def look_up() -> None:
             try:
                 result.set_result(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-            except OSError as error:
+            except Exception as error:
                 result.set_exception(error)
             with reporter, suppress(OSError):
                 reporter.shutdown(socket.SHUT_WR)
@@ -234,6 +244,12 @@ class Exchange:
         while not result.done():
             yield False
         return result.result()
+
+
+def _is_ip_address(host: str) -> bool:
+    with suppress(ValueError):
+        return ipaddress.ip_address(host) is not None
+    return False
 
 
 def _is_connected(connection: socket.socket) -> bool:
