@@ -1,11 +1,10 @@
 ---
-# Makes machines into nodes. May be run again at any time: what is as it should be is left alone, and a running node is
-# never restarted by it unless kvstore_restart says so.
+# Installs and starts the nodes. It is idempotent, and restarts a running node only if kvstore_restart is set.
 - name: Set up the nodes of a kvstore cluster
   hosts: kvnode
   become: true
   gather_facts: false
-  # What has been notified is done even if a later task fails: the next run would find nothing changed.
+  # Run notified handlers even if a later task fails, because the next run would see no change and skip them.
   force_handlers: true
   tasks:
     - name: Check the credentials

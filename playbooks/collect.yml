@@ -1,5 +1,5 @@
 ---
-# A support bundle of each node, without secrets, in the folder kvstore_bundles on this side. Changes nothing on the hosts.
+# Saves a support bundle of each node, without secrets, in kvstore_bundles on the control machine. Changes no host.
 - name: Collect diagnostics
   hosts: kvnode
   become: true

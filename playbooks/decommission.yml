@@ -1,6 +1,6 @@
 ---
-# Takes away what bootstrap.yml made. Data stay, and with them the user they belong to, unless kvstore_delete_data says
-# otherwise. The ring is not asked: a node that it still names keeps its place there, for one with its name and its data.
+# Removes what bootstrap.yml installed. The data and its user remain unless kvstore_delete_data is set. The ring is not
+# changed: a node that is still in it keeps its place, and can return with the same name and data.
 - name: Decommission nodes
   hosts: kvnode
   become: true
@@ -19,7 +19,7 @@
         name: kvnode
         tasks_from: remove.yml
 
-    # The firewall goes even if the package manager fails.
+    # Remove the firewall even if the package manager fails.
     - name: Remove the rest
       block:
         - name: Remove node exporter

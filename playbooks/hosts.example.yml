@@ -1,4 +1,4 @@
-# A cluster of three machines in three zones. Copy it, put your machines in, and see README.md for every variable.
+# An inventory of three hosts in three zones. Copy it and enter your hosts. README.md lists every variable.
 kvnode:
   hosts:
     a1: {ansible_host: 192.0.2.11, kvstore_zone: a}
@@ -12,18 +12,18 @@ prometheus:
 
 all:
   vars:
-    # root, or somebody who may become root without a password.
+    # root, or a user with passwordless sudo.
     ansible_user: root
 
     kvstore_cluster: shop
     kvstore_node: "{{ inventory_hostname }}"
-    # Nodes and clients use this address; ssh uses ansible_host, which may be another one.
+    # Nodes and clients use this address. ssh uses ansible_host, which may differ.
     kvstore_address: "{{ ansible_host }}"
     kvstore_client_cidrs: [192.0.2.0/24]
     kvstore_monitoring_cidrs: [192.0.2.20/32]
 
     kvstore_program_file: "{{ inventory_dir }}/kvnode"
-    # Made by `kvnode make-credentials`, a folder for each node.
+    # One directory per node, created by `kvnode make-credentials`.
     kvstore_credentials: "{{ inventory_dir }}/credentials/{{ inventory_hostname }}"
     kvstore_ca_file: "{{ kvstore_credentials }}/ca.pem"
     kvstore_certificate_file: "{{ kvstore_credentials }}/node.pem"

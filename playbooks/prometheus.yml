@@ -1,5 +1,5 @@
 ---
-# A Prometheus that watches the nodes of the inventory and warns of trouble: hosts of the group prometheus.
+# Installs Prometheus, with alert rules for the inventory's nodes, on the hosts of the group prometheus.
 - name: Set up monitoring
   hosts: prometheus
   become: true

@@ -1,6 +1,6 @@
 ---
-# Restarts the nodes one after the other, so that clients do not notice. Between two nodes the cluster must be in sync
-# again; kvctl says whether it is (kvstore_gate), or the nodes do. One that does not come back ends it.
+# Restarts the nodes one at a time, without an outage. After each node, kvctl (kvstore_gate) or the nodes must confirm
+# that the cluster is in sync. The play stops if a node does not come back.
 - name: Restart the nodes one after the other
   hosts: kvnode
   become: true

@@ -1,6 +1,6 @@
 ---
-# Another program (kvstore_program_file) for the nodes, one after the other. Call it again after an interruption: nodes that
-# run the new program already are left alone. One that does not come up with it gets its old one back, and that is the end.
+# Upgrades the nodes to kvstore_program_file, one at a time. Run it again after an interruption: it skips upgraded
+# nodes. If a node does not start with the new binary, it is rolled back and the play stops.
 - name: Copy the binary to all hosts
   hosts: kvnode
   become: true

@@ -1,31 +1,31 @@
-# What checkov looks at here, and what it says that is known and left as it is. A check is skipped for the whole folder
-# only if it is wrong about all of it or asks for something that is decided otherwise; each says why.
+# checkov's settings. A check is skipped for the whole directory only if it is wrong everywhere, or contradicts a design
+# decision. Each entry gives its reason.
 framework:
   - terraform
-skip-download: true # nothing is asked of the network
+skip-download: true # runs offline
 compact: true
 quiet: true
 skip-path:
   - tests
 skip-check:
-  # Decided otherwise.
+  # Design decisions.
   - CKV_AWS_150 # deletion protection of the load balancer: `terraform destroy` and `kvctl cluster down` ask for the name
-  - CKV_AWS_91 # access logs of the load balancer: they hold keys (paths), which are kept nowhere in clear
-  - CKV2_AWS_28 # a web application firewall: only three paths are handed on, and every request has a token
-  - CKV_AWS_126 # detailed monitoring of machines costs; the node exporter tells more
-  - CKV_AWS_135 # EBS-optimised: the machines that are wanted are so always
-  - CKV_AWS_338 # flow logs for a year: the days are the operator's (flow_log_days)
-  - CKV_AWS_18 # access logs of buckets: who may read them is the account's own, and CloudTrail tells it
-  - CKV2_AWS_62 # event notifications of buckets: nobody listens
-  - CKV_AWS_144 # replication of buckets to another region: binaries can be built again, a state belongs to its region
-  - CKV2_AWS_61 # expiry of old artifacts: machines that were started with one may fetch it again
-  # A key of one's own: the cloud's key for the service encrypts; whoever wants another sets the account's default key.
+  - CKV_AWS_91 # load balancer access logs: their paths contain keys, which are never logged in plain text
+  - CKV2_AWS_28 # a web application firewall: only three paths are forwarded, and every request needs a token
+  - CKV_AWS_126 # detailed monitoring: it costs extra, and the node exporter reports more
+  - CKV_AWS_135 # EBS optimisation: the recommended instance types always have it
+  - CKV_AWS_338 # a year of flow logs: the operator chooses the retention (flow_log_days)
+  - CKV_AWS_18 # bucket access logs: only the account can read the buckets, and CloudTrail can record that
+  - CKV2_AWS_62 # bucket event notifications: nothing consumes them
+  - CKV_AWS_144 # cross-region replication: binaries can be rebuilt, and a state describes only its own region
+  - CKV2_AWS_61 # expiry of old artifacts: an instance that was launched with one may download it again
+  # Customer managed keys: the AWS managed key is used. To use another, change the account's default key.
   - CKV_AWS_158 # log group
   - CKV_AWS_189 # volumes
   - CKV_AWS_145 # buckets
-  # Wrong: it does not follow references between modules or for_each.
-  - CKV2_AWS_1 # both lists are associated, subnet by subnet
-  - CKV2_AWS_5 # all groups are used by the load balancer or the machines
-  - CKV2_AWS_11 # flow logs are the module vpc-flow
-  - CKV2_AWS_12 # the default group is emptied by the module security_groups
-  - CKV2_AWS_34 # a certificate is public; what is secret is a SecureString
+  # False positives: checkov does not follow references across modules or through for_each.
+  - CKV2_AWS_1 # both network ACLs are associated with their subnets
+  - CKV2_AWS_5 # the load balancer or the instances use every security group
+  - CKV2_AWS_11 # the module vpc-flow creates the flow logs
+  - CKV2_AWS_12 # the module security_groups empties the default group
+  - CKV2_AWS_34 # certificates are public, and every secret is a SecureString

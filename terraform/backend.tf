@@ -1,9 +1,9 @@
-# Where the state is kept: in the bucket that bootstrap/ makes. Which one is said at `terraform init`:
+# The state is stored in the bucket that bootstrap/ creates. Pass its name to `terraform init`:
 #
 #   terraform -chdir=bootstrap output -raw backend > backend.hcl
 #   terraform init -backend-config=backend.hcl
 #
-# Two writers at once keep each other out by a lock file beside the state; no table is needed for that.
+# A lock file next to the state excludes concurrent writers, so no DynamoDB table is needed.
 
 terraform {
   backend "s3" {

@@ -1,6 +1,6 @@
-# A kvstore cluster in a network of its own, module by module. The same network as `kvctl cluster up` makes.
+# A kvstore cluster and its network, with the same resources that `kvctl cluster up` creates.
 #
-# Everything that belongs to a zone has the zone's name in its address: adding or removing one touches no other.
+# Per-zone resources are keyed by zone name, so adding or removing a zone does not affect the others.
 
 data "aws_caller_identity" "current" {}
 
@@ -17,7 +17,7 @@ locals {
     "kvstore:cluster" = local.name
   })
 
-  # Zone by zone, in each by number: a2 before a10.
+  # Sorted by zone and then by number: a2 comes before a10.
   ordered_zones = [for entry in sort([for name, zone in var.zones : format("%03d %s", zone.position, name)]) : split(" ", entry)[1]]
   nodes = flatten([
     for zone in local.ordered_zones : [
@@ -34,7 +34,7 @@ locals {
   # In an existing VPC, others share the load balancer's subnets and could forge a client's address.
   trusted_proxies = [for zone in local.ordered_zones : var.zones[zone].public_cidr if var.vpc_id == null && length(var.zones) > 1]
 
-  # The cloud makes no load balancer in a single zone.
+  # An Application Load Balancer needs at least two zones.
   load_balancers = toset(length(var.zones) > 1 ? ["main"] : [])
 }
 
@@ -83,7 +83,7 @@ module "security_groups" {
   rules        = var.rules
 
   existing_vpc = var.vpc_id != null
-  # "Everybody" would be the whole VPC again, so those clients must use the load balancer.
+  # 0.0.0.0/0 would admit the whole VPC, so those clients must use the load balancer.
   direct_client_cidrs = [for cidr in var.client_cidrs : cidr if var.vpc_id != null && (cidr != "0.0.0.0/0" || length(var.zones) == 1)]
 }
 
@@ -155,8 +155,8 @@ module "alb" {
   request_certificate = var.request_certificate
 }
 
-# What it takes of other modules is named outright, without loops and locals: a plan tells nothing of those, and `kvctl
-# compare engines` follows every reference.
+# Outputs of other modules are referenced directly. A plan does not show loops and locals, and `kvctl compare engines`
+# must follow every reference.
 module "nodes" {
   source = "./nodes"
 

@@ -1,7 +1,7 @@
-# The cloud, as the credentials of the profile, or else of the environment, see it.
+# The AWS provider, with the credentials of the profile or else of the environment.
 #
 # Each resource lists all of its tags, so that they are the same under any root module.
-# AWS_ENDPOINT_URL leads to another endpoint than AWS's own.
+# AWS_ENDPOINT_URL selects an endpoint other than AWS.
 
 provider "aws" {
   region              = var.region

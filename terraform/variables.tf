@@ -1,74 +1,73 @@
-# Everything that can be set; see terraform.tfvars.example.
+# All settings; see terraform.tfvars.example.
 #
-# The defaults are the reference network. What is impossible is refused here, with the reason, before anything is
-# planned.
+# The defaults create the reference network. Validations reject invalid settings before anything is planned.
 
 variable "project" {
-  description = "First part of every name: a-z, 0-9 and inner '-', starting with a letter."
+  description = "First part of every resource name: a-z, 0-9 and inner '-', starting with a letter."
   type        = string
   default     = "kvstore"
   nullable    = false
 
   validation {
     condition     = can(regex("^[a-z]([a-z0-9-]*[a-z0-9])?$", var.project))
-    error_message = "A project is made of a-z, 0-9 and inner '-', and starts with a letter, for example kvstore."
+    error_message = "project must consist of a-z, 0-9 and inner '-', and start with a letter, for example kvstore."
   }
 
   validation {
     condition     = !anytrue([for start in ["aws", "ssm", "sg-", "internal-", "xn--", "sthree-"] : startswith("${var.project}-", start)])
-    error_message = "The cloud keeps names that start so for itself; choose another one."
+    error_message = "AWS reserves names with this prefix. Choose another project."
   }
 
   validation {
-    # A target group's name has 32 characters at most, and ours ends in -tg-nodes.
+    # A target group's name has at most 32 characters, including the suffix -tg-nodes.
     condition     = length("${var.project}-${var.environment}") <= 23
-    error_message = "project-environment has more than 23 characters; the load balancer's names leave no room for more."
+    error_message = "project-environment must have at most 23 characters, because AWS limits the length of load balancer names."
   }
 }
 
 variable "environment" {
-  description = "Second part of every name: a-z and 0-9."
+  description = "Second part of every resource name: a-z and 0-9."
   type        = string
   default     = "dev"
   nullable    = false
 
   validation {
     condition     = can(regex("^[a-z0-9]+$", var.environment))
-    error_message = "An environment is made of a-z and 0-9, for example dev."
+    error_message = "environment must consist of a-z and 0-9, for example dev."
   }
 }
 
 variable "region" {
-  description = "The cloud's region."
+  description = "The AWS region."
   type        = string
   default     = "us-east-1"
   nullable    = false
 
   validation {
     condition     = can(regex("^[a-z]+(-[a-z]+)+-[0-9]$", var.region))
-    error_message = "A region is words and a number, for example us-east-1."
+    error_message = "region must be an AWS region, for example us-east-1."
   }
 }
 
 variable "profile" {
-  description = "Profile of the shared AWS files. Unlike AWS_PROFILE it wins over keys in the environment; null: the environment decides."
+  description = "AWS profile to use. Unlike AWS_PROFILE, it overrides keys in the environment. If null, the environment supplies the credentials."
   type        = string
   default     = null
 }
 
 variable "account" {
-  description = "The only account that this may be made in, 12 digits; none: whichever the credentials are for."
+  description = "The 12-digit ID of the only account in which resources may be created. If null, any account is allowed."
   type        = string
   default     = null
 
   validation {
     condition     = var.account == null || can(regex("^[0-9]{12}$", var.account))
-    error_message = "An account has 12 digits."
+    error_message = "account must have 12 digits."
   }
 }
 
 variable "tags" {
-  description = "Tags beside the cluster's own, on everything that takes some."
+  description = "Additional tags for every resource that supports tags."
   type        = map(string)
   default     = {}
   nullable    = false
@@ -79,41 +78,41 @@ variable "tags" {
       can(regex("^[\\p{L}\\p{N} _.:/=+@-]{1,128}$", key)) && can(regex("^[\\p{L}\\p{N} _.:/=+@-]{1,256}$", value)) &&
       !can(regex("^(aws:|kvstore:|(environment|project|managedby|region|name)$)", lower(key)))
     ])
-    error_message = "At most 20 tags of letters, digits, spaces and _.:/=+-@. Those of the cloud and of the cluster itself are taken: aws:…, kvstore:…, Environment, Project, ManagedBy, Region, Name."
+    error_message = "tags allows at most 20 tags of letters, digits, spaces and _.:/=+-@. These keys are reserved: aws:…, kvstore:…, Environment, Project, ManagedBy, Region, Name."
   }
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the network: a /16 to a /28 without host bits."
+  description = "CIDR block of the VPC, from /16 to /28, without host bits."
   type        = string
   default     = "10.0.0.0/16"
   nullable    = false
 
   validation {
     condition     = try(cidrsubnet(var.vpc_cidr, 0, 0) == var.vpc_cidr, false)
-    error_message = "vpc_cidr is a block of IPv4 addresses without host bits, for example 10.0.0.0/16."
+    error_message = "vpc_cidr must be an IPv4 CIDR block without host bits, for example 10.0.0.0/16."
   }
 
   validation {
     condition     = try(tonumber(split("/", var.vpc_cidr)[1]) >= 16 && tonumber(split("/", var.vpc_cidr)[1]) <= 28, false)
-    error_message = "A network is a /16 to a /28."
+    error_message = "vpc_cidr must be between /16 and /28."
   }
 
   validation {
     condition = !anytrue([
       for start in ["^0\\.", "^127\\.", "^169\\.254\\.", "^22[4-9]\\.", "^2[3-5][0-9]\\."] : can(regex(start, var.vpc_cidr))
     ])
-    error_message = "These addresses mean something else everywhere; take a private block, for example 10.0.0.0/16."
+    error_message = "vpc_cidr is in a reserved range. Use a private block, for example 10.0.0.0/16."
   }
 }
 
 variable "zones" {
   description = <<-TEXT
-    Availability zones by name. private_cidr: addresses of the nodes' subnet (a /28 at least); public_cidr: addresses
-    of the subnet for the NAT gateway and the load balancer (a /27 at least); nodes: private address by name, the zone's
-    letter and a number; position: where the zone stands in the nodes' configuration, equal ones go by name.
-    Without any node in any zone only the network is made. With vpc_id, private_subnet and public_subnet (ids) replace the
-    two blocks.
+    Availability zones by name. private_cidr is the nodes' subnet (at least a /28). public_cidr is the subnet for the NAT
+    gateway and the load balancer (at least a /27). nodes maps node names (the zone's letter and a number) to private
+    addresses. position orders the zones in the nodes' configuration; ties are ordered by name.
+    If no zone has nodes, only the network is created. With vpc_id, give the subnet IDs private_subnet and public_subnet
+    instead of the two CIDR blocks.
   TEXT
   type = map(object({
     private_cidr   = optional(string)
@@ -144,7 +143,7 @@ variable "zones" {
 
   validation {
     condition     = length(var.zones) >= 1 && length(var.zones) <= 6
-    error_message = "A cluster has 1 to 6 zones; 3 survive the loss of any one."
+    error_message = "A cluster must have 1 to 6 zones. With 3, it survives the loss of one."
   }
 
   validation {
@@ -177,11 +176,11 @@ variable "zones" {
     condition = var.vpc_id != null || alltrue([
       for zone in var.zones : try(tonumber(split("/", zone.private_cidr)[1]) <= 28 && tonumber(split("/", zone.public_cidr)[1]) <= 27, true)
     ])
-    error_message = "A subnet is too small: a private one is a /28 at least, a public one a /27."
+    error_message = "A subnet is too small: a private subnet must be at least a /28, and a public one a /27."
   }
 
   validation {
-    # Cut to the shorter of their prefixes, two blocks that overlap are the same.
+    # Two blocks overlap if they are equal when both are truncated to the shorter prefix.
     condition = var.vpc_id != null || alltrue(flatten([
       for index, one in flatten([for zone in var.zones : [zone.private_cidr, zone.public_cidr]]) : [
         for other in slice(flatten([for zone in var.zones : [zone.private_cidr, zone.public_cidr]]), index + 1, 2 * length(var.zones)) : try(
@@ -207,7 +206,7 @@ variable "zones" {
   }
 
   validation {
-    # The cloud keeps the first four addresses and the last; we keep ten.
+    # AWS reserves the first four addresses and the last. kvstore reserves the rest of the first eleven.
     condition = var.vpc_id != null || alltrue(flatten([
       for zone in var.zones : [
         for address in values(zone.nodes) : try(
@@ -217,26 +216,26 @@ variable "zones" {
         )
       ]
     ]))
-    error_message = "A node's address is in its zone's private subnet, and neither among the first eleven addresses nor the last."
+    error_message = "A node's address must be in its zone's private subnet, and not among its first eleven addresses or its last."
   }
 
   validation {
     condition = alltrue([for zone in var.zones : length(zone.nodes) == 0]) || alltrue([
       for zone in var.zones : length(zone.nodes) >= 1 && length(zone.nodes) <= 100
     ])
-    error_message = "A zone has 1 to 100 nodes: leave the zone out, or give it a node. (Or no zone has any: then only the network is made.)"
+    error_message = "Each zone must have 1 to 100 nodes. To create only the network, give no zone any nodes."
   }
 }
 
 variable "replicas" {
-  description = "Copies of each key."
+  description = "Number of replicas of each key."
   type        = number
   default     = 3
   nullable    = false
 
   validation {
     condition     = var.replicas >= 1 && var.replicas <= 7 && floor(var.replicas) == var.replicas
-    error_message = "A key has 1 to 7 replicas; 3 is right for nearly everyone."
+    error_message = "replicas must be from 1 to 7; 3 suits most clusters."
   }
 
   validation {
@@ -245,25 +244,25 @@ variable "replicas" {
   }
 
   validation {
-    # Copies are dealt out one zone at a time. A majority is left after the loss of any zone if none holds more than a
-    # minority: if all copies find room with at most that many in each zone.
+    # Replicas are spread evenly over the zones. A majority survives the loss of any zone if all replicas can be placed
+    # with at most a minority in each zone.
     condition = (
       sum([for zone in var.zones : length(zone.nodes)]) == 0 || var.accept_zone_outage ||
       sum([for zone in var.zones : min(length(zone.nodes), var.replicas - floor(var.replicas / 2) - 1)]) >= var.replicas
     )
-    error_message = "Losing one zone would leave too few replicas for a quorum: 3 zones with 3 replicas survive it; to go without, accept_zone_outage = true."
+    error_message = "Losing one zone would leave too few replicas for a quorum. Use 3 zones and 3 replicas, or set accept_zone_outage = true."
   }
 }
 
 variable "partitions" {
-  description = "Partitions of the key space, a power of two; cannot be changed later."
+  description = "Number of partitions, a power of two. It cannot be changed later."
   type        = number
   default     = 256
   nullable    = false
 
   validation {
     condition     = contains([for power in range(17) : pow(2, power)], var.partitions)
-    error_message = "partitions is a power of two; 256 is right up to some 50 nodes."
+    error_message = "partitions must be a power of two; 256 suits up to about 50 nodes."
   }
 }
 
@@ -287,14 +286,14 @@ variable "engine" {
 }
 
 variable "accept_zone_outage" {
-  description = "Consent to a layout that the loss of one zone stops."
+  description = "Allows a layout that stops serving if one zone fails."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "ports" {
-  description = "The same on every node. api: REST over TLS (TCP), the load balancer's too; peer: node to node (TCP); gossip: membership (UDP)."
+  description = "Ports of every node: api for REST over TLS (TCP), peer for replication (TCP), and gossip for membership (UDP). The load balancer uses api unless client_port is set."
   type = object({
     api    = optional(number, 8080)
     peer   = optional(number, 7946)
@@ -305,12 +304,12 @@ variable "ports" {
 
   validation {
     condition     = alltrue([for port in values(var.ports) : floor(port) == port && port >= 1024 && (port < 32768 || (port > 60999 && port <= 65535))])
-    error_message = "A port is one between 1024 and 65535, and none of those that Linux gives to outgoing connections (32768 to 60999)."
+    error_message = "Each port must be from 1024 to 65535, and outside Linux's ephemeral range (32768 to 60999)."
   }
 
   validation {
     condition     = var.ports.api != var.ports.peer
-    error_message = "api and peer are both TCP on one address: choose two ports."
+    error_message = "The api and peer ports must differ."
   }
 
   validation {
@@ -320,23 +319,23 @@ variable "ports" {
 }
 
 variable "client_cidrs" {
-  description = "Who may reach the load balancer: 1 to 6 blocks of addresses."
+  description = "One to six CIDR blocks that may connect to the load balancer."
   type        = list(string)
   default     = ["0.0.0.0/0"]
   nullable    = false
 
   validation {
     condition     = length(var.client_cidrs) >= 1 && length(var.client_cidrs) <= 6
-    error_message = "There are 1 to 6 blocks of client addresses: 0.0.0.0/0 for everybody; summarise many blocks."
+    error_message = "client_cidrs must have 1 to 6 blocks. Merge blocks if you have more; 0.0.0.0/0 allows everyone."
   }
 
   validation {
     condition     = alltrue([for cidr in var.client_cidrs : try(cidrsubnet(cidr, 0, 0) == cidr, false)])
-    error_message = "client_cidrs are blocks of IPv4 addresses without host bits."
+    error_message = "client_cidrs must be IPv4 CIDR blocks without host bits."
   }
 
   validation {
-    # As above: cut to the shorter of their prefixes, two blocks that overlap are the same.
+    # Two blocks overlap if they are equal when both are truncated to the shorter prefix.
     condition = alltrue(flatten([
       for index, one in var.client_cidrs : [
         for other in slice(var.client_cidrs, index + 1, length(var.client_cidrs)) : try(
@@ -352,9 +351,9 @@ variable "client_cidrs" {
 
 variable "rules" {
   description = <<-TEXT
-    Rules of the security groups beside those of the reference network, and what the network ACLs need for them.
-    group: nodes, lb or monitoring; direction: in or out; protocol: tcp or udp; ports: 9200 or 9200-9300; peer: a group,
-    the id of another group in this network, or a block of addresses; description: why it is there.
+    Additional security group rules. The network ACLs get matching entries. group is nodes, lb or monitoring; direction
+    is in or out; protocol is tcp, udp or icmp; ports is a port or a range, such as 9200-9300, or an ICMP type; peer is
+    one of the groups, the ID of another security group in the VPC, or a CIDR block; description gives the rule's reason.
   TEXT
   type = list(object({
     group       = string
@@ -369,7 +368,7 @@ variable "rules" {
 
   validation {
     condition     = length(var.rules) <= 8
-    error_message = "Network ACLs have room for 8 extra rules; summarise them: wider ranges of ports or addresses."
+    error_message = "Network ACLs have room for 8 extra rules. Merge rules by using wider ranges of ports or addresses."
   }
 
   validation {
@@ -384,12 +383,13 @@ variable "rules" {
     condition = alltrue([
       for rule in var.rules : rule.protocol == "icmp" ? can(regex("^((25[0-5]|(2[0-4]|1[0-9]|[1-9]|)[0-9])(/(25[0-5]|(2[0-4]|1[0-9]|[1-9]|)[0-9]))?)?$", rule.ports)) : can(regex("^[1-9][0-9]{0,4}(-[1-9][0-9]{0,4})?$", rule.ports)) && try(
         tonumber(reverse(split("-", rule.ports))[0]) <= 65535 &&
-        # Before 1.12 both sides of || are worked out, and one port has no second part: hence ?:.
+        # Terraform before 1.12 evaluates both sides of ||, and a single port has no second part, so this uses ?:
+        # instead.
         (strcontains(rule.ports, "-") ? tonumber(split("-", rule.ports)[0]) < tonumber(split("-", rule.ports)[1]) : true),
         false,
       )
     ])
-    error_message = "ports is one port or a range of them, for example 9200 or 9200-9300; of icmp a type (8), type and code (3/4), or nothing for all."
+    error_message = "ports must be a port or a range, such as 9200-9300. For icmp, it is a type (8), a type and a code (3/4), or empty for all."
   }
 
   validation {
@@ -403,7 +403,7 @@ variable "rules" {
   }
 
   validation {
-    # A wide block of addresses that may reach the ports between nodes is the world cut in pieces.
+    # Wide blocks are rejected too, because a few of them together would open the peer ports to the whole internet.
     condition = !anytrue([
       for rule in var.rules : try(
         rule.group == "nodes" && rule.direction == "in" && rule.protocol != "icmp" && tonumber(split("/", rule.peer)[1]) < 8 &&
@@ -412,14 +412,14 @@ variable "rules" {
         false,
       )
     ])
-    error_message = "A rule would open the ports between nodes to the world; clients use the api port."
+    error_message = "A rule would open the peer or gossip port to the internet. Clients need only the api port."
   }
 }
 
 variable "routes" {
   description = <<-TEXT
-    Ways to networks that others joined to this one; they stand in every route table. destination: its addresses; target:
-    the peering (pcx-…), transit gateway (tgw-…) or VPN gateway (vgw-…) that leads there.
+    Routes to connected networks, which are added to every route table. destination is a CIDR block, and target is the ID
+    of a peering connection (pcx-…), transit gateway (tgw-…) or VPN gateway (vgw-…).
   TEXT
   type = list(object({
     destination = string
@@ -439,7 +439,7 @@ variable "routes" {
 }
 
 variable "backups" {
-  description = "daily: the nodes back up to a versioned bucket, which needs the variable kvctl."
+  description = "daily or off. With daily, the nodes back up to a versioned bucket, and the variable kvctl is required."
   type        = string
   default     = "off"
   nullable    = false
@@ -451,7 +451,7 @@ variable "backups" {
 }
 
 variable "backup_days" {
-  description = "Days for which a daily backup is listed. It remains as an old version for as long again."
+  description = "Days until a daily backup expires. It then remains as a noncurrent version for the same number of days."
   type        = number
   default     = 14
   nullable    = false
@@ -495,7 +495,7 @@ variable "flow_log_days" {
 }
 
 variable "tls_policy" {
-  description = "The load balancer's TLS policy: TLS 1.2 at least."
+  description = "The load balancer's TLS security policy. It must require TLS 1.2 or newer."
   type        = string
   default     = "ELBSecurityPolicy-TLS13-1-2-2021-06"
   nullable    = false
@@ -514,13 +514,13 @@ variable "request_certificate" {
 }
 
 variable "certificate_arn" {
-  description = "ARN of a certificate in ACM for the load balancer; none: certificate_files. With neither it listens nowhere."
+  description = "ARN of an ACM certificate for the load balancer. Without this, certificate_files or request_certificate, the load balancer has no listener."
   type        = string
   default     = null
 
   validation {
     condition     = var.certificate_arn == null || can(regex("^arn:[a-z-]+:acm:${var.region}:[0-9]{12}:certificate/.+$", var.certificate_arn))
-    error_message = "A certificate of this region: arn:aws:acm:REGION:ACCOUNT:certificate/ID."
+    error_message = "certificate_arn must name a certificate in this region: arn:aws:acm:REGION:ACCOUNT:certificate/ID."
   }
 
   validation {
@@ -530,7 +530,7 @@ variable "certificate_arn" {
 }
 
 variable "certificate_files" {
-  description = "PEM files of a certificate to import: certificate, key, and the chain that proves it. The key is in the state afterwards."
+  description = "PEM files to import into ACM: the certificate, its private key and its chain. The key is stored in the Terraform state."
   type = object({
     certificate = string
     key         = string
@@ -540,7 +540,7 @@ variable "certificate_files" {
 }
 
 variable "instance_type" {
-  description = "The machines' size."
+  description = "EC2 instance type of new nodes."
   type        = string
   default     = "m6i.large"
   nullable    = false
@@ -552,7 +552,7 @@ variable "instance_type" {
 }
 
 variable "image" {
-  description = "The image of new machines: ami-…, or a public parameter that names one. Machines that run keep theirs."
+  description = "AMI for new instances: an ID, or the name of a public SSM parameter. Existing instances keep their AMI."
   type        = string
   default     = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64"
   nullable    = false
@@ -564,7 +564,7 @@ variable "image" {
 }
 
 variable "volume_gib" {
-  description = "Size of each node's data volume in GiB; can grow, never shrink."
+  description = "Size of each node's data volume in GiB. It can be increased but not reduced."
   type        = number
   default     = 100
   nullable    = false
@@ -576,14 +576,14 @@ variable "volume_gib" {
 }
 
 variable "snapshot_on_destroy" {
-  description = "Whether a data volume's last state is kept as a snapshot when it is destroyed. It counts when a volume is made, and stays with it."
+  description = "Whether to take a snapshot of a data volume before destroying it. A change applies only to volumes created afterwards."
   type        = bool
   default     = true
   nullable    = false
 }
 
 variable "artifact" {
-  description = "The daemon's binary: path of the file, and its SHA-256 in lower-case hexadecimal. Needed where there are nodes."
+  description = "Path of the kvnode binary, and its SHA-256 in lower-case hexadecimal. Required if there are nodes."
   type = object({
     path   = string
     sha256 = string
@@ -592,28 +592,28 @@ variable "artifact" {
 }
 
 variable "secrets" {
-  description = "Files by the path of the parameter that they become: ca.pem, gossip-keyring, tokens, nodes/NAME/certificate.pem, nodes/NAME/key.pem. Their content is in neither plan nor state."
+  description = "Files to store as SSM parameters, keyed by parameter path: ca.pem, gossip-keyring, tokens, nodes/NAME/certificate.pem and nodes/NAME/key.pem. Their contents appear in neither the plan nor the state."
   type        = map(string)
   default     = {}
   nullable    = false
 }
 
 variable "secrets_version" {
-  description = "Raised to have all secrets written again."
+  description = "Increase this number to write all secrets again."
   type        = number
   default     = 1
   nullable    = false
 }
 
 variable "s3_path_style" {
-  description = "Whether buckets are named in the path of a URL: only for endpoints other than AWS's own."
+  description = "Whether to use path-style S3 URLs, for endpoints other than AWS."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "nat" {
-  description = "per-zone; none: VPC endpoints instead of NAT gateways; or single: one NAT gateway in the first zone. While that zone is lost, no instance reaches the services of AWS but S3."
+  description = "per-zone creates a NAT gateway in each zone, and none creates VPC endpoints instead. single creates one in the first zone; if that zone fails, S3 is the only AWS service that instances can reach."
   type        = string
   default     = "per-zone"
   nullable    = false
@@ -625,7 +625,7 @@ variable "nat" {
 }
 
 variable "load_balancer" {
-  description = "public, or internal: with private addresses only. A change replaces it, and its host name."
+  description = "public, or internal for private addresses only. A change replaces the load balancer and changes its host name."
   type        = string
   default     = "public"
   nullable    = false
@@ -637,7 +637,7 @@ variable "load_balancer" {
 }
 
 variable "client_port" {
-  description = "The load balancer's TCP port; null: that of the nodes' API."
+  description = "The load balancer's TCP port. If null, it is the nodes' API port."
   type        = number
   default     = null
 
@@ -648,7 +648,7 @@ variable "client_port" {
 }
 
 variable "alias" {
-  description = "The load balancer's name in Route 53 and the id of the hosted zone; null: no record is made."
+  description = "The load balancer's DNS name and the ID of its Route 53 hosted zone. If null, no record is created."
   type        = object({ zone = string, name = string })
   default     = null
 
@@ -659,12 +659,12 @@ variable "alias" {
 
   validation {
     condition     = var.alias == null || length(var.zones) > 1
-    error_message = "A cluster in one zone has no load balancer for the name to lead to."
+    error_message = "alias needs a load balancer, which a single-zone cluster does not have."
   }
 }
 
 variable "kms_key" {
-  description = "ARN of the KMS key for new disks; null: the account's default."
+  description = "ARN of the KMS key for new disks. If null, the account's default key is used."
   type        = string
   default     = null
 
@@ -675,7 +675,7 @@ variable "kms_key" {
 }
 
 variable "session_kms_key" {
-  description = "ARN of the KMS key with which the account encrypts Session Manager sessions; null: none."
+  description = "ARN of the KMS key with which the account encrypts Session Manager sessions, if any."
   type        = string
   default     = null
 
@@ -705,7 +705,7 @@ variable "unmanaged_nodes" {
 }
 
 variable "permissions_boundary" {
-  description = "ARN of the policy that bounds the roles; null: none."
+  description = "ARN of the permissions boundary for the IAM roles, if any."
   type        = string
   default     = null
 
@@ -716,7 +716,7 @@ variable "permissions_boundary" {
 }
 
 variable "instance_profile" {
-  description = "Name of an existing instance profile for the nodes; null: a profile and a role are created."
+  description = "Name of an existing instance profile for the nodes. If null, a profile and a role are created."
   type        = string
   default     = null
 
@@ -727,7 +727,7 @@ variable "instance_profile" {
 }
 
 variable "flow_log_role" {
-  description = "Name of an existing role that writes flow logs; null: one is created."
+  description = "Name of an existing role that writes flow logs. If null, a role is created."
   type        = string
   default     = null
 
@@ -738,7 +738,7 @@ variable "flow_log_role" {
 }
 
 variable "vpc_id" {
-  description = "Id of an existing VPC, which is not changed; null: one is created."
+  description = "ID of an existing VPC, which is not modified. If null, a VPC is created."
   type        = string
   default     = null
 

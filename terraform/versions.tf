@@ -1,7 +1,7 @@
-# What this needs. The exact provider stands in .terraform.lock.hcl, with its checksums.
+# Required versions. .terraform.lock.hcl pins the exact provider and its checksums.
 
 terraform {
-  # 1.11: state locks in S3 itself, and arguments that are written and never stored.
+  # 1.11 has S3 state locking and write-only arguments.
   required_version = ">= 1.11.0"
 
   required_providers {

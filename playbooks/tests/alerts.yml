@@ -1,11 +1,11 @@
-# When the alerts speak, and when they are silent: promtool test rules alerts.yml
+# Tests when each alert fires. Run: promtool test rules alerts.yml
 rule_files:
   - ../roles/prometheus/files/kvstore.rules.yml
 
 evaluation_interval: 1m
 
 tests:
-  # A roll: each node is away for a minute, and nobody is told.
+  # A rolling restart: each node is down for a minute, and no alert fires.
   - interval: 1m
     input_series:
       - {series: 'up{job="kvnode", node="a1"}', values: '1 0 1 1 1 1 1 1 1 1'}
@@ -22,7 +22,7 @@ tests:
       - {eval_time: 9m, alertname: KvstoreMembersAway, exp_alerts: []}
       - {eval_time: 9m, alertname: KvstoreRingsDiffer, exp_alerts: []}
 
-  # A node that stays away.
+  # A node stays down.
   - interval: 1m
     input_series:
       - {series: 'up{job="kvnode", node="a1"}', values: '1 0x9'}
@@ -48,7 +48,7 @@ tests:
             exp_annotations: {summary: 1 members of zone a are dead, runbook: docs/runbooks/node-down.md}
       - {eval_time: 9m, alertname: KvstorePartitionsUnavailable, exp_alerts: []}
 
-  # A store that is rebuilt within minutes is only reported by the node; one that stays aside, and a wrong clock, are trouble.
+  # A store that is rebuilt within minutes raises no alert. One that stays quarantined does, and so does a wrong clock.
   - interval: 1m
     input_series:
       - {series: 'kvnode_store_put_aside{node="a1"}', values: '1 1 1 0x7'}
@@ -93,7 +93,7 @@ tests:
           - exp_labels: {severity: critical, op: get, reason: unavailable}
             exp_annotations: {summary: 'operations fail: get, unavailable', runbook: docs/runbooks/quorum-lost.md}
 
-  # Hints that wait for a node that is there are trouble; those that fall are not.
+  # Hints for a live node raise an alert, unless their number is falling.
   - interval: 1m
     input_series:
       - {series: 'kvnode_hints_pending{node="a1", peer="b1"}', values: '50x30'}

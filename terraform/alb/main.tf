@@ -1,11 +1,11 @@
-# The clients' way in: certificate, target group, load balancer, its one port and its one rule.
+# The load balancer, with its certificate, target group, listener and rule.
 #
-# Only the key-value paths are handed on; everything else, the admin paths too, answers 404 before a node sees it.
-# Without a certificate there is no listener: nothing is ever served in the clear.
+# Only the key-value paths are forwarded. All others, including the admin paths, get 404 from the load balancer. Without
+# a certificate there is no listener, so nothing is ever served without TLS.
 
 locals {
   port = coalesce(var.client_port, var.port)
-  # One listener, by its port. A map and not a count: it keeps its address when anything beside it changes.
+  # The listener, keyed by port. Unlike a count, a map keeps the resource's address stable.
   listeners    = var.request_certificate || var.certificate_arn != null || var.certificate_files != null ? { (tostring(local.port)) = "main/${local.port}" } : {}
   certificates = var.certificate_arn == null && var.certificate_files != null ? { lb = var.certificate_files } : {}
   requests     = var.request_certificate ? { lb-acm = var.alias } : {}
@@ -30,7 +30,7 @@ resource "aws_acm_certificate" "lb" {
   tags = merge(var.tags, { Name = "${var.name}-cert-${each.key}", "kvstore:role" = each.key })
 
   lifecycle {
-    # A certificate in use cannot be deleted. Their names are tags, so that two may stand side by side for a while.
+    # A certificate in use cannot be deleted. Its name is only a tag, so the old and the new one can exist together.
     create_before_destroy = true
   }
 }
@@ -66,9 +66,9 @@ resource "aws_lb_target_group" "nodes" {
   target_type          = "instance"
   protocol             = "HTTPS"
   port                 = var.port
-  deregistration_delay = 35 # as long as a request may take, and a little
+  deregistration_delay = 35 # slightly longer than the longest request
 
-  # Two in a row decide either way: a node is out within 20 s.
+  # Two consecutive checks change a target's state, so a failed node is removed within 20 s.
   health_check {
     protocol            = "HTTPS"
     path                = "/readyz"
@@ -89,20 +89,20 @@ resource "aws_lb" "main" {
   subnets                    = values(var.public_subnet_ids)
   security_groups            = [var.security_group_id]
   drop_invalid_header_fields = true
-  idle_timeout               = 60 # a request takes 30 s at most
+  idle_timeout               = 60 # a request takes at most 30 s
 
-  # Records take no tags: this one says where the load balancer's is.
+  # DNS records cannot be tagged, so this tag identifies the load balancer's record.
   tags = merge(
     var.tags,
     { Name = "${var.name}-alb", "kvstore:role" = "main" },
     { for name, zone in local.aliases : "kvstore:alias" => "${zone}/${name}" },
   )
 
-  # It looks for a way to the internet when it is made.
+  # AWS checks for an internet gateway when it creates the load balancer.
   depends_on = [var.ready]
 }
 
-# A record of this name that exists already is somebody else's: it is not overwritten, and the apply fails.
+# An existing record of this name belongs to someone else. The apply fails instead of overwriting it.
 resource "aws_route53_record" "alias" {
   for_each = local.aliases
 
@@ -162,8 +162,8 @@ resource "aws_lb_listener_rule" "main" {
   tags = merge(var.tags, { Name = "${var.name}-rule-${replace(each.value, "/", "-")}-1", "kvstore:role" = "${each.value}/1" })
 
   lifecycle {
-    # A target group that a rule names cannot be deleted, and its name is fixed, so that the new one cannot be made
-    # first: the rule goes before the group does and comes back after.
+    # A target group cannot be deleted while a rule refers to it, and its fixed name rules out create_before_destroy.
+    # The rule is therefore deleted before the group is replaced, and created again afterwards.
     replace_triggered_by = [aws_lb_target_group.nodes.id]
   }
 }

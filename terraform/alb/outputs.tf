@@ -1,4 +1,4 @@
-# How the load balancer is reached and what nodes register with.
+# The load balancer's address, and the target group for the nodes.
 
 output "load_balancer_arn" {
   description = "ARN of the load balancer."
@@ -21,13 +21,13 @@ output "dns_name" {
 }
 
 output "listener_arn" {
-  description = "ARN of the listener; none without a certificate."
+  description = "ARN of the listener; null without a certificate."
   value       = one([for listener in aws_lb_listener.main : listener.arn])
 }
 
 output "target_group_arn" {
   description = "ARN of the target group."
   value       = aws_lb_target_group.nodes.arn
-  # A target whose group no rule names is never checked.
+  # The load balancer checks a target's health only once a rule refers to its group.
   depends_on = [aws_lb_listener_rule.main]
 }

@@ -1,54 +1,54 @@
-# Where the load balancer stands, what it listens on and with which certificate.
+# The load balancer's subnets, port and certificate.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
 
 variable "vpc_id" {
-  description = "Id of the network."
+  description = "ID of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "public_subnet_ids" {
-  description = "Ids of the public subnets by zone; two zones at least."
+  description = "IDs of the public subnets by zone, for at least two zones."
   type        = map(string)
   nullable    = false
 
   validation {
     condition     = length(var.public_subnet_ids) > 1
-    error_message = "The cloud makes no load balancer in a single zone."
+    error_message = "A load balancer needs subnets in at least two zones."
   }
 }
 
 variable "security_group_id" {
-  description = "Id of the load balancer's group."
+  description = "ID of the load balancer's security group."
   type        = string
   nullable    = false
 }
 
 variable "port" {
-  description = "TCP port that it listens on and that the nodes serve REST at."
+  description = "TCP port of the nodes' REST API."
   type        = number
   nullable    = false
 }
 
 variable "tls_policy" {
-  description = "Name of the policy that says which TLS versions and ciphers are taken."
+  description = "Name of the security policy that selects TLS versions and ciphers."
   type        = string
   nullable    = false
 
   validation {
     condition     = can(regex("^ELBSecurityPolicy-.*(TLS13-1-2|TLS13-1-3|TLS-1-2|FS-1-2)", var.tls_policy))
-    error_message = "tls_policy wants TLS 1.2 at least, for example ELBSecurityPolicy-TLS13-1-2-2021-06."
+    error_message = "tls_policy must require TLS 1.2 or newer, for example ELBSecurityPolicy-TLS13-1-2-2021-06."
   }
 }
 
@@ -65,13 +65,13 @@ variable "request_certificate" {
 }
 
 variable "certificate_arn" {
-  description = "ARN of a certificate that is in ACM already; none: certificate_files, or no listener."
+  description = "ARN of an existing ACM certificate. Without this, certificate_files or request_certificate, no listener is created."
   type        = string
   default     = null
 }
 
 variable "certificate_files" {
-  description = "PEM files of a certificate to import: certificate, private key, and the chain that proves it."
+  description = "PEM files to import into ACM: the certificate, its private key and its chain."
   type = object({
     certificate = string
     key         = string
@@ -81,27 +81,27 @@ variable "certificate_files" {
 }
 
 variable "ready" {
-  description = "Ids of what must be there before the load balancer is made."
+  description = "IDs of resources that must exist before the load balancer is created."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
 variable "client_port" {
-  description = "The load balancer's TCP port; null: that of the nodes' API."
+  description = "The load balancer's TCP port. If null, it is the nodes' API port."
   type        = number
   default     = null
 }
 
 variable "internal" {
-  description = "Whether it has private addresses only."
+  description = "Whether the load balancer has private addresses only."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "alias" {
-  description = "Its name in Route 53 and the id of the hosted zone; null: no record is made."
+  description = "The load balancer's DNS name and the ID of its Route 53 hosted zone. If null, no record is created."
   type        = object({ zone = string, name = string })
   default     = null
 }

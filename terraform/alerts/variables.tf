@@ -1,7 +1,7 @@
 # The recipient of the alerts, and the resources that the alarms watch.
 
 variable "name" {
-  description = "The cluster: project-environment."
+  description = "The cluster's name (project-environment)."
   type        = string
   nullable    = false
 }
@@ -19,13 +19,13 @@ variable "region" {
 }
 
 variable "account" {
-  description = "The account's 12 digits."
+  description = "The 12-digit account ID."
   type        = string
   nullable    = false
 }
 
 variable "partition" {
-  description = "The partition in ARNs."
+  description = "The AWS partition, as it appears in ARNs."
   type        = string
   default     = "aws"
   nullable    = false
@@ -50,7 +50,7 @@ variable "nodes" {
 }
 
 variable "instance_ids" {
-  description = "Instance ids by node."
+  description = "Instance IDs by node."
   type        = map(string)
   nullable    = false
 }
@@ -62,7 +62,7 @@ variable "instance_types" {
 }
 
 variable "listens" {
-  description = "Whether there is a load balancer with a listener; known before their ARNs are."
+  description = "Whether there is a load balancer with a listener. Unlike their ARNs, this is known at plan time."
   type        = bool
   nullable    = false
 }

@@ -1,6 +1,6 @@
-# The bucket that holds the state of everything else: made once for each account and region, and never destroyed.
+# The state bucket. Create it once per account and region, and never destroy it.
 #
-# Its own state stays on the disk of whoever made it; losing that loses nothing, the bucket can be imported again.
+# This configuration keeps its own state in a local file. If that is lost, import the bucket again.
 
 provider "aws" {
   region              = var.region
@@ -26,12 +26,12 @@ resource "aws_s3_bucket" "state" {
   }
 
   lifecycle {
-    # With it goes the knowledge of what is ours: everything would have to be found and removed by hand.
+    # Without the state, every resource would have to be found and removed by hand.
     prevent_destroy = true
   }
 }
 
-# A state that was spoilt is repaired by taking up an older version.
+# Versioning allows a damaged state to be restored.
 resource "aws_s3_bucket_versioning" "state" {
   bucket = aws_s3_bucket.state.bucket
 
@@ -46,7 +46,7 @@ resource "aws_s3_bucket_server_side_encryption_configuration" "state" {
   rule {
     apply_server_side_encryption_by_default {
       sse_algorithm = var.kms_key_arn == null ? "AES256" : "aws:kms"
-      # A key of one's own lets less than everybody who may read the bucket read the state.
+      # With a customer managed key, reading the state also needs permission to use that key.
       kms_master_key_id = var.kms_key_arn
     }
     bucket_key_enabled = var.kms_key_arn != null
@@ -62,7 +62,7 @@ resource "aws_s3_bucket_public_access_block" "state" {
   restrict_public_buckets = true
 }
 
-# Nobody but the account itself, and not in the clear.
+# Allows access only from this account, and only over TLS.
 resource "aws_s3_bucket_policy" "state" {
   for_each = toset(var.deny_plain_http ? ["state"] : [])
 

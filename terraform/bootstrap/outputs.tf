@@ -1,4 +1,4 @@
-# What `terraform init` of the cluster's own configuration needs to know.
+# The backend settings for `terraform init` in the root module.
 
 output "bucket" {
   description = "Name of the state bucket."
@@ -6,7 +6,7 @@ output "bucket" {
 }
 
 output "backend" {
-  description = "The text of backend.hcl. Another environment takes another key."
+  description = "Contents of backend.hcl. Each environment needs its own state key."
   value       = <<-TEXT
     bucket = "${aws_s3_bucket.state.bucket}"
     key    = "${var.project}-${var.environment}/terraform.tfstate"

@@ -1,4 +1,4 @@
-# Whose state bucket it is and how long old states are kept.
+# The state bucket's name, encryption and retention.
 
 variable "project" {
   description = "First part of the bucket's name; one bucket serves all environments of a project in a region."
@@ -13,7 +13,7 @@ variable "project" {
 }
 
 variable "environment" {
-  description = "The environment whose backend.hcl is put out; nothing made here depends on it."
+  description = "The environment for the output backend. No resource depends on it."
   type        = string
   default     = "dev"
   nullable    = false
@@ -27,18 +27,18 @@ variable "region" {
 }
 
 variable "account" {
-  description = "The only account that it may be made in, 12 digits; none: whichever the credentials are for."
+  description = "The 12-digit ID of the only account in which the bucket may be created. If null, any account is allowed."
   type        = string
   default     = null
 
   validation {
     condition     = var.account == null || can(regex("^[0-9]{12}$", var.account))
-    error_message = "An account has 12 digits."
+    error_message = "account must have 12 digits."
   }
 }
 
 variable "kms_key_arn" {
-  description = "ARN of a key of your own for the state; none: S3's."
+  description = "ARN of a KMS key that encrypts the state. If null, S3 manages the key."
   type        = string
   default     = null
 }
@@ -51,19 +51,19 @@ variable "old_version_days" {
 
   validation {
     condition     = var.old_version_days >= 1
-    error_message = "Overwritten states are kept for a day at least."
+    error_message = "old_version_days must be at least 1."
   }
 }
 
 variable "deny_plain_http" {
-  description = "Whether the bucket refuses requests without TLS. False only for endpoints other than AWS's own."
+  description = "Whether the bucket refuses requests without TLS. Disable this only for endpoints other than AWS."
   type        = bool
   default     = true
   nullable    = false
 }
 
 variable "s3_path_style" {
-  description = "Whether buckets are named in the path of a URL: only for endpoints other than AWS's own."
+  description = "Whether to use path-style S3 URLs, for endpoints other than AWS."
   type        = bool
   default     = false
   nullable    = false

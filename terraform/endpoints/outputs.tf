@@ -1,6 +1,6 @@
-# What instances wait for.
+# The resources that instances must wait for.
 
 output "ready" {
-  description = "Ids that exist once nodes can reach SSM and EC2."
+  description = "IDs to depend on: they are known once nodes can reach SSM and EC2."
   value       = [for endpoint in aws_vpc_endpoint.main : endpoint.id]
 }

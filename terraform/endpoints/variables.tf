@@ -1,13 +1,13 @@
-# Where the endpoints are and who may use them.
+# The endpoints' subnets, and the security group that may use them.
 
 variable "name" {
-  description = "The cluster: project-environment."
+  description = "The cluster's name (project-environment)."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything."
+  description = "Tags for every resource."
   type        = map(string)
   nullable    = false
 }
@@ -19,7 +19,7 @@ variable "region" {
 }
 
 variable "enabled" {
-  description = "Whether anything is created."
+  description = "Whether to create the endpoints."
   type        = bool
   nullable    = false
 }
@@ -39,19 +39,19 @@ variable "metrics" {
 }
 
 variable "vpc_id" {
-  description = "Id of the VPC."
+  description = "ID of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "subnet_ids" {
-  description = "Ids of the subnets for the endpoints, by zone."
+  description = "IDs of the subnets for the endpoints, by zone."
   type        = map(string)
   nullable    = false
 }
 
 variable "nodes_group_id" {
-  description = "Id of the nodes' security group."
+  description = "ID of the nodes' security group."
   type        = string
   nullable    = false
 }

@@ -1,19 +1,19 @@
-# The coarse second wall around subnets: one list for private, one for public ones, both stateless.
+# Two network ACLs, for the private and the public subnets, as a second layer of filtering besides the security groups.
 #
-# Each allowed packet needs its reply allowed too, by the port that the other side chose. Numbers are fixed by purpose,
-# so that adding an entry never renumbers another; what no entry allows does not pass.
+# ACLs are stateless, so replies to ephemeral ports need their own entries. Each purpose has a fixed rule number, so
+# adding an entry never renumbers another. Traffic that no entry allows is denied.
 
 locals {
   tcp  = "6"
   udp  = "17"
   icmp = "1"
-  # Ports that load balancers, NAT gateways and other systems than Linux choose for their side of a connection.
+  # Ephemeral ports of load balancers, NAT gateways and systems other than Linux.
   high = "1024-65535"
-  # Ports that our own machines choose. The daemon's own are never among them.
+  # Ephemeral ports of the instances. kvnode's ports are never in this range.
   chosen   = "32768-60999"
   anywhere = "0.0.0.0/0"
 
-  # What nodes ask of the world: the cloud's own services and packages, the time, names.
+  # The nodes' outbound traffic: AWS APIs, packages, NTP and DNS.
   outside = [
     { number = 300, protocol = local.tcp, ports = "443" },
     { number = 310, protocol = local.udp, ports = "123" },
@@ -29,17 +29,17 @@ locals {
       { direction = "in", number = 230, protocol = local.tcp, ports = "9090", cidr = var.vpc_cidr },
       { direction = "in", number = 240, protocol = local.tcp, ports = "9100", cidr = var.vpc_cidr },
       { direction = "in", number = 400, protocol = local.tcp, ports = local.chosen, cidr = local.anywhere },
-      # Replies of time and name servers.
+      # Replies from NTP and DNS servers.
       { direction = "in", number = 410, protocol = local.udp, ports = local.chosen, cidr = local.anywhere },
       { direction = "out", number = 220, protocol = local.udp, ports = tostring(var.ports.gossip), cidr = var.vpc_cidr },
-      # To other nodes and exporters, and replies to whoever in the network asked.
+      # Traffic to other nodes and exporters, and replies to clients in the VPC.
       { direction = "out", number = 400, protocol = local.tcp, ports = local.high, cidr = var.vpc_cidr },
     ],
     [for entry in local.outside : merge(entry, { direction = "out", cidr = local.anywhere })],
   )
 
-  # A NAT gateway may use any high port for what it hands on, the api port too: replies to those must pass, so that
-  # here only the security groups tell clients apart.
+  # A NAT gateway may use any high source port, including the API port. Replies to it must pass, so only the security
+  # groups can restrict clients here.
   public = concat(
     [
       for index, client in var.client_cidrs :
@@ -51,13 +51,13 @@ locals {
       { direction = "out", number = 400, protocol = local.tcp, ports = local.high, cidr = local.anywhere },
       { direction = "out", number = 410, protocol = local.udp, ports = local.high, cidr = var.vpc_cidr },
     ],
-    # What nodes want of the internet passes here twice: in from them, out from the NAT gateway.
+    # The nodes' internet traffic crosses this ACL twice: inbound to the NAT gateway, and outbound from it.
     [for entry in local.outside : merge(entry, { direction = "in", cidr = var.vpc_cidr })],
     [for entry in local.outside : merge(entry, { direction = "out", cidr = local.anywhere })],
   )
 
-  # Extra rules. Members of a group may be anywhere among the subnets of its side, addresses of the network in any,
-  # and so may members of somebody else's group.
+  # Extra rules. A member of one of the cluster's groups may be in any subnet of that group's kind. An address in the
+  # VPC, or a member of another group, may be in any subnet.
   rules = [
     for index, rule in [for one in var.rules : merge(one, startswith(one.peer, "sg-") ? { peer = var.vpc_cidr } : {})] : {
       number    = 500 + 10 * index
@@ -68,8 +68,8 @@ locals {
       high      = try(tonumber(split("-", rule.ports)[0]) >= 1024, false)
       own       = rule.group == "lb" ? "public" : "private"
       cidr      = contains(local.groups, rule.peer) ? var.vpc_cidr : rule.peer
-      # Whether the other side may be elsewhere than in the network, and in which of its subnets it may be. Cut to the
-      # shorter of their prefixes, two blocks that overlap are the same.
+      # Whether the peer may be outside the VPC, and which subnets may contain it. Two blocks overlap if they are equal
+      # when both are truncated to the shorter prefix.
       outside = !contains(local.groups, rule.peer) && !try(
         tonumber(split("/", rule.peer)[1]) >= tonumber(split("/", var.vpc_cidr)[1]) &&
         cidrhost("${split("/", rule.peer)[0]}/${split("/", var.vpc_cidr)[1]}", 0) == cidrhost(var.vpc_cidr, 0), false
@@ -84,9 +84,9 @@ locals {
   ]
   groups = ["nodes", "lb", "monitoring"]
 
-  # The first packet where it leaves and where it arrives, and the answers; but for what the entries above let pass
-  # anyway. Own number: where the rule's group stands; 1 more: answers; 2: where the other side stands; 3: handed on by
-  # the NAT gateway.
+  # Entries for the request at its source and destination, and for the replies, unless the entries above already allow
+  # them. Offsets from the rule's number: 0 for the group's subnets, 1 for replies, 2 for the peer's subnets, and 3 for
+  # traffic that the NAT gateway forwards.
   extra = flatten([
     for rule in local.rules : rule.protocol == local.icmp ? [] : [
       for entry in concat(
@@ -119,15 +119,15 @@ locals {
     ]
   ])
 
-  # Extra rules for ICMP: each list on the way has an entry for the message, and one for the answer if there is any. ports
-  # is type/code here, -1 for any. Numbers as above; a NAT gateway hands on what leaves the network.
+  # Extra ICMP rules. Each ACL on the path gets an entry for the message, and one for its reply, if any. Here ports
+  # means type/code, with -1 for any. The offsets are as above.
   messages = flatten([
     for rule in local.rules : rule.protocol != local.icmp ? [] : [
       for way in [{
         back    = rule.direction == "in" ? "out" : "in"
         gateway = rule.direction == "out" && rule.own == "private" && rule.outside
         message = rule.ports == "" ? "-1/-1" : strcontains(rule.ports, "/") ? rule.ports : "${rule.ports}/-1"
-        # An echo is answered, errors are not.
+        # An echo request has a reply, but an error message does not.
         reply = rule.ports == "" ? "-1/-1" : split("/", rule.ports)[0] == "8" ? "0/0" : null
         }] : [
         for entry in concat(
@@ -161,8 +161,8 @@ locals {
     local.messages,
   )
 
-  # What routers say of packets that are too large for their way. Without it large answers never arrive behind a tunnel;
-  # where the extra rules fill a list, it is left out.
+  # ICMP "fragmentation needed". Without it, large responses never reach clients behind a tunnel. The entry is omitted
+  # if the extra rules fill the ACL.
   too_large = [
     for place in setproduct(["private", "public"], ["in", "out"]) :
     { list = place[0], direction = place[1], number = 420, protocol = local.icmp, ports = "3/4", cidr = local.anywhere }
@@ -205,7 +205,7 @@ resource "aws_network_acl_rule" "main" {
   cidr_block     = each.value.cidr
 }
 
-# A subnet gets its list only when that is complete: traffic never meets half of it.
+# An ACL is associated only once it has all its entries, so that no required traffic is blocked meanwhile.
 resource "aws_network_acl_association" "private" {
   for_each = var.private_subnet_ids
 

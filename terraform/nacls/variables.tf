@@ -1,43 +1,43 @@
-# What the lists are made of. Addresses and ports are checked by the root module.
+# Inputs of the network ACLs. The root module validates addresses and ports.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
 
 variable "vpc_id" {
-  description = "Id of the network."
+  description = "ID of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the network."
+  description = "CIDR block of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "private_subnet_ids" {
-  description = "Ids of the private subnets by zone."
+  description = "IDs of the private subnets by zone."
   type        = map(string)
   nullable    = false
 }
 
 variable "public_subnet_ids" {
-  description = "Ids of the public subnets by zone."
+  description = "IDs of the public subnets by zone."
   type        = map(string)
   nullable    = false
 }
 
 variable "ports" {
-  description = "TCP ports of the REST api and of the peers, UDP port of gossip; the same on every node."
+  description = "Ports of every node: api and peer (TCP), and gossip (UDP)."
   type = object({
     api    = number
     peer   = number
@@ -47,13 +47,13 @@ variable "ports" {
 }
 
 variable "client_cidrs" {
-  description = "Who may reach the load balancer."
+  description = "CIDR blocks that may connect to the load balancer."
   type        = list(string)
   nullable    = false
 }
 
 variable "rules" {
-  description = "Rules beside those of the reference network."
+  description = "Rules in addition to those of the reference network."
   type = list(object({
     group       = string
     direction   = string
@@ -77,7 +77,7 @@ variable "rules" {
 }
 
 variable "client_port" {
-  description = "The load balancer's TCP port; null: that of the nodes' API."
+  description = "The load balancer's TCP port. If null, it is the nodes' API port."
   type        = number
   default     = null
 }

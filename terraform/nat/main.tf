@@ -1,6 +1,6 @@
-# Each zone's own way out: an address, a NAT gateway in its public subnet, the private subnet's route through it.
+# For each zone: an Elastic IP, a NAT gateway in the public subnet, and the private subnet's default route.
 #
-# Without single_zone no zone needs another one to reach the internet, and none is touched when another comes or goes.
+# Unless single_zone is set, no zone depends on another to reach the internet.
 
 locals {
   gateways = toset(var.single_zone == null ? keys(var.zones) : [var.single_zone])
@@ -13,12 +13,11 @@ resource "aws_eip" "main" {
 
   tags = merge(var.tags, { Name = "${var.name}-eip-${each.key}", "kvstore:role" = each.key })
 
-  # An address in use keeps the internet gateway attached: it must go first.
+  # An Elastic IP in use prevents detaching the internet gateway, so it must be destroyed first.
   depends_on = [var.internet_gateway_id]
 }
 
-# Never created before the old one is destroyed: two gateways cannot share an address, and the address is what
-# others know us by.
+# No create_before_destroy: two gateways cannot share an Elastic IP, and others may have allowlisted this one.
 resource "aws_nat_gateway" "main" {
   for_each = local.gateways
 

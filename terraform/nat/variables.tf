@@ -1,19 +1,19 @@
-# Where each zone's gateway stands and whose route goes through it.
+# The subnet of each NAT gateway, and the route tables that use it.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
 
 variable "internet_gateway_id" {
-  description = "Id of the internet gateway; it must be attached before anything here works."
+  description = "ID of the internet gateway, which must already be attached to the VPC."
   type        = string
   nullable    = false
 }
@@ -28,7 +28,7 @@ variable "zones" {
 }
 
 variable "single_zone" {
-  description = "The zone whose gateway all use; null: each has its own."
+  description = "The zone whose NAT gateway all zones share. If null, each zone has its own."
   type        = string
   default     = null
 }

@@ -1,17 +1,17 @@
-# The machines: a data volume, an instance, the one in the other, and the instance in the target group.
+# For each node: a data volume, an instance, the volume's attachment, and the registration in the target group.
 #
-# What a running machine was started with (type, image, user data) is left alone: another one starts with the new, and
-# those that run are replaced one after the other, by `kvctl cluster up` or `-replace`. Terraform would do all at once.
+# Changes to the type, AMI and user data apply only to new instances, because Terraform would replace all nodes at once.
+# Replace existing instances one at a time, with `kvctl cluster up` or `-replace`.
 
 locals {
   nodes = { for node in var.nodes : node.name => node if !contains(var.unmanaged_nodes, node.name) }
   image = startswith(var.image, "/") ? one([for parameter in data.aws_ssm_parameter.image : parameter.insecure_value]) : var.image
-  # The root disk has the size that the image asks for. It is said because it is encrypted here, whatever the image says.
+  # The root disk keeps the AMI's size. It is declared here so that it is encrypted even if the AMI is not.
   root_gib = one([
     for mapping in flatten([for image in data.aws_ami.image : tolist(image.block_device_mappings)]) :
     tonumber(mapping.ebs["volume_size"]) if contains([for image in data.aws_ami.image : image.root_device_name], mapping.device_name)
   ])
-  # With the load balancer's group or without one: a map, so that nodes keep their addresses either way.
+  # A map, so that resource addresses are the same with and without a load balancer.
   targets = var.load_balanced ? local.nodes : {}
 }
 
@@ -33,9 +33,8 @@ data "aws_ami" "image" {
   }
 }
 
-# A destroyed volume is lost with its data. prevent_destroy would be the strongest guard, but it cannot depend on a
-# variable: with it no zone could ever be removed and no cluster ended. Instead its last state is kept as a snapshot
-# unless somebody says in so many words that the data may go.
+# Destroying a volume loses its data. prevent_destroy cannot depend on a variable, so it would forbid removing a zone or
+# the cluster. Instead a final snapshot is taken, unless snapshot_on_destroy is false.
 resource "aws_ebs_volume" "data" {
   for_each = local.nodes
 
@@ -55,16 +54,16 @@ resource "aws_ebs_volume" "data" {
   })
 
   lifecycle {
-    # Said when it is made and kept from then on: the provider takes a change of it for a change of the volume, which
-    # the cloud refuses as an empty one. So does the import of a volume that another engine made.
+    # final_snapshot is fixed at creation: the provider sends a change of it as an empty volume modification, which AWS
+    # rejects. Importing a volume of the SDK engine would cause such a change.
     # Another key would replace the volume with an empty one.
     # The format tag is set at creation only: putting it back would permit erasing a volume that holds data.
     ignore_changes = [final_snapshot, kms_key_id, tags["kvstore:format"], tags_all["kvstore:format"]]
   }
 }
 
-# They have no public address: private subnets give none, and none is asked for.
-# Never created before the old one is destroyed: two machines cannot have the same address.
+# Instances have no public address.
+# No create_before_destroy: two instances cannot have the same private address.
 resource "aws_instance" "node" {
   for_each = local.nodes
 
@@ -80,11 +79,11 @@ resource "aws_instance" "node" {
   metadata_options {
     http_endpoint = "enabled"
     http_tokens   = "required"
-    # Session tokens go no further than the machine itself, not into containers on it.
+    # Containers on the instance cannot get metadata session tokens.
     http_put_response_hop_limit = 1
   }
 
-  # Secrets are written to it. It has no role of its own: by it, it would be taken for a data volume.
+  # The root disk holds secrets. It has no role tag, with which it would be mistaken for a data volume.
   root_block_device {
     encrypted   = true
     kms_key_id  = var.kms_key
@@ -100,11 +99,11 @@ resource "aws_instance" "node" {
   })
 
   lifecycle {
-    # See above. The tag says what a machine was started with, so that it stays as long as that does.
+    # See the top of this file. The tag records the user data at launch, so its changes are ignored too.
     ignore_changes = [ami, instance_type, root_block_device[0].volume_size, root_block_device[0].kms_key_id, user_data, tags["kvstore:user-data"], tags_all["kvstore:user-data"]]
   }
 
-  # It runs its script as soon as it exists: everything the script reaches for is there first.
+  # The boot script runs at launch, so everything that it uses must exist first.
   depends_on = [
     var.ready,
     aws_iam_role_policy.nodes,
@@ -117,11 +116,11 @@ resource "aws_instance" "node" {
 resource "aws_volume_attachment" "data" {
   for_each = local.nodes
 
-  # The machine may call it otherwise.
+  # The device may have another name in the instance.
   device_name = "/dev/sdf"
   volume_id   = aws_ebs_volume.data[each.key].id
   instance_id = aws_instance.node[each.key].id
-  # A volume that is in use is not torn out of a running machine.
+  # Never detach a volume from a running instance.
   stop_instance_before_detaching = true
 }
 
@@ -132,6 +131,6 @@ resource "aws_lb_target_group_attachment" "node" {
   target_id        = aws_instance.node[each.key].id
   port             = var.ports.api
 
-  # A machine without its data does not start serving.
+  # Register an instance only once its data volume is attached.
   depends_on = [aws_volume_attachment.data]
 }

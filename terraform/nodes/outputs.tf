@@ -1,7 +1,7 @@
-# The machines by name, and where their binary is.
+# The instances and volumes by node, and the buckets.
 
 output "instance_ids" {
-  description = "Ids of the instances by node."
+  description = "IDs of the instances by node."
   value       = { for name, instance in aws_instance.node : name => instance.id }
 }
 
@@ -16,17 +16,17 @@ output "addresses" {
 }
 
 output "volume_ids" {
-  description = "Ids of the data volumes by node."
+  description = "IDs of the data volumes by node."
   value       = { for name, volume in aws_ebs_volume.data : name => volume.id }
 }
 
 output "artifact_bucket" {
-  description = "Name of the bucket that holds the daemon's binary."
+  description = "Name of the bucket that holds the kvnode binary."
   value       = aws_s3_bucket.artifacts.bucket
 }
 
 output "user_data" {
-  description = "The script of each node; it holds no secret."
+  description = "User data of each node. It contains no secrets."
   value       = local.user_data
 }
 

@@ -1,10 +1,10 @@
 # An instance's user data: settings and loader.sh, which downloads machine.sh from the bucket.
 #
-# The scripts and kvnode.service are the very files that kvctl's own engine is built with. No secret is in
-# the script, since whoever may describe a machine may read it: secrets are fetched by name.
+# kvctl's SDK engine embeds the same scripts and kvnode.service. Anyone who may describe an instance can read its user
+# data, so the script contains no secrets and fetches them by name.
 
 locals {
-  # Nodes of each zone that others meet the cluster at: enough that one is always up. Gossip tells of the rest.
+  # The seed nodes of each zone, enough that one is always up. Nodes learn of the others by gossip.
   met_in_zone = 4
 
   digests = { for name in ["machine.sh", "jobs.sh"] : name => filesha256("${path.module}/${name}") }
@@ -12,7 +12,7 @@ locals {
   zones  = distinct([for node in var.nodes : node.zone])
   inside = { for zone in local.zones : zone => [for node in var.nodes : node if node.zone == zone] }
   met    = flatten([for zone in local.zones : slice(local.inside[zone], 0, min(local.met_in_zone, length(local.inside[zone])))])
-  # The first node of each zone forms the first ring. Naming the nodes is harmless once a ring stands.
+  # The first node of each zone proposes the first ring. The setting has no effect once a ring exists.
   proposing = [for zone in local.zones : local.inside[zone][0].name]
 
   configurations = {
@@ -62,7 +62,7 @@ locals {
     ]
   }
 
-  # Equal byte for byte to what kvctl's own engine writes: a machine is the same whoever made it.
+  # Byte for byte what kvctl's SDK engine writes, so that both engines create identical instances.
   scripts = {
     for node in var.nodes : node.name => join("", concat(
       ["#!/bin/bash\n# Makes this machine node ${node.name} of ${var.name}; written by kvctl.\n"],

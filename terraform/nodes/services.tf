@@ -1,12 +1,12 @@
-# What the machines start from: an identity with the least it needs, the daemon's binary, their secrets.
+# What instances need at boot: a least-privilege role, the kvnode binary and their secrets.
 
 locals {
-  # Buckets share one world of names, roles are named in all regions at once.
+  # Bucket names are global, and role names are shared by all regions.
   bucket       = "${var.name}-artifacts-${var.account}-${var.region}"
   artifact_key = var.artifact == null ? "" : "kvnode/${var.artifact.sha256}/kvnode"
   parameters   = "arn:${var.partition}:ssm:${var.region}:${var.account}:parameter/${var.name}"
 
-  # What everybody may know is not encrypted.
+  # Public values are not encrypted.
   public = [for path in keys(var.secrets) : path if path == "ca.pem" || endswith(path, "/certificate.pem")]
 
   # The SSM agent decrypts the data key of a session, which the operator's plugin generates.
@@ -34,14 +34,14 @@ locals {
         }
       },
     ]
-    # All artifacts: a machine that was started with an earlier one may fetch it again.
+    # All artifacts, because an instance that was launched with an older one may download it again.
     read-artifacts = [{
       Effect   = "Allow"
       Action   = ["s3:GetObject"]
       Resource = ["arn:${var.partition}:s3:::${local.bucket}/kvnode/*"]
     }]
-    # Each node reads its own key: EC2 writes into the credentials of a machine which private address they were made for,
-    # and that has to be the one in the tag of the key.
+    # A node can read only its own key: the private address that EC2 puts into the instance's credentials must match the
+    # tag of the parameter.
     read-secrets = [
       {
         Effect   = "Allow"
@@ -55,8 +55,8 @@ locals {
         Condition = { StringEquals = { "aws:ResourceTag/kvstore:address" = "$${aws:Ec2InstanceSourcePrivateIPv4}" } }
       },
     ]
-    # What the cloud's agent needs to take commands. The cloud's own policy for it would let every node read every
-    # parameter of the account, so its actions are written out.
+    # The actions that the SSM agent needs. The AWS managed policy would also let every node read every parameter in the
+    # account.
     take-commands = [{
       Effect = "Allow"
       Action = [
@@ -101,7 +101,7 @@ resource "aws_iam_role" "nodes" {
   tags = merge(var.tags, { Name = "${var.name}-role-nodes-${var.region}", "kvstore:role" = "nodes" })
 
   lifecycle {
-    # Only another name replaces it, so that the two never collide: machines move over before the old one goes.
+    # Only a change of name replaces it, so the names never collide. Instances switch before the old one is deleted.
     create_before_destroy = true
   }
 }
@@ -130,7 +130,7 @@ resource "aws_iam_instance_profile" "nodes" {
   tags = merge(var.tags, { Name = "${var.name}-profile-nodes-${var.region}", "kvstore:role" = "nodes" })
 
   lifecycle {
-    # Only another name replaces it, so that the two never collide: machines move over before the old one goes.
+    # Only a change of name replaces it, so the names never collide. Instances switch before the old one is deleted.
     create_before_destroy = true
   }
 }
@@ -176,17 +176,17 @@ resource "aws_s3_object" "artifact" {
   bucket = aws_s3_bucket.artifacts.bucket
   key    = each.key
   source = each.value.path
-  # What kvctl knows it by: the service's own checksum is of another kind.
+  # kvctl identifies the object by this digest, because S3's own checksum uses another algorithm.
   metadata = { sha256 = each.value.sha256 }
 
-  # Objects have no tags with either engine.
+  # Neither engine tags objects.
   override_provider {
     default_tags {
       tags = {}
     }
   }
 
-  # Nothing is stored before the bucket keeps it safely.
+  # Upload only after the bucket's protections are in place.
   depends_on = [
     aws_s3_bucket_versioning.artifacts,
     aws_s3_bucket_server_side_encryption_configuration.artifacts,
@@ -194,12 +194,12 @@ resource "aws_s3_object" "artifact" {
   ]
 
   lifecycle {
-    # The new binary is there before the old one goes.
+    # Upload the new binary before deleting the old one.
     create_before_destroy = true
 
     precondition {
       condition     = filesha256(each.value.path) == each.value.sha256
-      error_message = "${each.value.path} has not the checksum ${each.value.sha256}."
+      error_message = "${each.value.path} does not have the checksum ${each.value.sha256}."
     }
   }
 }
@@ -235,8 +235,8 @@ resource "aws_s3_object" "support" {
   }
 }
 
-# Values are write-only: neither state nor plan holds them. That a file changed is therefore not seen; whoever wants
-# all of them written again raises secrets_version.
+# Values are write-only, so neither the state nor the plan holds them, and Terraform cannot detect a changed file.
+# Increase secrets_version to write them all again.
 resource "aws_ssm_parameter" "secret" {
   for_each = var.secrets
 

@@ -1,13 +1,13 @@
-# The machines and what they need of the network. Addresses are checked by the root module.
+# The nodes and the network resources that they use. The root module validates addresses.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
@@ -19,20 +19,20 @@ variable "region" {
 }
 
 variable "account" {
-  description = "The account's 12 digits."
+  description = "The 12-digit account ID."
   type        = string
   nullable    = false
 }
 
 variable "partition" {
-  description = "The part of the cloud's world that ARNs name: aws, aws-cn, aws-us-gov or aws-eusc."
+  description = "The AWS partition: aws, aws-cn, aws-us-gov or aws-eusc."
   type        = string
   default     = "aws"
   nullable    = false
 }
 
 variable "nodes" {
-  description = "The machines in their order: the first few of each zone are met by the others. None: only what is shared."
+  description = "The nodes, in order. The first few of each zone are the seed nodes. If empty, only the shared resources are created."
   type = list(object({
     name    = string
     zone    = string
@@ -47,31 +47,31 @@ variable "nodes" {
 }
 
 variable "subnet_ids" {
-  description = "Ids of the private subnets by zone."
+  description = "IDs of the private subnets by zone."
   type        = map(string)
   nullable    = false
 }
 
 variable "security_group_ids" {
-  description = "Ids of the machines' groups."
+  description = "IDs of the instances' security groups."
   type        = list(string)
   nullable    = false
 }
 
 variable "load_balanced" {
-  description = "Whether there is a load balancer; known before its target group is."
+  description = "Whether there is a load balancer. Unlike target_group_arn, this is known at plan time."
   type        = bool
   nullable    = false
 }
 
 variable "target_group_arn" {
-  description = "ARN of the target group; none without a load balancer."
+  description = "ARN of the target group; null without a load balancer."
   type        = string
   default     = null
 }
 
 variable "ports" {
-  description = "TCP ports of the REST api and of the peers, UDP port of gossip."
+  description = "Ports of every node: api and peer (TCP), and gossip (UDP)."
   type = object({
     api    = number
     peer   = number
@@ -81,13 +81,13 @@ variable "ports" {
 }
 
 variable "replicas" {
-  description = "Copies of each key."
+  description = "Number of replicas of each key."
   type        = number
   nullable    = false
 }
 
 variable "partitions" {
-  description = "Partitions of the key space; cannot be changed later."
+  description = "Number of partitions. It cannot be changed later."
   type        = number
   nullable    = false
 }
@@ -107,32 +107,32 @@ variable "engine" {
 }
 
 variable "instance_type" {
-  description = "The machines' size."
+  description = "EC2 instance type of new nodes."
   type        = string
   nullable    = false
 }
 
 variable "image" {
-  description = "The image of new machines: ami-…, or a public parameter that names one."
+  description = "AMI for new instances: an ID, or the name of a public SSM parameter."
   type        = string
   nullable    = false
 }
 
 variable "volume_gib" {
-  description = "Size of each data volume in GiB; can grow, never shrink."
+  description = "Size of each data volume in GiB. It can be increased but not reduced."
   type        = number
   nullable    = false
 }
 
 variable "snapshot_on_destroy" {
-  description = "Whether a data volume's last state is kept as a snapshot when it is destroyed; counts when a volume is made."
+  description = "Whether to take a snapshot of a data volume before destroying it. A change applies only to volumes created afterwards."
   type        = bool
   default     = true
   nullable    = false
 }
 
 variable "artifact" {
-  description = "The daemon's binary: path of the file, and its SHA-256 in lower-case hexadecimal."
+  description = "Path of the kvnode binary, and its SHA-256 in lower-case hexadecimal."
   type = object({
     path   = string
     sha256 = string
@@ -158,7 +158,7 @@ variable "backups" {
 }
 
 variable "backup_days" {
-  description = "Days for which a daily backup is listed. It remains as an old version for as long again."
+  description = "Days until a daily backup expires. It then remains as a noncurrent version for the same number of days."
   type        = number
   default     = 14
   nullable    = false
@@ -197,7 +197,7 @@ variable "trusted_proxies" {
 }
 
 variable "secrets" {
-  description = "Files by the path of the parameter that they become, for example nodes/a1/key.pem."
+  description = "Files to store as SSM parameters, keyed by parameter path, for example nodes/a1/key.pem."
   type        = map(string)
   default     = {}
   nullable    = false
@@ -212,21 +212,21 @@ variable "secrets" {
 }
 
 variable "secrets_version" {
-  description = "Raised to have all secrets written again."
+  description = "Increase this number to write all secrets again."
   type        = number
   default     = 1
   nullable    = false
 }
 
 variable "ready" {
-  description = "Ids of what must be there before a machine is started."
+  description = "IDs of resources that must exist before an instance is launched."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
 variable "session_kms_key" {
-  description = "ARN of the KMS key with which the account encrypts Session Manager sessions; null: none."
+  description = "ARN of the KMS key with which the account encrypts Session Manager sessions, if any."
   type        = string
   default     = null
 }
@@ -246,19 +246,19 @@ variable "unmanaged_nodes" {
 }
 
 variable "permissions_boundary" {
-  description = "ARN of the policy that bounds the roles; null: none."
+  description = "ARN of the permissions boundary for the IAM roles, if any."
   type        = string
   default     = null
 }
 
 variable "kms_key" {
-  description = "ARN of the KMS key for new disks; null: the account's default."
+  description = "ARN of the KMS key for new disks. If null, the account's default key is used."
   type        = string
   default     = null
 }
 
 variable "instance_profile" {
-  description = "Name of an existing instance profile for the nodes; null: a profile and a role are created."
+  description = "Name of an existing instance profile for the nodes. If null, a profile and a role are created."
   type        = string
   default     = null
 }

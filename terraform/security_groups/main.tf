@@ -1,6 +1,6 @@
-# Who may reach whom: three groups, each rule a resource of its own with the reason in its description.
+# Three security groups. Each rule is a separate resource, with its reason in its description.
 #
-# Rules beside resources of these kinds, added by hand, are not seen by Terraform; `kvctl verify sg-rules` sees them.
+# Terraform does not see rules that were added by hand, but `kvctl verify sg-rules` does.
 
 locals {
   about = {
@@ -25,7 +25,7 @@ locals {
       for client in var.direct_client_cidrs :
       { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = client, description = "REST from clients" }
     ],
-    # Any router on the way to a client may say it, whoever the clients are.
+    # Any router on the path to a client may send this message, so it is allowed from everywhere.
     [{ group = "lb", direction = "in", protocol = "icmp", ports = "3/4", peer = "0.0.0.0/0", description = "packets too large for their way" }],
     [
       for group in keys(local.about) :
@@ -33,7 +33,7 @@ locals {
     ],
   )
 
-  # ICMP has a type and a code where others have ports, -1 for any: "8" is a type with every code, "3/4" one with its code.
+  # ICMP has a type and a code instead of ports, with -1 for any: "8" is a type with any code, and "3/4" has both.
   ranges = [
     for rule in concat(local.reference, var.rules) :
     rule.protocol == "all" ? ["", ""] :
@@ -41,7 +41,7 @@ locals {
     rule.ports == "" ? ["-1", "-1"] : [split("/", rule.ports)[0], try(split("/", rule.ports)[1], "-1")]
   ]
 
-  # By what a rule says, for example nodes/in/tcp/7946/nodes: adding one never touches another.
+  # Keyed by content, for example nodes/in/tcp/7946/nodes, so that adding a rule never changes another.
   rules = {
     for index, rule in concat(local.reference, var.rules) :
     join("/", compact([rule.group, rule.direction, rule.protocol, join("-", distinct(local.ranges[index])), rule.peer])) => merge(rule, {
@@ -63,13 +63,13 @@ resource "aws_security_group" "main" {
   tags = merge(var.tags, { Name = "${var.name}-sg-${each.key}", "kvstore:role" = each.key })
 
   lifecycle {
-    # A group in use cannot be deleted: Terraform would wait for that until it gives up. Only another name or another
-    # network replaces a group, so that the two never collide, and no name_prefix is needed.
+    # A group in use cannot be deleted, and Terraform would wait until it times out. Only a new name or VPC replaces a
+    # group, so the names never collide and no name_prefix is needed.
     create_before_destroy = true
   }
 }
 
-# The group that the network came with, without any rule: nothing that forgets its group may talk.
+# The VPC's default group has no rules, so a resource that was launched without a group can reach nothing.
 resource "aws_default_security_group" "main" {
   count = !var.existing_vpc ? 1 : 0
 

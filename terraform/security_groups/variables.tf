@@ -1,31 +1,31 @@
-# What the rules are made of. Addresses and ports are checked by the root module.
+# Inputs of the security group rules. The root module validates addresses and ports.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
 
 variable "vpc_id" {
-  description = "Id of the network."
+  description = "ID of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the network."
+  description = "CIDR block of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "ports" {
-  description = "TCP ports of the REST api and of the peers, UDP port of gossip; the same on every node."
+  description = "Ports of every node: api and peer (TCP), and gossip (UDP)."
   type = object({
     api    = number
     peer   = number
@@ -35,13 +35,13 @@ variable "ports" {
 }
 
 variable "client_cidrs" {
-  description = "Who may reach the load balancer."
+  description = "CIDR blocks that may connect to the load balancer."
   type        = list(string)
   nullable    = false
 }
 
 variable "rules" {
-  description = "Rules beside those of the reference network."
+  description = "Rules in addition to those of the reference network."
   type = list(object({
     group       = string
     direction   = string
@@ -65,20 +65,20 @@ variable "rules" {
 }
 
 variable "client_port" {
-  description = "The load balancer's TCP port; null: that of the nodes' API."
+  description = "The load balancer's TCP port. If null, it is the nodes' API port."
   type        = number
   default     = null
 }
 
 variable "existing_vpc" {
-  description = "Whether the VPC is somebody else's: it is not trusted as a whole, and its default group is left alone."
+  description = "Whether the VPC already exists. If so, no rule admits its whole CIDR block, and its default security group is not modified."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "direct_client_cidrs" {
-  description = "Who may reach the nodes without the load balancer."
+  description = "CIDR blocks that may connect to the nodes directly."
   type        = list(string)
   default     = []
   nullable    = false

@@ -1,4 +1,4 @@
-# The oldest versions that know everything used here: write-only arguments and checks across variables.
+# The oldest versions that support write-only arguments and validations that refer to other variables.
 
 terraform {
   required_version = ">= 1.11.0"

@@ -1,4 +1,4 @@
-# The whole configuration against a made-up provider: what is planned by default, with nodes, and with one zone.
+# The root module's plan with a mock provider: by default, with nodes, and with one zone.
 
 mock_provider "aws" {
   mock_data "aws_caller_identity" {
@@ -24,7 +24,7 @@ run "the_reference_network" {
     condition     = output.artifact_bucket == "kvstore-dev-artifacts-123456789012-us-east-1"
     error_message = "the bucket's name holds account and region"
   }
-  # It says so that nothing listens.
+  # A check warns that the load balancer has no listener.
   expect_failures = [check.listener]
 }
 

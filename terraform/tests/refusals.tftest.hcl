@@ -1,4 +1,4 @@
-# What is impossible is refused before anything is planned: one run for each reason.
+# Invalid settings are rejected before anything is planned. There is one run for each reason.
 
 variables {
   certificate_arn = "arn:aws:acm:us-east-1:123456789012:certificate/1"

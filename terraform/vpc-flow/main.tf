@@ -1,7 +1,6 @@
-# Who spoke to whom: every packet's sender, receiver and verdict, summed up by the minute, kept for some days.
+# VPC flow logs of accepted and rejected traffic, aggregated per minute.
 #
-# Nothing reads them here. The role may be taken on for this account's flow logs only: the service acts for everybody
-# and could be talked into using it for another one.
+# The role can be assumed only for this account's flow logs, which prevents the confused deputy problem.
 
 locals {
   log_group  = "${var.name}-lg-flow-logs"
@@ -20,7 +19,7 @@ resource "aws_cloudwatch_log_group" "flow_logs" {
 resource "aws_iam_role" "flow_logs" {
   count = var.enabled && var.flow_log_role == null ? 1 : 0
 
-  # Roles are named in all regions at once: clusters of one name in two regions would otherwise share it.
+  # Role names are shared by all regions, so the name includes the region.
   name                 = "${var.name}-role-flow-logs-${var.region}"
   permissions_boundary = var.permissions_boundary
   assume_role_policy = jsonencode({
@@ -76,6 +75,6 @@ resource "aws_flow_log" "main" {
 
   tags = merge(var.tags, { Name = "${var.name}-fl-vpc", "kvstore:role" = "flow-logs" })
 
-  # A flow log whose role may not write yet is made, and stays broken.
+  # A flow log that is created before its role may write stays broken.
   depends_on = [aws_iam_role_policy.flow_logs]
 }

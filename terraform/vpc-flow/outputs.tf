@@ -1,7 +1,7 @@
-# Where flow logs go.
+# The flow log and its log group.
 
 output "flow_log_id" {
-  description = "Id of the flow log."
+  description = "ID of the flow log."
   value       = one(aws_flow_log.main[*].id)
 }
 

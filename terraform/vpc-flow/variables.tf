@@ -1,13 +1,13 @@
-# Whose packets are logged and for how long that is kept.
+# The VPC to log, and the retention of its flow logs.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
@@ -19,26 +19,26 @@ variable "region" {
 }
 
 variable "account" {
-  description = "The account's 12 digits."
+  description = "The 12-digit account ID."
   type        = string
   nullable    = false
 }
 
 variable "partition" {
-  description = "The part of the cloud's world that ARNs name: aws, aws-cn, aws-us-gov or aws-eusc."
+  description = "The AWS partition: aws, aws-cn, aws-us-gov or aws-eusc."
   type        = string
   default     = "aws"
   nullable    = false
 }
 
 variable "vpc_id" {
-  description = "Id of the network."
+  description = "ID of the VPC."
   type        = string
   nullable    = false
 }
 
 variable "flow_log_days" {
-  description = "Days for which flow logs are kept; the cloud knows no others than those it lists."
+  description = "Days for which flow logs are kept. It must be a retention period that CloudWatch Logs supports."
   type        = number
   nullable    = false
 
@@ -52,13 +52,13 @@ variable "flow_log_days" {
 }
 
 variable "permissions_boundary" {
-  description = "ARN of the policy that bounds the roles; null: none."
+  description = "ARN of the permissions boundary for the IAM roles, if any."
   type        = string
   default     = null
 }
 
 variable "flow_log_role" {
-  description = "Name of an existing role that writes flow logs; null: one is created."
+  description = "Name of an existing role that writes flow logs. If null, a role is created."
   type        = string
   default     = null
 }

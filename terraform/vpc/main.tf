@@ -1,6 +1,6 @@
-# The network itself: subnets by zone, the way to the internet, route tables, and the way to S3.
+# The VPC, with subnets by zone, the internet gateway, route tables and the S3 endpoint.
 #
-# Private subnets get a table of their own here and nothing to send by: the NAT gateway's route is the module nat's.
+# Each private subnet gets its own route table here. The module nat adds the default route.
 
 # In an existing VPC nothing is created, and the outputs pass its ids on.
 locals {
@@ -45,7 +45,7 @@ resource "aws_subnet" "public" {
   vpc_id            = aws_vpc.main[0].id
   availability_zone = each.key
   cidr_block        = each.value.public_cidr
-  # Only NAT gateways, endpoints and the load balancer live here; they bring their own public addresses.
+  # These subnets hold only NAT gateways, endpoints and the load balancer, which need no automatic public address.
   map_public_ip_on_launch = false
 
   tags = merge(var.tags, {
@@ -54,7 +54,7 @@ resource "aws_subnet" "public" {
   })
 
   lifecycle {
-    # The load balancer must leave a subnet before that can be deleted. Without this Terraform tries it the other way round.
+    # The load balancer must leave a subnet before it can be deleted. Without this, Terraform uses the opposite order.
     create_before_destroy = true
   }
 }
@@ -100,7 +100,7 @@ resource "aws_route_table_association" "private" {
   route_table_id = aws_route_table.private[each.key].id
 }
 
-# Ways to networks that others joined to this one, in every table.
+# Routes to connected networks, in every route table.
 resource "aws_route" "joined_public" {
   for_each = { for route in var.routes : route.destination => route.target }
 
@@ -126,15 +126,15 @@ resource "aws_route" "joined_private" {
   gateway_id                = startswith(each.value.target, "vgw-") ? each.value.target : null
 }
 
-# Artifacts come through it and not through the NAT gateways, which cost by the byte.
+# Artifacts are downloaded through the endpoint, because NAT gateways charge per byte.
 resource "aws_vpc_endpoint" "s3" {
   count = var.vpc_id == null ? 1 : 0
 
   vpc_id            = aws_vpc.main[0].id
   vpc_endpoint_type = "Gateway"
-  # In China, too: only the endpoints that are network interfaces have other names there.
+  # The name is the same in China, where only interface endpoints have other names.
   service_name = "com.amazonaws.${var.region}.s3"
-  # All tables in one list: an endpoint that lost its last table could not be told from one that nobody uses.
+  # The route tables are listed here, because an endpoint that lost its last one would look like an unused endpoint.
   route_table_ids = [for table in aws_route_table.private : table.id]
 
   tags = merge(var.tags, { Name = "${var.name}-vpce-s3", "kvstore:role" = "s3" })

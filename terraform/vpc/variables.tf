@@ -1,13 +1,13 @@
-# What the network is made of. Checked as a whole by the root module; here only types.
+# Inputs of the VPC. The root module validates them together.
 
 variable "name" {
-  description = "The cluster: project-environment. Every name starts with it."
+  description = "The cluster's name (project-environment), which starts every resource name."
   type        = string
   nullable    = false
 }
 
 variable "tags" {
-  description = "Tags of everything. Name and kvstore:role are added to each resource's own."
+  description = "Tags for every resource. The module adds Name and kvstore:role."
   type        = map(string)
   nullable    = false
 }
@@ -19,18 +19,18 @@ variable "region" {
 }
 
 variable "vpc_cidr" {
-  description = "Addresses of the network, for example 10.0.0.0/16."
+  description = "CIDR block of the VPC, for example 10.0.0.0/16."
   type        = string
   nullable    = false
 
   validation {
     condition     = can(cidrhost(var.vpc_cidr, 0)) && try(cidrsubnet(var.vpc_cidr, 0, 0) == var.vpc_cidr, false)
-    error_message = "vpc_cidr is a block of IPv4 addresses without host bits, for example 10.0.0.0/16."
+    error_message = "vpc_cidr must be an IPv4 CIDR block without host bits, for example 10.0.0.0/16."
   }
 }
 
 variable "zones" {
-  description = "Availability zones by name, each with the addresses of its two subnets."
+  description = "Availability zones by name, each with the CIDR blocks of its two subnets."
   type = map(object({
     private_cidr = string
     public_cidr  = string
@@ -39,12 +39,12 @@ variable "zones" {
 
   validation {
     condition     = length(var.zones) > 0
-    error_message = "There is one zone at least."
+    error_message = "At least one zone is required."
   }
 }
 
 variable "routes" {
-  description = "Ways to networks of others. Checked by the root module."
+  description = "Routes to connected networks. The root module validates them."
   type = list(object({
     destination = string
     target      = string
@@ -54,20 +54,20 @@ variable "routes" {
 }
 
 variable "vpc_id" {
-  description = "Id of an existing VPC; null: one is created."
+  description = "ID of an existing VPC. If null, a VPC is created."
   type        = string
   default     = null
 }
 
 variable "private_subnet_ids" {
-  description = "Ids of the existing subnets for nodes, by zone."
+  description = "IDs of the existing subnets for nodes, by zone."
   type        = map(string)
   default     = {}
   nullable    = false
 }
 
 variable "public_subnet_ids" {
-  description = "Ids of the existing subnets for the load balancer, by zone."
+  description = "IDs of the existing subnets for the load balancer, by zone."
   type        = map(string)
   default     = {}
   nullable    = false

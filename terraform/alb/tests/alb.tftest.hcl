@@ -1,4 +1,4 @@
-# What the load balancer hands on, and what it does without a certificate.
+# The paths that the load balancer forwards, and its behaviour without a certificate.
 
 mock_provider "aws" {
   mock_resource "aws_lb" {

@@ -11,7 +11,7 @@ variable "alarms" {
 }
 
 variable "prefix" {
-  description = "Precedes each alarm's name, to tell the nodes apart."
+  description = "Prefix of each alarm's name, which identifies the node."
   type        = string
   default     = ""
 }

@@ -1,4 +1,4 @@
-# The state bucket: who may see it, what it keeps.
+# The state bucket's access policy and retention.
 
 mock_provider "aws" {
   mock_data "aws_caller_identity" {

@@ -1,4 +1,4 @@
-# Every entry of both lists, by list, direction and number.
+# Every entry of both network ACLs, by ACL, direction and rule number.
 
 mock_provider "aws" {}
 

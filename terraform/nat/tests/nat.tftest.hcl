@@ -1,4 +1,4 @@
-# Each zone's own way out.
+# Each zone's NAT gateway and default route.
 
 mock_provider "aws" {}
 

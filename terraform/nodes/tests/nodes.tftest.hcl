@@ -1,4 +1,4 @@
-# The machines, what they start from, and what may be known of them.
+# The instances, their user data, and the protection of their secrets.
 
 mock_provider "aws" {
   mock_data "aws_ssm_parameter" {
@@ -94,7 +94,7 @@ run "scripts" {
   }
 }
 
-# The very text that infra/src/user_data/tests.rs expects of kvctl's own engine.
+# The same text that infra/src/user_data/tests.rs expects from kvctl's SDK engine.
 run "the_script_of_the_reference_network" {
   command = plan
   variables {

@@ -1,4 +1,4 @@
-# Every rule of the reference network, by what it says; extra ones beside them.
+# Every rule of the reference network, and extra rules.
 
 mock_provider "aws" {}
 

@@ -1,4 +1,4 @@
-# What is logged, where to, and who may write it.
+# The flow log's traffic, destination and role.
 
 mock_provider "aws" {
   mock_resource "aws_cloudwatch_log_group" {

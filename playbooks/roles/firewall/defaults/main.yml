@@ -1,11 +1,11 @@
 ---
-# Who may reach what; everything else is dropped, but for answers, ICMP and ssh. The same intent as the security groups of
-# a cluster in AWS.
+# The allowed inbound traffic, modelled on a cluster's security groups in AWS. All other traffic is dropped, except
+# replies, ICMP and ssh.
 firewall_rules:
   - what: the API
     protocol: tcp
     port: "{{ kvstore_api_port | default(8080) }}"
-    # The nodes ask each other during a roll; who monitors reads metrics from the API.
+    # Nodes query each other during a rolling restart, and monitoring hosts read metrics from the API.
     from: "{{ firewall_nodes + kvstore_client_cidrs + firewall_monitoring }}"
   - what: peers
     protocol: tcp
@@ -22,10 +22,10 @@ firewall_rules:
 firewall_nodes: "{{ groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list }}"
 firewall_monitoring: "{{ hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]) }}"
 
-# Open to everybody: the ports that sshd listens on. The one that Ansible dials may be a forwarded one.
+# sshd's ports are open to everyone. The port that Ansible connects to may be forwarded to another.
 firewall_ssh_ports: "{{ host_ssh_ports or [ansible_port | default(22)] }}"
-# What else the host serves, in the form of firewall_rules.
+# Rules for the host's other services, in the format of firewall_rules.
 firewall_more_rules: "{{ kvstore_firewall_more_rules | default([]) }}"
 
-# New rules are taken back by the host itself after so many seconds, unless Ansible could connect anew by then.
+# The host reverts new rules after this many seconds, unless Ansible has reconnected by then.
 firewall_trial_seconds: 120

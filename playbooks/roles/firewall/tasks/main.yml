@@ -1,5 +1,5 @@
 ---
-# Rules are tried before they are kept, so that nobody can lock himself out: trial.yml.
+# trial.yml tests new rules before they are saved, so that they cannot lock the operator out.
 - name: Install nftables
   ansible.builtin.import_role:
     name: host
@@ -16,7 +16,7 @@
   check_mode: true
   register: firewall_compared
 
-# Now, and not at the end of the play: what comes next may need it.
+# Not a handler, because later tasks may need the new rules.
 - name: Try the rules and keep them
   ansible.builtin.include_tasks: trial.yml
   when: firewall_compared is changed # noqa: no-handler

@@ -1,5 +1,5 @@
 ---
-# nftables itself stays: others may use it.
+# The nftables package stays installed, because other software may use it.
 - name: Look for the unit
   ansible.builtin.stat:
     path: /etc/systemd/system/kvstore-firewall.service

@@ -1,6 +1,6 @@
 ---
-# The file in /etc holds rules by which Ansible could connect, or does not exist. Until the new ones have shown that too, a
-# timer on the host is set to go back to it.
+# The file in /etc, if it exists, holds rules under which Ansible could connect. A timer on the host restores them
+# unless Ansible can also connect under the new rules.
 - name: Stage the new rules
   ansible.builtin.template:
     src: nftables-kvstore.conf.j2
@@ -35,13 +35,13 @@
     timeout: "{{ (firewall_trial_seconds | int / 2) | int }}"
     connect_timeout: 5
 
-# That it is still there shows that it was the new rules by which Ansible connected. If not: the old ones are back already,
-# and firewall_trial_seconds are too few.
+# If the timer is still pending, Ansible connected under the new rules. Otherwise the old rules are already restored,
+# and firewall_trial_seconds is too short.
 - name: Cancel the rollback timer
   ansible.builtin.systemd_service:
     name: kvstore-firewall-undo.timer
     state: stopped
-  # A check set none.
+  # Check mode starts no timer.
   when: not ansible_check_mode
 
 - name: Keep the new rules

@@ -1,5 +1,5 @@
 ---
-# What inspect.sh is asked.
+# The inputs of inspect.sh.
 host_is_node: true
 host_wants: >-
   {{ 'firewall' if kvstore_firewall | default(true) | bool else '' }}
@@ -13,7 +13,7 @@ host_arguments:
   - udp={{ kvstore_gossip_port | default(7947) }}
   - own_volume={{ kvstore_own_volume | bool | lower if kvstore_own_volume is defined else '' }}
 
-# What it reported, for all roles.
+# The results of inspect.sh, which all roles use.
 host_problems: "{{ host_inspection.stdout | regex_findall('(?m)^problem=(.*[!-~])') }}"
 host_warnings: "{{ host_inspection.stdout | regex_findall('(?m)^warning=(.*[!-~])') }}"
 host_missing: "{{ host_inspection.stdout | regex_findall('(?m)^install=(.*[!-~])') }}"

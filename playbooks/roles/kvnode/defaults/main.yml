@@ -1,5 +1,5 @@
 ---
-# What a node is, from the inventory's variables (kvstore_...): the README of the playbooks lists them.
+# A node's settings, derived from the inventory's kvstore_* variables. playbooks/README.md lists those.
 kvnode_name: "{{ kvstore_node }}"
 kvnode_zone: "{{ kvstore_zone }}"
 kvnode_address: "{{ kvstore_address }}"
@@ -11,13 +11,13 @@ kvnode_gossip_port: "{{ kvstore_gossip_port | default(7947) }}"
 kvnode_replicas: "{{ kvstore_replicas | default(3) }}"
 kvnode_partitions: "{{ kvstore_partitions | default(256) }}"
 
-# Whom it meets the cluster at: all others, unless the inventory says who.
+# The seed nodes: all other nodes, unless the inventory names some.
 kvnode_join: "{{ kvstore_join | default(kvnode_others | map('regex_replace', '$', ':' ~ kvnode_peer_port) | list) }}"
 kvnode_others: >-
   {{ groups['kvnode'] | reject('equalto', inventory_hostname) | map('extract', hostvars, 'kvstore_address') | list }}
 
-# The first node of each zone forms the first ring, of all nodes. All must be alive for that, so a few that propose are as
-# good as all. Harmless once a ring stands.
+# The first node of each zone proposes the first ring. That needs all nodes to be up, so more proposers would not help.
+# The setting has no effect once a ring exists.
 kvnode_names: "{{ groups['kvnode'] | map('extract', hostvars, 'kvstore_node') | list }}"
 kvnode_endpoints: >-
   {{ groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | map('regex_replace', '$', ':' ~ kvnode_api_port)
@@ -31,32 +31,32 @@ kvnode_bootstrap: "{{ kvnode_names if kvnode_first_of_zone == kvnode_name else [
 kvnode_api_certificate_file: "{{ kvstore_api_certificate_file | default('') }}"
 kvnode_api_key_file: "{{ kvstore_api_key_file | default('') }}"
 
-# More keys of kvnode.toml, for example {cache-size: 1GiB}; `kvnode --help` lists them.
+# Additional keys for kvnode.toml, for example {cache-size: 1GiB}. `kvnode --help` lists them.
 kvnode_settings: "{{ kvstore_settings | default({}) }}"
 
-# The daemon's binary: its folder on the host is named by its checksum, so that several can be there.
+# The kvnode binary. Its directory on the host is named after its checksum, so that several versions can coexist.
 kvnode_program_file: "{{ kvstore_program_file }}"
 kvnode_program_sha256: "{{ kvstore_program_sha256 | default(kvnode_local_program.stat.checksum) }}"
 # SELinux labels files in /usr/libexec bin_t. From /usr/local/lib (lib_t) the service would stay in systemd's own domain,
 # which may not connect to peers.
 kvnode_program: "/usr/libexec/kvstore/{{ kvnode_program_sha256 }}/kvnode"
 
-# Restart at once, on all hosts at the same time, what runs with another program or configuration than it has now: for
-# clusters that may stand still. Otherwise rolling-restart.yml does it, and nobody notices.
+# Restart all nodes whose binary or configuration has changed at the same time, which causes an outage.
+# rolling-restart.yml restarts them without one.
 kvnode_restart: "{{ kvstore_restart | default(false) }}"
 # Refuse to start without a volume mounted at /var/lib/kvnode.
 kvnode_own_volume: "{{ host_volume != 'none' }}"
-# Longest wait for a started node to listen, and for the cluster to be in sync again, in seconds.
+# Timeouts in seconds for a started node to listen, and for the cluster to be in sync again.
 kvnode_start_patience: "{{ kvstore_start_patience | default(120) }}"
 kvnode_level_patience: "{{ kvstore_level_patience | default(600) }}"
 
-# A command that says, before and after each node of a roll, whether the cluster can spare it: exit code 0 is a yes. It
-# runs on the machine where Ansible does. None: the nodes are asked, with the token in the file.
+# A command that runs on the control machine before and after each node's restart, and exits with 0 if the cluster can
+# spare the node. Without it, the nodes are queried with the token in the file.
 kvnode_gate: "{{ kvstore_gate | default('') }}"
 kvnode_read_token_file: "{{ kvstore_read_token_file | default('') }}"
 
-# Decommissioning removes the data too.
+# Whether decommissioning also deletes the data.
 kvnode_delete_data: "{{ kvstore_delete_data | default(false) }}"
 
-# Where support bundles are put.
+# The directory for support bundles.
 kvnode_bundles: "{{ kvstore_bundles | default(playbook_dir ~ '/bundles') }}"

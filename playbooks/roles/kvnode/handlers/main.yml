@@ -1,5 +1,5 @@
 ---
-# A node that was started a moment ago has read everything.
+# A node that has just started has already loaded its current files.
 - name: Read the credentials again
   ansible.builtin.systemd_service:
     name: kvnode.service

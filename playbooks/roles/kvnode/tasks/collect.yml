@@ -1,5 +1,5 @@
 ---
-# What goes into a bundle, and what never does: collect.py.
+# collect.py decides what a bundle includes and omits.
 - name: Make the folder of the bundles
   ansible.builtin.file:
     path: "{{ kvnode_bundles }}"

@@ -1,5 +1,5 @@
 ---
-# A node that does not start: its own last words say more than anybody else could.
+# Fails with the end of the log of a node that did not start.
 - name: Read its last lines
   ansible.builtin.command: journalctl --unit=kvnode.service --lines=15 --output=cat --no-pager
   register: kvnode_last_words

@@ -1,5 +1,5 @@
 ---
-# Certificates, keys and token hashes: a running node reads them again without a restart.
+# Certificates, keys and token hashes. A running node reloads them without a restart.
 - name: Make the folders
   ansible.builtin.file:
     path: "{{ item }}"

@@ -1,6 +1,6 @@
 ---
-# Whether the cluster can spare a node. kvctl knows best, and of other operators too (kvnode_gate). Where it is not asked,
-# every node has to say that all is well: in_sync.py.
+# Waits until the cluster can spare a node. kvnode_gate asks kvctl, which also knows of other operators. Without a gate,
+# in_sync.py requires every node to report that it is healthy.
 - name: Check that a readiness check is configured
   ansible.builtin.assert:
     that: kvnode_gate | length > 0 or kvnode_read_token_file | length > 0
@@ -9,7 +9,7 @@
       --node {{ kvnode_name }}", or kvstore_read_token_file to a file with a token of role read.
     quiet: true
 
-# Exit code 2 is a wrong command line, which will not get better.
+# Exit code 2 means a usage error, which a retry cannot fix.
 - name: Run the readiness check on the control machine
   ansible.builtin.command: "{{ kvnode_gate }}"
   register: kvnode_verdict
@@ -22,7 +22,7 @@
   become: false
   when: kvnode_gate | length > 0
 
-# Nothing of it is shown or logged, because of the token.
+# The task handles the token, so its output is neither shown nor logged.
 - name: Ask every node
   ansible.builtin.command:
     argv: [python3, -c, "{{ lookup('ansible.builtin.file', 'in_sync.py') }}"]

@@ -1,5 +1,5 @@
 ---
-# Makes a host a node, after the role host and program.yml. Secrets come before the configuration, whose check reads them.
+# Installs a node, after the role host and program.yml. Secrets come first, because the configuration check reads them.
 - name: Use the program
   ansible.builtin.file:
     src: "{{ kvnode_program }}"

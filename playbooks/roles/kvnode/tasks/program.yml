@@ -1,5 +1,5 @@
 ---
-# Puts the daemon's binary on the host, in the folder of its checksum. Nothing uses it yet.
+# Copies the kvnode binary to a directory named after its checksum, without activating it.
 - name: Look at the program to install
   ansible.builtin.stat:
     path: "{{ kvnode_program_file }}"
@@ -34,7 +34,7 @@
     - /usr/libexec/kvstore
     - "{{ kvnode_program | dirname }}"
 
-# Not compared again if it is there: it is large, and its checksum is known.
+# An existing copy is not compared again, because it is large and its checksum is already known.
 - name: Install the program
   when: kvnode_installed.stat.checksum | default('') != kvnode_program_sha256
   block:

@@ -32,7 +32,7 @@
     daemon_reload: true
   when: kvnode_unit.stat.exists
 
-# Where a volume is mounted the folder stays; what is on it does not.
+# If a volume is mounted there, its contents are deleted and the mount point remains.
 - name: Delete the data
   ansible.builtin.shell:
     cmd: find /var/lib/kvnode -mindepth 1 -delete; mountpoint --quiet /var/lib/kvnode || rmdir /var/lib/kvnode

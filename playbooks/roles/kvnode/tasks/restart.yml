@@ -1,5 +1,5 @@
 ---
-# A restart, to its end: the node listens, and all others have it back.
+# Restarts a node, and waits until it listens and all other nodes see it again.
 - name: Restart the service
   ansible.builtin.systemd_service:
     name: kvnode.service

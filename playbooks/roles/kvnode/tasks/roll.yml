@@ -1,5 +1,5 @@
 ---
-# One node of a roll: it goes when the cluster can spare it.
+# Restarts one node of a rolling restart, once the cluster can spare it.
 - name: Find the node's address
   ansible.builtin.import_tasks: listening.yml
 

@@ -1,5 +1,5 @@
 ---
-# Configuration and unit, and a running node: one that is down is started, one that runs is left alone.
+# Installs the configuration and the unit, and starts the node if it is down. A running node is not restarted.
 - name: Write the configuration
   ansible.builtin.template:
     src: kvnode.toml.j2

@@ -1,5 +1,5 @@
 ---
-# One node of an upgrade. What it ran before is remembered, and comes back if the new program does not do.
+# Upgrades one node, and rolls it back to its previous binary if the new one fails.
 - name: Inspect the running binary
   ansible.builtin.shell: |
     readlink /usr/local/bin/kvnode

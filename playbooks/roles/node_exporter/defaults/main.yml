@@ -1,3 +1,3 @@
 ---
-# Where it listens; who may connect is the firewall's to say.
+# The listen address. The firewall decides who may connect.
 node_exporter_address: "{{ host_listen_address }}:9100"

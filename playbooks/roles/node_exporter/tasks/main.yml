@@ -1,5 +1,6 @@
 ---
-# The distribution's node exporter. Its settings are there before it is, so that it never listens anywhere else.
+# Installs the distribution's node exporter. Its settings are written first, so that it never listens on another
+# address.
 - name: Write its settings
   ansible.builtin.copy:
     content: |

@@ -1,5 +1,5 @@
-# What to be told of, from the figures in docs/reference/metrics.md. `critical`: requests fail, or copies are being lost; somebody
-# should look now. `warning`: nothing fails yet. tests/alerts.yml shows when each speaks and when it is silent.
+# Alerts on the metrics in docs/reference/metrics.md. `critical` means that requests fail or replicas are being lost,
+# and needs attention now. `warning` means that nothing fails yet. tests/alerts.yml shows when each alert fires.
 groups:
   - name: kvstore
     rules:
@@ -196,7 +196,7 @@ groups:
           summary: "the last complete backup is {{ $value | humanizeDuration }} old"
           runbook: docs/operations/backups.md
 
-  # Of node exporter, where it is installed.
+  # This rule needs the node exporter.
   - name: kvstore-hosts
     rules:
       # The node reports its data disk itself, so this rule also works without the exporter.

@@ -1,5 +1,5 @@
 ---
-# Debian's Prometheus. What it shall check and what it shall read is there before the configuration names it.
+# Installs Debian's Prometheus. The rules and credentials are written before the configuration that refers to them.
 - name: Install Prometheus
   ansible.builtin.import_role:
     name: host
