@@ -198,7 +198,7 @@ fn token_cert_and_log_commands_work_without_restart() {
 
     let run = bed.kvctl("token create app --role write");
     assert_eq!(run.exit, Some(0), "{run}\n{}", instance_logs(&bed));
-    assert!(run.stderr.contains("a1, b1, c1 read it again now"), "{run}");
+    assert!(run.stderr.contains("a1, b1, c1 reloaded the tokens"), "{run}");
     std::fs::write(bed.file("app"), &run.stdout).expect("written");
     assert_eq!(list_with_token(&bed, "app"), [Some(0)].into(), "{}", instance_logs(&bed));
 

@@ -56,7 +56,7 @@ pub(crate) async fn sync(session: &Session, dry_run: bool) -> Result<(), Command
         let change =
             cluster.begin_change(session, &AffectedCredentials::of_plan(&cluster.certificate_plan(), &shared)).await?;
         let running = confirmation::deliver(session, &cluster, &change, &[CA, CERTIFICATE, KEYRING, TOKENS]).await?;
-        session.ui.note(format!("delivered; {}", super::tokens::describe_reload(&running)));
+        session.ui.note(format!("delivered; {}", super::tokens::describe_reload(&running, "credentials")));
         Ok(())
     };
     cluster.with_sync(session, deliver).await

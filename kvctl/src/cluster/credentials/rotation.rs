@@ -80,7 +80,7 @@ async fn rotate(
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(dir, &entries)?;
     if name == ADMIN_TOKEN {
-        let reload_note = describe_reload(&change.reload_nodes(session).await?);
+        let reload_note = describe_reload(&change.reload_nodes(session).await?, "tokens");
         await_token_loaded(cluster, &token).await?;
         secrets::write_admin_token(dir, &token)?;
         session.ui.note(format!(
@@ -92,7 +92,7 @@ async fn rotate(
         let still_valid =
             format!("the old token is still valid; to end it: kvctl token revoke {name}{PREVIOUS_SUFFIX}");
         let running = change.reload_nodes(session).await.map_err(|error| error.hint(still_valid))?;
-        session.ui.note(format!("the token is shown only once; {}", describe_reload(&running)));
+        session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
     }
     let old = format!("{name}{PREVIOUS_SUFFIX}");
     if !rotation.revoke_old {

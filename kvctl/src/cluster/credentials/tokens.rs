@@ -91,7 +91,8 @@ async fn add(
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(dir, &entries)?;
     reveal(name, role, &token)?;
-    session.ui.note(format!("the token is shown only once; {}", describe_reload(&change.reload_nodes(session).await?)));
+    let running = change.reload_nodes(session).await?;
+    session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
     Ok(())
 }
 
@@ -118,7 +119,7 @@ async fn remove(session: &Session, cluster: &ClusterHandle, name: &str, dry_run:
     }
     entries.retain(|entry| !ended.contains(entry));
     let running = deliver_revocation(session, cluster, &entries).await?;
-    session.ui.note(format!("revoked {names}; {}", describe_reload(&running)));
+    session.ui.note(format!("revoked {names}; {}", describe_reload(&running, "tokens")));
     Ok(())
 }
 
@@ -151,9 +152,9 @@ fn describe_terms(terms: Terms) -> String {
     expiry.into_iter().chain(rate).chain(terms.is_unpaced.then(|| ", without pacing".to_owned())).collect()
 }
 
-pub(super) fn describe_reload(nodes: &[String]) -> String {
+pub(super) fn describe_reload(nodes: &[String], credentials: &str) -> String {
     match nodes {
         [] => "no node is running; the nodes load the change when they start".to_owned(),
-        nodes => format!("{} read it again now", nodes.join(", ")),
+        nodes => format!("{} reloaded the {credentials}", nodes.join(", ")),
     }
 }

@@ -100,7 +100,7 @@ fn hosts_cluster_is_created_operated_and_deleted() {
     assert!(status["hosts"][0]["certificate_days"].as_i64().is_some_and(|days| days > 30), "{status}");
     hosts.exits(0, "kv put hello world");
     assert_eq!(hosts.json(0, "node list").as_array().map(Vec::len), Some(3));
-    assert!(hosts.exits(0, "token create shop").contains("a1, b1, c1 read it again now"));
+    assert!(hosts.exits(0, "token create shop").contains("a1, b1, c1 reloaded the tokens"));
     assert!(hosts.exits(0, "certs renew --node b1").contains("reloading certificates on"));
     assert!(hosts.exits(0, "cluster list").contains("3 hosts, 127.0.1.1 …"));
     assert!(hosts.exits(0, "logs --node a1 -n 5").contains(" a1 INFO "));

@@ -59,8 +59,8 @@ pub struct BackupArgs {
     /// Encrypt to an age public key (age1...), or to those in a file; may be repeated
     #[arg(long, visible_alias = "recipient", value_name = "KEY")]
     pub encrypt_to: Vec<PathBuf>,
-    /// After a successful backup, delete all but the newest N of this cluster and prefix, and those from before a
-    /// sharp drop in keys
+    /// After a successful backup, keep the newest N of this cluster and prefix and delete the others; the backups
+    /// around a sharp drop in keys are kept too
     #[arg(long, value_name = "N", value_parser = at_least_one)]
     pub keep: Option<NonZeroUsize>,
     /// Make doctor and the alert rule warn when the last backup is this old [default: the previous setting, initially
