@@ -162,8 +162,7 @@ fn compact_names_a_full_disk_and_reclaims_it_after_deletes() {
     bed.local.succeeds("kv put missed value");
     assert!(bed.local.exits(10, "compact").contains("the disk is full on a1"));
 
-    bed.local.succeeds("kv delete --prefix bulk/ --yes");
-    bed.local.succeeds("compact --reclaim");
+    super::runbook_fixes::follow(&bed.local, "disk-full.md", "Fix");
     bed.await_status("a1 has space again", is_healthy);
     assert_eq!(bed.local.succeeds("kv get missed --consistency all"), "value");
 }

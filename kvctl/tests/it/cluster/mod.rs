@@ -29,6 +29,7 @@ mod resize;
 mod rolling;
 mod rolling_refused;
 mod rolling_resumed;
+mod runbook_fixes;
 mod runbooks;
 mod state;
 mod terraform_state;

@@ -1,0 +1,151 @@
+//! Causes the fault of each local runbook on three nodes, and runs the commands of its fix as they are printed.
+//!
+//! `conditions` has the faults that need root or libfaketime: a full disk and a wrong clock. `keys::backup_files`
+//! follows the runbook for restores.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use kvnode_runtime::clock;
+use nix::sys::signal::Signal;
+use testkit::transcript::{self, Step};
+
+use super::local::{LocalTestCluster, eventually};
+use super::lock::signal;
+use crate::documents::repository_root;
+
+/// The time in which a cluster must be healthy after a fix. A node that stalled stays degraded for about a minute.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Answers kvctl's questions as the operator would.
+const CONFIRM: &str = "kvctl() { command kvctl --yes \"$@\"; }";
+
+/// Runs the code blocks between a runbook's heading and the next one, and checks their exit codes and output.
+pub(super) fn follow(local: &LocalTestCluster, runbook: &str, heading: &str) {
+    let text = fs::read_to_string(repository_root().join("docs/runbooks").join(runbook)).expect("a runbook");
+    let mut sections = text.split("\n#").map(|section| section.trim_start_matches(['#', ' ']));
+    let section = sections.find(|section| section.lines().next() == Some(heading)).expect("a section");
+    let section = section.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
+    let steps: Vec<Step> = section.split("```").skip(1).step_by(2).flat_map(transcript::parse).collect();
+    assert!(!steps.is_empty(), "{runbook} has no commands under {heading}");
+
+    let results = tempfile::tempdir().expect("a directory");
+    let script = format!("{CONFIRM}\n{}", transcript::script(&steps, results.path(), str::to_owned));
+    let programs = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a directory");
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
+    let mut shell = Command::new("bash");
+    shell.args(["-o", "pipefail", "-c", &script]).current_dir(local.path(""));
+    shell.env_clear().env("PATH", path).env("KVCTL_STATE_DIR", local.path("state"));
+    assert!(shell.status().expect("bash runs").success());
+    transcript::assert_results(&steps, results.path());
+}
+
+fn cluster_with_a_key() -> LocalTestCluster {
+    let local = LocalTestCluster::started();
+    local.succeeds("kv put canary alive --consistency all");
+    local
+}
+
+fn assert_recovers(local: &LocalTestCluster) {
+    let deadline = clock::monotonic_now() + RECOVERY_TIMEOUT;
+    loop {
+        let status = local.run("cluster status");
+        if status.exit == 0 {
+            break;
+        }
+        assert!(clock::monotonic_now() < deadline, "{status}");
+        clock::pause_thread(Duration::from_millis(250));
+    }
+    assert_eq!(local.succeeds("kv get canary --consistency all"), "alive");
+}
+
+fn lose_disks(local: &LocalTestCluster, nodes: &[&str]) {
+    let pids = local.pids();
+    local.kill(nodes.iter().map(|node| &pids[*node]));
+    for node in nodes {
+        fs::remove_dir_all(local.dir().join(node).join("data")).expect("a data directory");
+    }
+}
+
+#[test]
+fn slow_node_sends_clients_elsewhere_without_moving_data() {
+    if !testkit::requires("curl") || !testkit::requires("jq") {
+        return;
+    }
+    let local = cluster_with_a_key();
+    let epoch = || local.json(0, "ring show")["ring"]["epoch"].as_u64().expect("an epoch");
+    let before = epoch();
+    follow(&local, "slow-node.md", "Fix");
+    eventually("b1 drains", || local.run("cluster status").stdout.contains("b1 is draining"));
+    local.succeeds("kv put during drain --consistency all");
+    follow(&local, "slow-node.md", "Afterwards");
+    assert_recovers(&local);
+    assert_eq!(epoch(), before);
+}
+
+#[test]
+fn node_down_and_quorum_lost_start_the_missing_nodes() {
+    let local = cluster_with_a_key();
+    local.kill([&local.pids()["b1"]]);
+    follow(&local, "node-down.md", "Fix");
+    assert_recovers(&local);
+
+    let pids = local.pids();
+    local.kill([&pids["a1"], &pids["b1"]]);
+    assert_ne!(local.run("kv get canary").exit, 0);
+    follow(&local, "quorum-lost.md", "Fix");
+    assert_recovers(&local);
+}
+
+#[test]
+fn store_lost_rebuilds_the_node() {
+    let local = cluster_with_a_key();
+    lose_disks(&local, &["b1"]);
+    follow(&local, "store-lost.md", "Fix");
+    assert_recovers(&local);
+}
+
+#[test]
+#[ignore = "deep: health"]
+fn node_down_resumes_a_paused_node() {
+    let local = cluster_with_a_key();
+    signal(local.pids()["b1"], Signal::SIGSTOP);
+    eventually("b1 is silent", || local.run("cluster status").stdout.contains("does not answer"));
+    follow(&local, "node-down.md", "Fix");
+    assert_recovers(&local);
+}
+
+#[test]
+#[ignore = "deep: health"]
+fn quorum_lost_forces_a_recovery() {
+    let local = cluster_with_a_key();
+    lose_disks(&local, &["a1", "b1"]);
+    follow(&local, "quorum-lost.md", "Forced recovery");
+    assert_recovers(&local);
+    assert!(local.succeeds("ring history").contains("FORCED"));
+}
+
+#[test]
+#[ignore = "deep: health"]
+fn same_node_twice_rebuilds_a_restored_directory() {
+    let local = cluster_with_a_key();
+    let data = local.dir().join("b1/data");
+    let copy = local.path("copy");
+    local.kill([&local.pids()["b1"]]);
+    assert!(Command::new("cp").arg("-a").arg(&data).arg(&copy).status().expect("cp runs").success());
+    local.succeeds("cluster up");
+    local.succeeds("kv put later value --consistency all");
+    // Peers learn how many writes a node has acknowledged from its pings, which it sends every 2 s.
+    clock::pause_thread(Duration::from_secs(5));
+    lose_disks(&local, &["b1"]);
+    fs::rename(copy, data).expect("restored");
+    // This start fails, unless `up` itself starts the node a second time.
+    local.run("cluster up");
+    eventually("b1 notices", || local.succeeds("logs --node b1 --tail 1000").contains("older copy"));
+
+    follow(&local, "same-node-twice.md", "Fix");
+    assert_recovers(&local);
+    assert_eq!(local.succeeds("kv get later --consistency all"), "value");
+}
