@@ -1,23 +1,23 @@
-# Each target is a line or two that you could also type. `make help` lists them.
+# `make help` lists the targets.
 CARGO ?= cargo
 KVCTL := target/release/kvctl
 # Records that kvctl was built with its AWS commands, so that a later `make up` keeps them.
 WITH_AWS := target/release/with-aws
 # As C23, the default since GCC 15, mimalloc needs glibc 2.38, and Amazon Linux 2023 has 2.34.
 PORTABLE_C := CFLAGS="-std=gnu17 $$CFLAGS"
-# Ends with the number of tests that passed, failed and could not run, and leaves no process behind.
+# Runs a test script, stops any process that it left behind, and prints how many tests passed, failed or were skipped.
 SUMMARY := bash .ci/summary.sh
 
-.PHONY: up down status help build aws try-aws dist check test test-all test-rest test-deep test-real-aws verify fix
+.PHONY: up down status help build aws try-aws dist book check test test-all test-rest test-deep test-real-aws verify fix
 .PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-verify
 
 up: build ## build, and start a three-zone cluster on this machine
 	$(KVCTL) cluster up
 
-down: ## stop that cluster, and keep its data
+down: ## stop the local cluster, and keep its data
 	$(KVCTL) cluster down
 
-status: ## show that cluster's health
+status: ## show the local cluster's health
 	$(KVCTL) cluster status
 
 help: ## list the targets
@@ -26,7 +26,7 @@ help: ## list the targets
 build: ## build kvnode and kvctl, without the AWS SDK unless `make aws` has run before
 	$(PORTABLE_C) $(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
 
-aws: ## build them with the AWS SDK, which needs 7 GB of memory
+aws: ## build kvnode and kvctl with the AWS SDK, which needs 7 GB of memory
 	$(PORTABLE_C) $(CARGO) build --release --locked --bins
 	@mkdir -p $(dir $(WITH_AWS)) && touch $(WITH_AWS)
 
@@ -35,6 +35,9 @@ try-aws: $(if $(PROGRAMS),,aws) ## open a shell in which kvctl talks to an emula
 
 dist: ## write archives, Debian packages, the image and the Python wheel to target/dist
 	sh .ci/dist.sh
+
+book: ## render the manual to target/book/html, and check its links
+	sh .ci/book.sh
 
 check: ## the fast loop: formatting, clippy and the unit tests of `make test`, compiled incrementally
 	CARGO_INCREMENTAL="$${CARGO_INCREMENTAL:-1}" $(SUMMARY) sh .ci/test.sh unit
@@ -45,7 +48,7 @@ test: ## lints, unit tests, the simulator, and real nodes for each guarantee; ne
 test-all: test ## `make test`, then `make test-rest`
 	$(MAKE) test-rest
 
-test-rest: ## all other process tests, the emulated AWS, test machines, Terraform, playbooks, the chart and Python
+test-rest: ## all other process tests, the emulated AWS, test machines, Terraform, playbooks, the chart, the book and Python
 	$(SUMMARY) sh .ci/test-rest.sh
 
 test-deep: ## the long tests: about eight hours, or only some parts (PARTS="machines upgrade")
@@ -61,28 +64,29 @@ verify: ## formatting, lints and licences, without any test
 	sh .ci/deny.sh
 	sh .ci/lint.sh
 
-fix: ## format the code, and write the generated files again
+fix: ## format the code, and regenerate the OpenAPI document and the command reference
 	$(CARGO) fmt --all
 	$(CARGO) fmt --manifest-path kvnode/fuzz/Cargo.toml
 	KVSTORE_REGENERATE=1 $(CARGO) test -p kvnode --lib --locked openapi
+	KVSTORE_REGENERATE=1 $(CARGO) test --workspace --no-default-features --test it --locked command_reference
 
-bench: build ## puts and gets of 1 KiB at 1, 16 and 64 connections on a cluster of its own
+bench: build ## measure puts and gets of 1 KiB at 1, 16 and 64 connections on a temporary cluster
 	sh .ci/bench.sh
 
-bench-backup: build ## time and memory of backups of 10^5 and 10^6 keys, plain and compressed with encryption
+bench-backup: build ## measure the time and memory of plain and encrypted backups of 10^5 and 10^6 keys
 	python3 -B kvctl/benches/backup.py
 
-bench-clients: $(if $(PROGRAMS),,build) ## concurrent gets beside a loop, lock hand-overs beside etcdctl; PROGRAMS=DIR has kvnode and kvctl
+bench-clients: $(if $(PROGRAMS),,build) ## compare concurrent with sequential gets, and lock handovers with etcdctl; PROGRAMS=DIR skips the build
 	programs="$$(cd "$(or $(PROGRAMS),target/release)" && pwd)" && \
 		KVNODE="$$programs/kvnode" KVCTL="$$programs/kvctl" PYTHONPATH=kvnode/client/python/src \
 		python3 -B kvnode/benches/compare/clients.py \
 		"$$(sh .ci/python.sh --interpreter)" -B kvnode/client/python/tests/benchmark.py
 
-bench-verify: build ## CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources
+bench-verify: build ## measure the CPU time and memory of `verify sg-rules` on plans of 264 and 2 640 resources
 	python3 -B kvctl/benches/verify.py
 
-bench-limits: ## a busy token beside a quiet one, and a queue behind deleted keys; rewrites docs/performance.md (or PARTS="put list batch queue ...")
+bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a queue; rewrites docs/performance.md (or PARTS="put list batch queue ...")
 	python3 -B kvnode/benches/compare/limits.py $(PARTS)
 
-bench-peers: ## both engines beside etcd and Redis; rewrites docs/performance.md (PARTS="applications small nodes zones distance stalls sizes background many")
+bench-peers: ## compare both engines with etcd and Redis; rewrites docs/performance.md (PARTS="applications small nodes zones distance stalls sizes background many")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

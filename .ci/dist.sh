@@ -74,6 +74,7 @@ done
 "$part/$native/kvctl" man --to "$part/made/man"
 gzip -9n "$part"/made/man/*
 for shell in bash zsh fish; do "$part/$native/kvctl" completions "$shell" >"$part/made/kvctl.$shell"; done
+[ -n "${IMAGE_ONLY:-}" ] || sh .ci/book.sh --if-possible >/dev/null
 
 # fill PREFIX PROGRAMS ZSH: everything below a prefix. PROGRAMS is where the unit will find kvnode.
 # The unit is the one that machines in AWS and hosts have. Only there it is sure that the data has a disk of its own.
@@ -90,6 +91,12 @@ fill() {
     cp "$part/made/kvctl.zsh" "$1/share/$3/_kvctl"
     cp "$part/made/kvctl.fish" "$1/share/fish/vendor_completions.d/kvctl.fish"
     cp LICENSE-APACHE LICENSE-MIT "$1/share/doc/kvstore"
+    # Alerts cite pages by paths such as docs/runbooks/node-down.md, and a server has no browser.
+    if [ -d target/book ]; then
+        cp -R target/book/markdown/. target/book/html "$1/share/doc/kvstore"
+    else
+        cp -R docs "$1/share/doc/kvstore"
+    fi
     sed "/^# Never on the root disk/d; /^AssertPathIsMountPoint=/d; s|/usr/local/bin/|$2/|" \
         terraform/nodes/kvnode.service >"$1/lib/systemd/system/kvnode.service"
     grep -q "^ExecStart=$2/kvnode " "$1/lib/systemd/system/kvnode.service" || die "the unit starts another program"

@@ -33,7 +33,8 @@ check_without_rust &
 required_step "build with the AWS SDK and lints; meanwhile licences, playbooks, scripts, the chart and terraform/" \
     cargo test --workspace --all-targets --locked --no-run
 step "the end of those checks" wait $!
+step "the book and its links" sh .ci/book.sh --if-possible
 step "documentation examples" cargo test --workspace --doc --locked
 step "Rust tests; those that nextest skips belong to \`make test\` or \`make test-deep\`" run_rust_tests
-step "the Python client, the tutorial and the recipes" sh .ci/python.sh
+step "the Python client, and the examples of docs/usage" sh .ci/python.sh
 all_steps_passed

@@ -31,6 +31,8 @@ in_debian "dpkg --install /dist/kvstore_*_$(dpkg --print-architecture).deb
     id kvnode
     grep -q override_rc /etc/needrestart/conf.d/kvstore.conf
     gzip -t /usr/share/man/man1/kvctl-cluster-up.1.gz
+    [ -s /usr/share/doc/kvstore/docs/runbooks/node-down.md ]
+    [ -s /usr/share/doc/kvstore/html/docs/runbooks/node-down.html ]
     $cycle
     mkdir /var/lib/kvnode && touch /var/lib/kvnode/data
     dpkg --purge kvstore

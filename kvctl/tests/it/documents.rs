@@ -1,7 +1,10 @@
 //! Mechanical checks of the documentation: links resolve, kvctl commands parse, cited tests exist, benchmark results
 //! appear only once, and no machine-specific path remains.
 //!
-//! Commands are only parsed, not executed.
+//! Commands are only parsed here. `cluster::runbook_fixes` and the Python client's `test_docs.py` run them.
+
+mod book;
+mod command_reference;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,6 +24,13 @@ struct MarkdownFile {
     /// Relative to the repository root.
     path: PathBuf,
     text: String,
+}
+
+impl MarkdownFile {
+    /// Returns whether the page only repeats a program's help, which has tests of its own.
+    fn is_generated(&self) -> bool {
+        self.text.starts_with(command_reference::GENERATED_NOTICE)
+    }
 }
 
 #[test]
@@ -112,7 +122,7 @@ fn benchmark_results_are_not_duplicated() {
             let headline = headline.expect("README names the page");
             let quoted = measurements.iter().filter(|figure| contains_number(headline, figure)).count();
             assert!(quoted >= 2, "README's headline figures are not those of docs/performance.md: {headline}");
-        } else if name != "docs/performance.md" && !name.starts_with("docs/adr") {
+        } else if name != "docs/performance.md" && !name.starts_with("docs/adr") && !document.is_generated() {
             let twice: Vec<_> = measurements.iter().filter(|figure| contains_number(&document.text, figure)).collect();
             assert!(twice.is_empty(), "{name} repeats figures of docs/performance.md: {twice:?}");
         }
@@ -154,7 +164,7 @@ fn docs_contain_no_machine_specific_paths() {
 fn assert_all_valid(least: usize, find: impl Fn(&MarkdownFile) -> Vec<(bool, String)>) {
     let mut found = 0;
     let mut wrong = Vec::new();
-    for document in load_markdown_files() {
+    for document in load_markdown_files().into_iter().filter(|it| !it.is_generated()) {
         let all = find(&document);
         found += all.len();
         let bad = all.into_iter().filter(|(right, _)| !right);

@@ -1,0 +1,138 @@
+//! Generates the command reference of both programs from their clap definitions.
+//!
+//! The pages are checked in, so that a git host shows them and the book needs no compiler. `make fix` rewrites them.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, ArgAction, Command, CommandFactory};
+
+use super::repository_root;
+
+/// The first line of a generated page.
+pub(super) const GENERATED_NOTICE: &str = "<!-- Generated from the program's help by `make fix`. Do not edit. -->";
+
+#[test]
+fn command_reference_is_current() {
+    for program in [kvctl::cli::Cli::command(), config::flags::CommandLine::command()] {
+        let name = format!("docs/reference/{}.md", program.get_name());
+        let path = repository_root().join(&name);
+        let page = render_page(program);
+        if std::env::var_os("KVSTORE_REGENERATE").is_some() {
+            std::fs::write(&path, &page).expect("docs is writable");
+        }
+        assert!(std::fs::read_to_string(&path).unwrap_or_default() == page, "{name} is stale: run make fix");
+    }
+}
+
+#[test]
+fn help_text_is_not_read_as_markup() {
+    assert_eq!(escape("<NAME> or *.tf, as in `a <b> *`"), r"\<NAME> or \*.tf, as in `a <b> *`");
+    assert_eq!(table_row("`a|b`", "one\ntwo"), "| `a\\|b` | one two |\n");
+}
+
+fn render_page(mut program: Command) -> String {
+    program.build();
+    let mut page = format!("{GENERATED_NOTICE}\n");
+    render_command(&mut page, &program, &[]);
+    page
+}
+
+/// Appends the sections of a command and its subcommands. `parents` starts with the program.
+fn render_command(page: &mut String, command: &Command, parents: &[&Command]) {
+    let path = [parents, &[command]].concat();
+    let name = path.iter().map(|it| it.get_name()).collect::<Vec<_>>().join(" ");
+    let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let usage = command.clone().render_usage().to_string();
+    let usage: Vec<&str> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
+    let level = "#".repeat(path.len());
+    writeln!(page, "\n{level} {name}\n\n{}\n\n```text\n{}\n```", escape(&about), usage.join("\n")).expect("a string");
+
+    let subcommands: Vec<&Command> =
+        command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help").collect();
+    if !subcommands.is_empty() {
+        page.push_str("\n| command | purpose |\n|---|---|\n");
+    }
+    for subcommand in &subcommands {
+        let link = format!("[`{0}`](#{1}-{0})", subcommand.get_name(), name.replace(' ', "-"));
+        page.push_str(&table_row(&link, &subcommand.get_about().map(ToString::to_string).unwrap_or_default()));
+    }
+    render_arguments(page, command, parents);
+    if let Some(examples) = command.get_after_long_help().or(command.get_after_help()) {
+        render_after_help(page, &examples.to_string());
+    }
+    for subcommand in subcommands {
+        render_command(page, subcommand, &path);
+    }
+}
+
+/// Appends one table for each heading of the help. A global option appears only where it is declared.
+fn render_arguments(page: &mut String, command: &Command, parents: &[&Command]) {
+    let is_inherited = |argument: &Arg| {
+        let mut of_parents = parents.iter().flat_map(|parent| parent.get_arguments());
+        argument.is_global_set() && of_parents.any(|it| it.get_id() == argument.get_id())
+    };
+    let is_help = |argument: &Arg| matches!(argument.get_action(), ArgAction::Help);
+    let mut arguments: Vec<&Arg> =
+        command.get_arguments().filter(|it| !it.is_hide_set() && !is_help(it) && !is_inherited(it)).collect();
+    arguments.sort_by_key(|it| (it.get_help_heading().is_some(), !it.is_positional()));
+    while let Some(first) = arguments.first().copied() {
+        let heading = first.get_help_heading();
+        writeln!(page, "\n| {} | meaning |\n|---|---|", heading.unwrap_or("argument")).expect("a string");
+        for argument in arguments.extract_if(.., |it| it.get_help_heading() == heading) {
+            let short = argument.get_short().map(|letter| format!("`-{letter}`, ")).unwrap_or_default();
+            page.push_str(&table_row(&format!("{short}`{argument}`"), &describe(argument)));
+        }
+    }
+}
+
+fn describe(argument: &Arg) -> String {
+    let mut text = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
+    let mut note = |label: &str, values: Vec<String>| {
+        if !values.is_empty() {
+            write!(text, " [{label}: {}]", values.join(", ")).expect("a string");
+        }
+    };
+    let takes_values = argument.get_action().takes_values();
+    if takes_values && !argument.is_hide_possible_values_set() {
+        let values = argument.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
+        note("values", values.map(|value| format!("`{}`", value.get_name())).collect());
+    }
+    if takes_values && !argument.is_hide_default_value_set() {
+        let values = argument.get_default_values().iter().filter(|value| !value.is_empty());
+        note("default", values.map(|value| value.to_string_lossy().into_owned()).collect());
+    }
+    note("alias", argument.get_visible_aliases().unwrap_or_default().iter().map(|it| format!("`--{it}`")).collect());
+    text
+}
+
+/// Appends the text that ends a command's help. Its indented lines become code blocks.
+fn render_after_help(page: &mut String, text: &str) {
+    let lines: Vec<&str> = text.lines().collect();
+    for group in lines.chunk_by(|a, b| a.starts_with("  ") == b.starts_with("  ")) {
+        if group[0].starts_with("  ") {
+            let code: Vec<&str> = group.iter().map(|line| &line[2..]).collect();
+            writeln!(page, "\n```text\n{}\n```", code.join("\n")).expect("a string");
+        } else if group.iter().any(|line| !line.is_empty()) {
+            writeln!(page, "\n{}", escape(group.join("\n").trim())).expect("a string");
+        }
+    }
+}
+
+fn table_row(markdown: &str, text: &str) -> String {
+    let text = escape(&text.split_whitespace().collect::<Vec<_>>().join(" "));
+    format!("| {} | {} |\n", markdown.replace('|', r"\|"), text.replace('|', r"\|"))
+}
+
+/// Escapes what Markdown would take for HTML or emphasis, except in code spans.
+fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    let mut is_code = false;
+    for c in text.chars() {
+        is_code ^= c == '`';
+        if !is_code && r"\<*~".contains(c) {
+            escaped.push('\\');
+        }
+        escaped.push(c);
+    }
+    escaped
+}
