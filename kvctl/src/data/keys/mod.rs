@@ -7,6 +7,8 @@
 mod changes;
 pub(crate) mod delete;
 pub(crate) mod exec;
+#[cfg(target_os = "linux")]
+mod file_acl;
 pub(crate) mod list;
 pub(crate) mod output_file;
 pub(crate) mod quorum;

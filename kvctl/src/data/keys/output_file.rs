@@ -1,7 +1,7 @@
 //! Writes a value to the user's output path, preserving links, pipes, devices and permissions.
 //!
-//! A regular file is replaced atomically, through a temporary file with the same mode. It is written in place if the
-//! directory is read-only, or if the file has another owner or hard links. [`replace_atomically`] never does that.
+//! A regular file is replaced atomically, through a temporary file with the same mode and ACL. It is written in place
+//! if the directory is read-only, or if the file has another owner or hard links. [`replace_atomically`] never does that.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -78,7 +78,7 @@ struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    /// Creates an empty file with the owner, group and mode of the one that it will replace.
+    /// Creates an empty file with the owner, group, ACL and mode of the one that it will replace.
     fn beside(target: &Path, metadata: Option<&Metadata>) -> io::Result<Self> {
         let path = hidden_sibling(target, &format!("{:08x}.part", rand::random::<u32>()));
         let file =
@@ -86,6 +86,8 @@ impl TemporaryFile {
         let temporary = Self { path, file };
         if let Some(metadata) = metadata {
             fchown(&temporary.file, Some(metadata.uid()), Some(metadata.gid()))?;
+            #[cfg(target_os = "linux")]
+            super::file_acl::copy(target, &temporary.path)?;
             temporary.file.set_permissions(fs::Permissions::from_mode(metadata.mode()))?;
         }
         Ok(temporary)
