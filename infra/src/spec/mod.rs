@@ -17,6 +17,8 @@ mod tree;
 
 use std::fmt;
 
+#[doc(hidden)]
+pub use parse::overrides_nodes_per_zone;
 pub use parse::{parse, parse_policy};
 pub use render::render;
 

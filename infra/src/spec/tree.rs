@@ -72,6 +72,13 @@ impl YamlReader {
         self.root.as_mapping()?.get(key)?.as_str()
     }
 
+    /// Whether the top-level key `default` is set, and every item of `list` has another value for `key`.
+    pub(super) fn is_overridden(&self, default: &str, list: &str, key: &str) -> bool {
+        let Some(default) = self.root.get(default) else { return false };
+        let overrides = |item: &Value| item.get(key).is_some_and(|value| !value.is_null() && value != default);
+        self.root.get(list).and_then(Value::as_sequence).is_some_and(|items| items.iter().all(overrides))
+    }
+
     pub(super) fn add_problem(&mut self, path: &str, reason: impl Into<String>, fix: impl Into<String>) {
         self.problem_paths.insert(path.to_owned());
         let line = self.lines.line(path);

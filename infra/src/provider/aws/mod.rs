@@ -30,6 +30,8 @@ pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, ConnectError, 
 pub use client::connector::{CallLog, LoggedCall};
 pub use cloud::Aws;
 pub use ec2::address_probe::probe_addresses;
+#[doc(hidden)]
+pub use ec2::discovery::{DiscoveredCluster, discover_clusters};
 pub use ec2::existing_vpc::vpc_layout;
 #[doc(hidden)]
 pub use ec2::image::{ImageSummary, describe_image};

@@ -53,6 +53,12 @@ pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecEr
     Ok((reader.finish(GroupPolicy::parse(&draft))?, None))
 }
 
+/// Whether a specification sets `nodes_per_zone` in vain, because every zone sets another number of `nodes`.
+#[must_use]
+pub fn overrides_nodes_per_zone(text: &str) -> bool {
+    open_reader(text).is_ok_and(|reader| reader.is_overridden("nodes_per_zone", "zones", "nodes"))
+}
+
 fn open_reader(text: &str) -> Result<YamlReader, SpecError> {
     if text.len() > MAX_BYTES {
         let reason = format!("the file has {} bytes, at most {MAX_BYTES} are read", text.len());

@@ -2,11 +2,13 @@
 //!
 //! The kinds share `tags`, `tagged`, `consistency` and `dry_run`. `instance_launch` builds the launch request, and
 //! `console` reads an instance's console output. `existing_vpc` and `address_probe` inspect a VPC that already exists.
-//! `image` looks up AMIs, and `instance_health` reads status checks and scheduled events.
+//! `image` looks up AMIs, and `instance_health` reads status checks and scheduled events. `discovery` finds
+//! all clusters.
 
 pub(super) mod address_probe;
 pub(super) mod consistency;
 pub(super) mod console;
+pub(super) mod discovery;
 pub(super) mod dry_run;
 pub(super) mod elastic_ip;
 pub(super) mod existing_vpc;

@@ -26,7 +26,7 @@ pub(crate) const DESCRIBE: &str = "ec2:DescribeVolumes";
 /// The length of the sequence of client tokens for one node's volumes.
 const MAX_TOKENS: u32 = 100;
 
-async fn list(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<types::Volume>, CloudFailure> {
+pub(super) async fn list(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<types::Volume>, CloudFailure> {
     let page = |token| clients.ec2.describe_volumes().set_filters(Some(filters.to_vec())).set_next_token(token).send();
     clients.pages(DESCRIBE, page, |response| (response.volumes, response.next_token)).await
 }
