@@ -92,8 +92,6 @@ services:
   kvctl:
     <<: *container
     profiles: [tools]
-    # As process 1, kvctl would ignore SIGTERM.
-    init: true
     entrypoint: [kvctl]
     command: [cluster, status]
     environment:

@@ -1,11 +1,16 @@
 //! The command-line grammar. Each command is implemented in its file under `commands`.
 //!
-//! Options that every command takes are global, and have their own heading in the help.
+//! Options that every command takes are global, and have their own heading in the help. `help` groups the
+//! commands by task, and `guesses` answers a command that does not exist.
+
+mod guesses;
+mod help;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::commands::{
     aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, helm_hook,
@@ -173,14 +178,31 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     {
         return Ok(Cli { global, command: Command::Lock(lock) });
     }
-    Cli::try_parse_from(arguments)
+    let mut cli = Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?;
+    if let Command::Kv(kv::Command::Put(put)) = &mut cli.command {
+        // clap does not record where `--` stood.
+        let mut escaped = arguments.iter().skip_while(|argument| *argument != "--");
+        put.is_escaped = escaped.any(|argument| Some(argument) == put.value.as_ref());
+    }
+    Ok(cli)
+}
+
+fn improve_error(error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    match error.kind() {
+        ErrorKind::InvalidSubcommand => guesses::add_suggestions(error, grammar(), arguments),
+        // Grouping renders a help text, so only a command line that prints one pays for it.
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            help::group_commands(Cli::command()).try_get_matches_from(arguments).err().unwrap_or(error)
+        }
+        _ => error,
+    }
 }
 
 /// Returns the complete grammar. It is built on first use, because most commands print no advice.
 pub(crate) fn grammar() -> &'static clap::Command {
     static GRAMMAR: std::sync::OnceLock<clap::Command> = std::sync::OnceLock::new();
     GRAMMAR.get_or_init(|| {
-        let mut command = <Cli as clap::CommandFactory>::command();
+        let mut command = Cli::command();
         command.build();
         command
     })
@@ -192,8 +214,6 @@ pub use self::GlobalArgs as Global;
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
@@ -209,7 +229,7 @@ mod tests {
     }
 
     fn help(path: &[&str]) -> String {
-        let mut command = Cli::command().term_width(100);
+        let mut command = help::group_commands(Cli::command().term_width(100));
         command.build();
         let mut command = &mut command;
         for name in path {
@@ -231,33 +251,39 @@ mod tests {
         Usage: kvctl [OPTIONS] <COMMAND>
 
         Commands:
+         Operate a cluster:
           cluster          Create, inspect and stop clusters
+          verify           Check a cluster's network and resources against its specification
+          rolling-restart  Restart or upgrade nodes one at a time, without downtime
+          node             List, add, drain, replace and remove nodes
+          ring             Inspect partition placement; abort, resume or force a ring change
+          repair           Compare all replicas now and repair differences (anti-entropy)
+          compact          Garbage-collect deleted keys now to free their disk space
+          context          Choose which cluster kvctl works with
+         Work with data:
           kv               Read and write keys
           lock             Run a command while holding a lock
           tfstate          Inspect the Terraform states that are stored in the cluster
           backup           Back up all keys to a directory, a file or S3, once or on a schedule
           restore          Restore a backup; existing keys are kept unless --overwrite is given
-          repair           Compare all replicas now and repair differences (anti-entropy)
-          compact          Garbage-collect deleted keys now to free their disk space
-          node             List, add, drain, replace and remove nodes
-          ring             Inspect partition placement; abort, resume or force a ring change
-          rolling-restart  Restart or upgrade nodes one at a time, without downtime
+         Observe and test:
           top              Show live health, request rates and latency; q quits
           dashboard        Serve the web dashboard on a local port
-          monitoring       Generate Prometheus and Grafana configuration for the cluster
           logs             Show the logs of all nodes, merged by time
+          doctor           Diagnose problems with this machine and its clusters
+          monitoring       Generate Prometheus and Grafana configuration for the cluster
+          bench            Benchmark throughput and latency
+          drill            Simulate an outage and measure its effect on clients
+         Manage access:
           token            Create, list, rotate and revoke API tokens
           certs            Show and renew TLS certificates
-          context          Choose which cluster kvctl works with
-          verify           Check a cluster's network and resources against its specification
-          compare          Check that the sdk and terraform engines build the same network
-          explain          Explain a verify finding and how to fix it
+         Work with infrastructure tools:
           terraform        Manage a cluster in AWS with Terraform
           aws              Print the IAM policy needed to operate a cluster in AWS
           inventory        Print an Ansible inventory of the cluster's nodes
-          bench            Benchmark throughput and latency
-          drill            Simulate an outage and measure its effect on clients
-          doctor           Diagnose problems with this machine and its clusters
+          compare          Check that the sdk and terraform engines build the same network
+         Get help:
+          explain          Explain a verify finding and how to fix it
           completions      Print a shell completion script
           man              Print the manual page
           help             Print this message or the help of the given subcommand(s)

@@ -16,6 +16,8 @@ use crate::state::{self, read_bounded};
 pub(crate) const DEFAULT_CLUSTER: &str = "local";
 /// Maximum size of the file, enough for thousands of contexts.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
+/// Holds [`Contexts::deselected`]. It is a file of its own, because earlier releases refuse unknown fields.
+const DESELECTED_FILE: &str = ".deselected";
 /// The provider of a cluster that this machine knows only through its API.
 pub const REMOTE: &str = "remote";
 
@@ -82,6 +84,10 @@ pub struct Contexts {
     /// Names of the clusters that have a state directory but no context.
     #[serde(skip)]
     pub others: Vec<String>,
+    /// The context that was current when it was deleted, until another is selected.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub deselected: Option<String>,
 }
 
 fn contexts_path(state_dir: &Path) -> PathBuf {
@@ -103,6 +109,10 @@ impl Contexts {
                     .hint("move the file away; kvctl cluster up recreates the contexts of its clusters")
             })?,
         };
+        if contexts.current.is_none() {
+            let name = read_bounded(&state_dir.join(DESELECTED_FILE), MAX_FILE_BYTES)?;
+            contexts.deselected = name.map(|name| String::from_utf8_lossy(&name).into_owned());
+        }
         // Listing errors are ignored, because contexts do not depend on these directories.
         let local = state::ClusterDir::all(state_dir).unwrap_or_default();
         let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
@@ -118,7 +128,17 @@ impl Contexts {
     pub fn save(&self, state_dir: &Path) -> Result<(), CommandError> {
         state::ClusterDir::ensure_dir(state_dir)?;
         let bytes = serde_json::to_vec_pretty(self).expect("invariant: plain structs serialize");
+        let marker = state_dir.join(DESELECTED_FILE);
+        let deselected = if self.current.is_none() { self.deselected.as_deref() } else { None };
+        // The marker is written first and removed last, so that a crash never leaves neither it nor a selection.
+        if let Some(name) = deselected {
+            certificates::write_private(&marker, name.as_bytes()).map_err(state::Error::from)?;
+        }
         certificates::write_private(&contexts_path(state_dir), &bytes).map_err(state::Error::from)?;
+        if deselected.is_none() {
+            // A marker that stays is ignored while a context is selected.
+            drop(std::fs::remove_file(marker));
+        }
         Ok(())
     }
 
@@ -160,6 +180,8 @@ impl Contexts {
     pub fn remove(&mut self, name: &str) -> Option<ClusterContext> {
         if self.current.as_deref() == Some(name) {
             self.current = None;
+            // Falling back to the default does not leave this cluster if it is the default.
+            self.deselected = (name != DEFAULT_CLUSTER).then(|| name.to_owned());
         }
         self.contexts.remove(name)
     }

@@ -18,13 +18,14 @@ pub struct CommandError {
     causes: Vec<String>,
     hints: Vec<String>,
     quiet: bool,
+    is_contended: bool,
 }
 
 impl CommandError {
     /// An error with its exit code; `message` is a lower-case sentence without a full stop.
     #[must_use]
     pub fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), causes: Vec::new(), hints: Vec::new(), quiet: false }
+        Self { exit, message: message.into(), causes: Vec::new(), hints: Vec::new(), quiet: false, is_contended: false }
     }
 
     /// A plain failure: exit 1.
@@ -82,6 +83,16 @@ impl CommandError {
     #[must_use]
     pub(crate) fn or_undetermined(self) -> Self {
         Self { exit: if self.exit == Exit::Error { Exit::Undetermined } else { self.exit }, ..self }
+    }
+
+    /// Marks a failure that only another command's hold on the cluster has caused, so that a later attempt can succeed.
+    #[must_use]
+    pub(crate) fn contended(self) -> Self {
+        Self { is_contended: true, ..self }
+    }
+
+    pub(crate) const fn is_contended(&self) -> bool {
+        self.is_contended
     }
 
     /// Adds a hint that names the next step.

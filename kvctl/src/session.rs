@@ -4,27 +4,24 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use infra::topology::ClusterName;
 use kvclient::{Client, Trust};
-use kvnode_runtime::clock;
 
 use crate::advice::Grammar;
 use crate::context::{ClusterContext, Contexts, DEFAULT_CLUSTER, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+pub use crate::interruption::Interruption;
 use crate::routes;
 use crate::settings::Settings;
-use crate::state::{ClusterDir, read_bounded};
+use crate::state::{ClusterDir, read_bounded, secrets};
 use crate::ui::{OutputMode, Ui};
 
 /// Maximum size of a certificate or token file.
 const MAX_SECRET_BYTES: u64 = 256 * 1024;
-/// Poll interval for Ctrl-C in commands that stop gracefully; short enough to feel immediate.
-const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
 /// The state of one kvctl invocation.
 #[derive(Debug, Clone)]
@@ -43,78 +40,10 @@ pub struct Session {
     pub(crate) aws_access: Option<(String, Option<String>)>,
 }
 
-/// The handling of Ctrl-C, which by default aborts the command. If the command can stop gracefully, the first Ctrl-C
-/// requests that and the second aborts.
-#[derive(Debug, Clone, Default)]
-pub struct Interruption {
-    graceful: Arc<AtomicBool>,
-    requested: Arc<AtomicBool>,
-    quiet: Arc<AtomicBool>,
-    advice: Arc<OnceLock<&'static str>>,
-}
-
-impl Interruption {
-    /// Makes the first Ctrl-C request a graceful stop.
-    pub fn end_orderly(&self) {
-        self.graceful.store(true, Ordering::SeqCst);
-    }
-
-    /// Makes the next Ctrl-C abort the command again, after a phase that could stop gracefully.
-    pub(crate) fn end_at_once(&self) {
-        self.graceful.store(false, Ordering::SeqCst);
-    }
-
-    /// Like [`Self::end_orderly`], with a hint for a command that is not resumed by simply running it again.
-    pub fn end_orderly_or(&self, advice: &'static str) {
-        // The first hint wins: a command has only one way to resume.
-        let _first = self.advice.set(advice);
-        self.end_orderly();
-    }
-
-    /// Sets the hint to print after an abort, for a command that is not resumed by running it again.
-    pub fn set_abort_hint(&self, advice: &'static str) {
-        let _first = self.advice.set(advice);
-    }
-
-    /// Suppresses the interruption message, for read-only commands.
-    pub fn end_quietly(&self) {
-        self.quiet.store(true, Ordering::SeqCst);
-    }
-
-    /// Whether the interruption message is suppressed.
-    #[must_use]
-    pub fn is_quiet(&self) -> bool {
-        self.quiet.load(Ordering::SeqCst)
-    }
-
-    /// Returns the hint to print after an abort.
-    #[must_use]
-    pub fn advice(&self) -> &'static str {
-        self.advice.get().copied().unwrap_or("run the same command again to continue")
-    }
-
-    /// Whether a graceful stop was requested.
-    #[must_use]
-    pub fn is_requested(&self) -> bool {
-        self.requested.load(Ordering::SeqCst)
-    }
-
-    /// Waits until a graceful stop is requested.
-    pub async fn wait(&self) {
-        while !self.is_requested() {
-            clock::sleep(INTERRUPT_POLL).await;
-        }
-    }
-
-    /// Handles a Ctrl-C. Returns true if the command will stop gracefully.
-    pub(crate) fn accept(&self) -> bool {
-        self.graceful.load(Ordering::SeqCst) && !self.requested.swap(true, Ordering::SeqCst)
-    }
-}
-
 impl Session {
     pub(crate) fn with_grammar(grammar: Grammar, settings: Settings) -> Self {
-        let (ui, interruption) = (Ui::with_grammar(grammar, &settings), Interruption::default());
+        let ui = Ui::with_grammar(grammar, &settings);
+        let interruption = ui.interruption.clone();
         Self {
             ui,
             settings,
@@ -125,6 +54,14 @@ impl Session {
             #[cfg(feature = "aws")]
             aws_access: None,
         }
+    }
+
+    /// Returns a copy for looking at a cluster without making it the subject of this session's hints.
+    pub(crate) fn detached(&self) -> Self {
+        let mut copy = self.clone();
+        copy.ui.caller = self.ui.caller.detached();
+        copy.tunnel_endpoints = Arc::default();
+        copy
     }
 
     /// Routes requests to the AWS cluster through these local tunnel endpoints.
@@ -271,12 +208,14 @@ pub(crate) fn loopback_mapping(endpoint: &str) -> Option<(String, IpAddr)> {
 /// # Errors
 /// A file is missing or cannot be read: exit 15.
 pub fn read_secrets(context: &ClusterContext) -> Result<(Vec<u8>, String), CommandError> {
-    let remedy = match context.provider.as_str() {
-        REMOTE => "ask the cluster's operator for it; to see the expected path: kvctl context show",
-        _ => "kvctl cluster up creates it; see kvctl context show",
+    let missing = |path: &Path| {
+        let remedy = match context.provider.as_str() {
+            REMOTE => "ask the cluster's operator for it; to see the expected path: kvctl context show",
+            _ if path.ends_with("admin.token") => secrets::LOST_ADMIN_TOKEN_HINT,
+            _ => "check the path, or restore the file from a copy; see: kvctl context show",
+        };
+        CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
     };
-    let missing =
-        |path: &Path| CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy);
     let trust = Trust::parse(&context.ca_file);
     let ca_pem = trust.to_pem(&match trust.file() {
         Some(file) => read_bounded(file, MAX_SECRET_BYTES)?.ok_or_else(|| missing(file))?,
@@ -287,17 +226,6 @@ pub fn read_secrets(context: &ClusterContext) -> Result<(Vec<u8>, String), Comma
 }
 
 // Names of release 0.3.0.
-#[doc(hidden)]
-impl Interruption {
-    pub fn leave(&self, advice: &'static str) {
-        self.set_abort_hint(advice);
-    }
-
-    pub fn asked(&self) -> bool {
-        self.is_requested()
-    }
-}
-
 #[doc(hidden)]
 impl Session {
     pub fn machine(&self) -> bool {
@@ -310,16 +238,6 @@ mod tests {
     use super::*;
     use crate::settings::Environment;
     use crate::settings::GlobalArgs;
-
-    #[test]
-    fn first_ctrl_c_requests_graceful_stop_and_second_aborts() {
-        let interruption = Interruption::default();
-        assert!(!interruption.accept());
-        interruption.end_orderly();
-        assert!(interruption.accept());
-        assert!(interruption.is_requested());
-        assert!(!interruption.accept(), "the second one ends it");
-    }
 
     #[test]
     fn cluster_name_prefers_argument_then_context_then_default() {

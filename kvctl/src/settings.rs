@@ -37,6 +37,9 @@ pub struct GlobalArgs {
     /// File that contains the API token [env: KVCTL_TOKEN_FILE]
     #[arg(long, global = true, hide_short_help = true, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// How long to wait if another command holds the cluster's lock [default: 0s]
+    #[arg(long, global = true, hide_short_help = true, value_name = "DURATION", value_parser = units::parse_duration_arg)]
+    pub lock_timeout: Option<Duration>,
     /// Output format: table, json or jsonl
     #[arg(short, long, global = true, value_enum, value_name = "FORM", default_value_t, hide_possible_values = true)]
     pub output: OutputFormat,
@@ -66,6 +69,8 @@ pub struct Settings {
     pub reach: ConnectionOverrides,
     /// Whether `cluster up` leaves the current context unchanged.
     pub keep_context: bool,
+    /// How long to wait for the cluster's lock.
+    pub(crate) lock_timeout: Option<Duration>,
     /// Terminal width in columns; `None` if standard output is not a terminal.
     pub width: Option<usize>,
     /// The output mode that follows from `form`.
@@ -253,6 +258,7 @@ impl Settings {
             shell_context: environment.context.clone(),
             reach,
             keep_context: false,
+            lock_timeout: global.lock_timeout,
             width: environment.width.filter(|_| stdout),
             output: global.output.output(),
             form: global.output,

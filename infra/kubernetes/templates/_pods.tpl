@@ -58,8 +58,6 @@ spec:
   {{- end }}
   {{- /* A network plugin admits a new pod only after a delay, so retries must use the same pod. Hooks retry by themselves. */}}
   restartPolicy: {{ has (last .) (list "test" "backup" "restore") | ternary "OnFailure" "Never" }}
-  # As process 1, kvctl ignores SIGTERM. It is safe to kill at any time.
-  terminationGracePeriodSeconds: 1
 {{- end }}
 
 {{- define "kvstore.jobContainer" -}}

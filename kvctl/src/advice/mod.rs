@@ -56,6 +56,11 @@ impl HintCompleter {
         }
     }
 
+    /// Returns a copy that does not share its cluster with this one.
+    pub(crate) fn detached(&self) -> Self {
+        Self { cluster: Arc::default(), spec_option: Arc::default(), ..self.clone() }
+    }
+
     /// Sets the cluster that this invocation targets, by cluster or context name.
     pub fn set_cluster(&self, cluster: &str) {
         *self.cluster.lock() = Some(cluster.to_owned());
@@ -160,6 +165,7 @@ impl HintCompleter {
         }
         match self.env_context.as_deref().or(contexts.current.as_deref()) {
             Some(usual) => usual == cluster,
+            None if contexts.deselected.is_some() => false,
             None => found.concerns == ClusterSelection::Named && cluster == DEFAULT_CLUSTER,
         }
     }

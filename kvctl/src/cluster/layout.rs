@@ -68,12 +68,16 @@ pub(crate) fn invalid_spec_error(problems: &[ValidationError]) -> CommandError {
 /// # Errors
 /// The file is missing, too large or invalid. All problems are listed with their line numbers.
 pub(crate) fn read_specification(path: &Path) -> Result<Specification, CommandError> {
+    let text = read_specification_text(path)?;
+    spec::parse(&text).map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))
+}
+
+pub(crate) fn read_specification_text(path: &Path) -> Result<String, CommandError> {
     let bytes = read_bounded(path, spec::MAX_BYTES as u64)?.ok_or_else(|| {
         CommandError::usage(format!("there is no {}", path.display())).hint("to create one: kvctl cluster init")
     })?;
-    let text = text_file::decode_utf8(bytes)
-        .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))?;
-    spec::parse(&text).map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))
+    text_file::decode_utf8(bytes)
+        .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))
 }
 
 impl LayoutOptions {

@@ -111,6 +111,14 @@ pub(crate) async fn with_ring_lock<T>(
     Err(unavailable())
 }
 
+pub(crate) async fn check_unlocked(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<(), CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn discover(_: &Session, _: &[String]) -> Result<Vec<ListedCluster>, CommandError> {
+    Err(unavailable())
+}
+
 pub(crate) async fn refresh_credentials(_: &Session, _: &AwsTarget) {}
 
 pub(crate) async fn refresh_specification(_: &Session, _: Option<&str>, _: &LayoutOptions) {}

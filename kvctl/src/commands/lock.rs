@@ -1,6 +1,6 @@
 //! `kvctl lock`: its flags. `data::lock` runs the command.
 //!
-//! Unlike other commands it ends with the exit code of another program, and handles signals itself.
+//! Unlike other commands it ends with the exit code of another program, and passes signals on to it.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

@@ -25,7 +25,8 @@ impl From<state::Error> for CommandError {
                 (Exit::Error, "to use another directory, add --state-dir DIR".to_owned())
             }
         };
-        Self::new(exit, error.to_string()).because_of_source(&error).hint(hint)
+        let converted = Self::new(exit, error.to_string()).because_of_source(&error).hint(hint);
+        if matches!(error, state::Error::Busy { .. }) { converted.contended() } else { converted }
     }
 }
 
@@ -36,6 +37,10 @@ impl From<secrets::Error> for CommandError {
             secrets::Error::Lost { ref path } if path.ends_with("ca-key.pem") => {
                 Self::new(Exit::Credentials, error.to_string())
                     .hint("nothing was changed; restore the file from a copy, or replace the CA: kvctl certs rotate-ca")
+            }
+            secrets::Error::Lost { ref path } if path.ends_with("admin.token") => {
+                Self::new(Exit::Credentials, error.to_string())
+                    .hint(format!("nothing was changed; {}", secrets::LOST_ADMIN_TOKEN_HINT))
             }
             secrets::Error::Lost { .. } | secrets::Error::Damaged { .. } => Self::new(
                 Exit::Credentials,

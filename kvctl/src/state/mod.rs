@@ -291,6 +291,14 @@ impl ClusterDir {
         }
     }
 
+    /// Fails if another kvctl holds the lock. It creates no file.
+    pub(crate) fn check_unlocked(&self) -> Result<(), Error> {
+        if self.root.join(LOCK_FILE).exists() {
+            drop(self.lock()?);
+        }
+        Ok(())
+    }
+
     /// Deletes the directory of a removed node. The caller must have stopped the node.
     ///
     /// # Errors

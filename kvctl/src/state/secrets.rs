@@ -25,6 +25,8 @@ use crate::state::{self, ClusterDir, check_private, read_bounded};
 const MAX_SECRET_BYTES: u64 = 1 << 20;
 /// Name of the token that `cluster up` makes for its context.
 pub const ADMIN_TOKEN: &str = "kvctl";
+pub(crate) const LOST_ADMIN_TOKEN_HINT: &str =
+    "restore the file from a copy, or replace the lost token: kvctl token rotate --end-old";
 
 /// A failure to create or read a secret. Files that were already written are reused by the next attempt.
 #[derive(Debug, thiserror::Error)]
@@ -262,6 +264,12 @@ fn ensure_keyring(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
 /// Returns a random key as a line of a keyring.
 pub(crate) fn new_gossip_key() -> Result<String, Error> {
     Ok(format!("{}\n", STANDARD.encode(random_bytes()?)))
+}
+
+/// Fails if the nodes have tokens, but kvctl's own is gone.
+pub(crate) fn check_admin_token(dir: &ClusterDir) -> Result<(), Error> {
+    let path = dir.admin_token_file();
+    if dir.tokens_file().exists() && !path.exists() { Err(Error::Lost { path }) } else { Ok(()) }
 }
 
 fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use kvnode_runtime::clock;
 use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, Termios, tcgetattr, tcsetattr};
 use nix::unistd::{getpgrp, read, tcgetpgrp};
-use tokio::signal::unix::{SignalKind, signal};
 
 const POLL: Duration = Duration::from_millis(50);
 
@@ -25,17 +24,10 @@ impl Keyboard {
         tcgetattr(io::stdin()).ok().map(|original| Self { original })
     }
 
-    /// Resolves when `q` is pressed. SIGTERM counts too, so that the terminal's settings are restored.
+    /// Resolves when `q` is pressed.
     pub(crate) async fn quit(&self) {
-        let mut terminate = signal(SignalKind::terminate()).ok();
         while !self.has_quit_key() {
-            let next = clock::monotonic_now() + POLL;
-            if let Some(terminate) = &mut terminate
-                && clock::until(next, terminate.recv()).await.is_some()
-            {
-                return;
-            }
-            clock::sleep_until(next).await;
+            clock::sleep(POLL).await;
         }
     }
 

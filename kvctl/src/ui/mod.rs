@@ -1,13 +1,14 @@
 //! Terminal output, and the only module that prints. Data goes to standard output, everything else to standard error.
 //!
 //! `table` draws rows, `progress` shows running tasks, and `json` writes documents. `idle_notice` covers waits without
-//! a progress task, and `keyboard` reads keys. A closed pipe (`kvctl … | head`) ends the command quietly. Commands in
-//! messages are completed here; data is printed unchanged.
+//! a progress task, `prompt` asks questions, and `keyboard` reads keys. A closed pipe (`kvctl … | head`) ends the
+//! command quietly. Commands in messages are completed here; data is printed unchanged.
 
 pub(crate) mod idle_notice;
 pub mod json;
 pub(crate) mod keyboard;
 pub mod progress;
+mod prompt;
 pub mod table;
 
 use std::io::{self, IsTerminal, Write};
@@ -15,6 +16,7 @@ use std::io::{self, IsTerminal, Write};
 use crate::advice::{Grammar, HintCompleter};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::interruption::Interruption;
 use crate::settings::Settings;
 pub use crate::settings::output::{Color, OutputFormat, OutputMode};
 
@@ -31,6 +33,8 @@ pub enum Tone {
 pub struct Ui {
     /// Adds this invocation's options to suggested commands.
     pub caller: HintCompleter,
+    /// Ends a prompt when a signal arrives.
+    pub(crate) interruption: Interruption,
     color: bool,
     quiet: bool,
     terminal: bool,
@@ -50,7 +54,7 @@ impl Ui {
             settings.repeated.clone(),
             settings.shell_context.clone(),
         );
-        Self { caller, color, quiet, terminal, interactive, yes }
+        Self { caller, interruption: Interruption::default(), color, quiet, terminal, interactive, yes }
     }
 
     /// Writes a line of data.
@@ -164,13 +168,10 @@ impl Ui {
         if !self.interactive {
             return Err(refused(format!("{what}. There is no terminal to confirm on; add --yes to proceed")));
         }
-        print_stderr(&format!("{what}. To continue, type {word}:"));
-        let mut typed = String::new();
-        match io::stdin().read_line(&mut typed) {
-            Ok(_) if typed.trim() == word => Ok(()),
-            Ok(_) => Err(refused(format!("not confirmed: you did not type {word}"))),
-            Err(error) => Err(refused("cannot read the confirmation".to_owned()).because(&error)),
+        if self.ask(&format!("{what}. To continue, type {word}:"))? != word {
+            return Err(refused(format!("not confirmed: you did not type {word}")));
         }
+        Ok(())
     }
 }
 

@@ -1,12 +1,19 @@
-//! The AWS clusters in this machine's contexts and state directories.
+//! The AWS clusters in this machine's contexts and state directories, and those that only the account knows.
 //!
-//! AWS is not called. `status` reports the resources that exist, and may need a login.
+//! Only `discover` calls AWS. `status` reports the resources of one cluster.
 
+use std::collections::BTreeSet;
+
+use infra::provider::aws::{self, AwsClients};
+
+use super::failure::{self, CommandStage};
+use super::target;
 use crate::cluster::aws_target::state_dirs::{AwsClusterDir, AwsClusterDirs};
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::session::Session;
+use crate::ui::pluralize;
 
 /// Returns the known AWS clusters, sorted by name.
 pub(crate) fn clusters(session: &Session) -> Result<Vec<ListedCluster>, CommandError> {
@@ -15,4 +22,46 @@ pub(crate) fn clusters(session: &Session) -> Result<Vec<ListedCluster>, CommandE
         ListedCluster::new(&home.label, "aws", format!("aws {}", home.describe_location()), Some(&home.dir))
     };
     Ok(homes.known().iter().map(known).collect())
+}
+
+/// Searches regions, by default the configured one, for clusters that this machine does not know.
+///
+/// # Errors
+/// A region is invalid or cannot be read. A partial list would look like a complete one.
+pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Vec<ListedCluster>, CommandError> {
+    let homes = AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?;
+    let mut regions: BTreeSet<Option<&str>> = regions.iter().map(|region| Some(region.as_str())).collect();
+    if regions.is_empty() {
+        regions.insert(None);
+    }
+    let mut rows = Vec::new();
+    for region in regions {
+        let network = target::network_in_region(region, None).await?;
+        let clients = AwsClients::connect(&target::client_options(session, &network)).await;
+        let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
+        let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
+        let account = clients.caller().await.map_err(failed)?.account;
+        let found = aws::discover_clusters(&clients).await.map_err(failed)?;
+        let region = network.region();
+        session.ui.note(format!("found {} in {account}/{region}", pluralize(found.len(), "cluster")));
+        for (name, resources) in found {
+            if homes
+                .known()
+                .iter()
+                .any(|home| home.dir.cluster().as_str() == name && home.is_in(region, Some(&account)))
+            {
+                continue;
+            }
+            let instances = pluralize(resources.running_instances, "running instance");
+            let state = format!("aws {account}/{region}, {instances}, {}", pluralize(resources.volumes, "volume"));
+            rows.push(ListedCluster::new(&name, "aws", state, None));
+        }
+    }
+    if !rows.is_empty() {
+        session.ui.note(
+            "to use one that is not known here, write its provider, project, environment and region to a file, then \
+             run: kvctl cluster share --fetch -f cluster.yaml",
+        );
+    }
+    Ok(rows)
 }

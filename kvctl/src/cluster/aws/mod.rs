@@ -58,13 +58,15 @@ pub(crate) use bucket::{BackupBucket, BucketUpload, restore_session};
 pub(super) use delivery::CredentialDelivery;
 pub(super) use health::checks;
 pub(super) use journals::logs;
-pub(super) use list::clusters;
+pub(super) use list::{clusters, discover};
 pub(super) use placement::suggest_network;
 pub(super) use repairer::DriftRepairer;
 pub(super) use ring_lock::with_ring_lock;
 pub(super) use rolling_restart::run as rolling_restart;
 pub(super) use sessions::shell;
-pub(super) use share::{refresh_credentials, refresh_specification, run as share, with_lock, with_sync as sharing};
+pub(super) use share::{
+    check_unlocked, refresh_credentials, refresh_specification, run as share, with_lock, with_sync as sharing,
+};
 pub(super) use snapshot::{all_groups, snapshot};
 pub(super) use target::resolve;
 pub(crate) use terraform::{preview as terraform_preview, run_subcommand as terraform};

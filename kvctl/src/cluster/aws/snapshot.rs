@@ -2,7 +2,6 @@
 //!
 //! It only reads.
 
-use infra::network::{Network, NetworkSpec};
 use infra::provider::aws::{self, AwsClients};
 use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
@@ -32,21 +31,11 @@ pub(crate) async fn all_groups(
     region: Option<&str>,
     profile: Option<&str>,
 ) -> Result<(Inventory, Vec<UnseenQuery>, String, usize), CommandError> {
-    let region = match region {
-        Some(region) => region.to_owned(),
-        None => aws::configured_region().await.ok_or_else(|| {
-            CommandError::usage("no AWS region is set").hint("add --region REGION, or set AWS_REGION")
-        })?,
-    };
-    // Connecting and its error messages take region and profile from a network.
-    let draft = NetworkSpec { profile: profile.map(str::to_owned), ..NetworkSpec::for_region(&region) };
-    let network = Network::parse(draft).map_err(|_| {
-        CommandError::usage(format!("{region:?} is not an AWS region")).hint("for example: --region eu-west-1")
-    })?;
+    let network = target::network_in_region(region, profile).await?;
     let clients = AwsClients::connect(&target::client_options(session, &network)).await;
     let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
     let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
     let account = clients.caller().await.map_err(failed)?.account;
     let (inventory, refused) = aws::read_group_inventory(&clients).await.map_err(failed)?;
-    Ok((inventory, refused, format!(" in {account}/{region}"), clients.log().count()))
+    Ok((inventory, refused, format!(" in {account}/{}", network.region()), clients.log().count()))
 }

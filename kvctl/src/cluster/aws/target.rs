@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use certificates::write_private;
 use infra::desired::{self, DesiredInputs};
-use infra::network::Network;
+use infra::network::{Network, NetworkSpec};
 use infra::provider::aws::{Aws, AwsClients, AwsOptions, CallerIdentity};
 use infra::resource::{DesiredResource, Kind};
 use infra::spec::{self, Specification};
@@ -248,6 +248,21 @@ pub(super) fn client_options(session: &Session, network: &Network) -> AwsOptions
     options.profile.clone_from(&network.draft().profile);
     apply_settings(session, &mut options);
     options
+}
+
+/// Returns a default network in a region, by default the configured one, for a command that reads a whole account.
+/// Connecting and its error messages take region and profile from a network.
+pub(super) async fn network_in_region(region: Option<&str>, profile: Option<&str>) -> Result<Network, CommandError> {
+    let region = match region {
+        Some(region) => region.to_owned(),
+        None => infra::provider::aws::configured_region().await.ok_or_else(|| {
+            CommandError::usage("no AWS region is set").hint("add --region REGION, or set AWS_REGION")
+        })?,
+    };
+    let draft = NetworkSpec { profile: profile.map(str::to_owned), ..NetworkSpec::for_region(&region) };
+    Network::parse(draft).map_err(|_| {
+        CommandError::usage(format!("{region:?} is not an AWS region")).hint("for example: --region eu-west-1")
+    })
 }
 
 /// Applies the AWS client settings from the environment.

@@ -45,7 +45,6 @@ pub(crate) struct AwsTarget {
     /// The account and region in which the cluster was created, if recorded.
     pub(crate) pinned: Option<AwsLocation>,
     /// The cluster's entry among this machine's AWS state directories.
-    #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "read only in builds with AWS"))]
     pub(crate) state_entry: AwsClusterDir,
 }
 

@@ -199,7 +199,7 @@ impl AwsClusterDir {
     }
 
     /// Whether the cluster may be in this region and account. Unknown values match anything.
-    fn is_in(&self, region: &str, account: Option<&str>) -> bool {
+    pub(crate) fn is_in(&self, region: &str, account: Option<&str>) -> bool {
         let known = self.pinned.as_ref().map(|place| place.account.as_str());
         self.region.as_deref().is_none_or(|own| own == region)
             && known.zip(account).is_none_or(|(known, account)| known == account)

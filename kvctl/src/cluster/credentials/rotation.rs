@@ -133,8 +133,9 @@ fn replace_token(
     let known = |entries: &[Entry], name: &str| entries.iter().find(|entry| entry.owner() == name).cloned();
     let Some(current) = known(entries, name) else { return Ok(()) };
     match known(entries, &old) {
-        // An interrupted rotation created a token that kvctl never saved. Replace it, and keep the old one.
-        Some(previous) if name == ADMIN_TOKEN && Some(previous.hash) == own => {
+        // An interrupted rotation created a token that kvctl never saved, or kvctl has lost its token. Replace
+        // it, and keep the old one.
+        Some(previous) if name == ADMIN_TOKEN && own.is_none_or(|own| own == previous.hash) => {
             entries.retain(|entry| entry.owner() != name);
         }
         Some(_) => {

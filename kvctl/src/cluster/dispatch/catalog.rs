@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::{machine_checks, remote, token_expiry};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::cluster::lifecycle::save_context;
 use crate::cluster::{aws, hosts, local};
@@ -42,6 +42,23 @@ pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError
     }
     for row in &mut rows {
         row.current = contexts.current.as_ref() == Some(&row.name);
+    }
+    Ok(rows)
+}
+
+/// The rows of one provider, by default AWS. There they include the clusters in `regions` that this machine lacks.
+pub(crate) async fn list_with_provider(
+    session: &Session,
+    provider: Option<Provider>,
+    regions: &[String],
+) -> Result<Vec<ListedCluster>, CommandError> {
+    let provider = provider.unwrap_or(Provider::Aws);
+    let mut rows = list(session)?;
+    rows.retain(|row| row.provider == provider.name());
+    if provider == Provider::Aws {
+        rows.extend(aws::discover(session, regions).await?);
+    } else if !regions.is_empty() {
+        return Err(CommandError::usage("--region is for clusters on AWS").hint("use --provider aws"));
     }
     Ok(rows)
 }

@@ -3,6 +3,8 @@
 //! An option that belongs to another provider is refused here, before any cluster is changed.
 
 use super::detect::detect_provider;
+use super::selection::require_admin_token;
+use super::unused_input::{check_given_token, warn_of_unused_settings};
 use crate::cluster::health::remote;
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::options::{AdoptOptions, DownOptions, PlanOptions, ShareOptions, ToolOptions, UpOptions};
@@ -17,6 +19,7 @@ const NO_SAVED_PLANS_HINT: &str = "for other clusters, up makes a new plan each 
 /// Shows what [`up`] would do.
 pub(crate) async fn plan(session: &Session, options: &PlanOptions) -> Result<Exit, CommandError> {
     let provider = detect_provider(session, options.name.as_deref(), &options.layout)?;
+    warn_of_unused_settings(session, options.name.as_deref(), &options.layout);
     let aws_only = [
         (options.out.is_some(), "--out", NO_SAVED_PLANS_HINT),
         (options.skip_preflight, "--skip-preflight", "leave it out"),
@@ -36,6 +39,7 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
     session.accepts_risk = options.accept_risk;
     session.replacements.clone_from(&options.replacements);
     let provider = detect_provider(&session, options.name.as_deref(), &options.layout)?;
+    warn_of_unused_settings(&session, options.name.as_deref(), &options.layout);
     if !options.dry_run {
         // Start nothing that could not be recorded.
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
@@ -49,6 +53,7 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
         (options.skip_preflight, "--skip-preflight", "leave it out"),
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
+    require_admin_token(&session, options.name.as_deref(), &options.layout)?;
     match provider {
         Provider::Local => local::up(&session, options).await,
         Provider::Hosts => hosts::up(&session, options).await,
@@ -92,7 +97,12 @@ pub(crate) async fn status(
     {
         return remote::status(session, &context).await;
     }
-    match detect_provider(session, name, layout)? {
+    let provider = detect_provider(session, name, layout)?;
+    if let Some(exit) = check_given_token(session, name, layout).await? {
+        return Ok(exit);
+    }
+    require_admin_token(session, name, layout)?;
+    match provider {
         Provider::Local => local::status(session, name).await,
         Provider::Hosts => hosts::status(session, name, layout).await,
         Provider::Aws => aws::status(session, name, layout).await,

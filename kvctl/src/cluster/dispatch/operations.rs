@@ -3,6 +3,8 @@
 //! A provider that lacks an operation is refused here, with a hint at the alternative.
 
 use super::detect::detect_provider;
+use super::handle::ClusterHandle;
+use super::selection::require_admin_token;
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::logs::{LogOptions, LogSink};
 use crate::cluster::options::ApiAccess;
@@ -65,6 +67,7 @@ pub(crate) async fn with_ring_lock_if_free<T>(
 
 /// Restarts the nodes of the current cluster one batch at a time.
 pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
+    require_admin_token(session, None, &LayoutOptions::default())?;
     match detect_provider(session, None, &LayoutOptions::default())? {
         Provider::Local => local::rolling_restart(session, options).await,
         Provider::Hosts => hosts::rolling_restart(session, options).await,
@@ -74,6 +77,7 @@ pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) ->
 
 /// Runs a drill on the current cluster.
 pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<DrillOutcome, CommandError> {
+    require_admin_token(session, None, &LayoutOptions::default())?;
     match detect_provider(session, None, &LayoutOptions::default())? {
         Provider::Local => local::drill(session, options).await,
         Provider::Hosts => hosts::drill(session, options).await,
@@ -84,11 +88,27 @@ pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<D
 
 /// Passes the log lines of the nodes to `sink`, ordered by timestamp.
 pub(crate) async fn logs(session: &Session, options: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
+    if let Some(name) = &options.name {
+        refuse_node_as_cluster(session, name)?;
+    }
     match detect_provider(session, options.name.as_deref(), &LayoutOptions::default())? {
         Provider::Local => local::logs(session, options, sink).await,
         Provider::Hosts => hosts::logs(session, options, sink).await,
         Provider::Aws => aws::logs(session, options, sink).await,
     }
+}
+
+/// Fails if `name` is no cluster, but a node of the selected one.
+fn refuse_node_as_cluster(session: &Session, name: &str) -> Result<(), CommandError> {
+    let session = &session.detached();
+    let has_node = |cluster: ClusterHandle| cluster.nodes().iter().any(|node| node.name.as_str() == name);
+    if ClusterHandle::recorded(session, Some(name)).is_ok()
+        || !ClusterHandle::recorded(session, None).is_ok_and(has_node)
+    {
+        return Ok(());
+    }
+    let hint = session.ui.caller.complete(&format!("to see its log: kvctl logs --node {name}"));
+    Err(CommandError::usage(format!("{name} is a node, not a cluster")).hint(hint))
 }
 
 /// Replaces this process with a shell on the machine of a node.

@@ -1,4 +1,4 @@
-//! The warnings of `kvctl doctor` for tokens that have expired or soon will.
+//! The warnings of `kvctl doctor` for tokens that have expired or soon will, and for a lost admin token.
 //!
 //! They come from the cluster's token file on this machine. A token without an expiry gets no line.
 
@@ -11,7 +11,10 @@ use crate::state::{ClusterDir, secrets};
 /// Returns a warning for each expired or expiring token. The state checks report an unreadable file.
 pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     let now = clock::wall_micros() / 1_000_000;
-    secrets::read_tokens(dir).unwrap_or_default().iter().filter_map(|entry| check(entry, now)).collect()
+    let lost = secrets::check_admin_token(dir).err().map(|error| {
+        DoctorCheck::new("admin token", CheckGrade::Warning, error.to_string()).with_fix(secrets::LOST_ADMIN_TOKEN_HINT)
+    });
+    secrets::read_tokens(dir).unwrap_or_default().iter().filter_map(|entry| check(entry, now)).chain(lost).collect()
 }
 
 fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {

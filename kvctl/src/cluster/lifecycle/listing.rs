@@ -1,6 +1,6 @@
 //! One row of `cluster list`.
 //!
-//! Each provider fills it from local files, without calling a node or AWS.
+//! Each provider fills it from local files. Only a search of an account calls AWS.
 
 use serde::Serialize;
 

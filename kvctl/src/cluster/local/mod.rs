@@ -21,7 +21,7 @@ pub(super) use disruptions::{drill, rolling_restart};
 pub(super) use down::run as down;
 pub(super) use logs::run as logs;
 pub(super) use plan::run as plan;
-pub(super) use target::{ansible_inventory, count_nodes, load_existing, process_records};
+pub(super) use target::{ansible_inventory, count_nodes, desired_layout, load_existing, process_records};
 pub(super) use up::run as up;
 
 /// Runs `cluster status` for a local cluster.

@@ -68,6 +68,15 @@ pub(super) fn resolve(
     Ok(target)
 }
 
+/// Like [`resolve`], but returns only the cluster's directory and the layout that `up` would apply.
+pub(crate) fn desired_layout(
+    session: &Session,
+    named: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<(ClusterDir, Topology), CommandError> {
+    resolve(session, named, layout).map(|target| (target.dir, target.desired))
+}
+
 /// Refuses to remove nodes because of an empty file. It means the default layout, but more often results from a failed
 /// template or copy.
 fn refuse_empty_file(layout: &LayoutOptions, target: &LocalTarget) -> Result<(), CommandError> {

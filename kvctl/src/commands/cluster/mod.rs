@@ -47,8 +47,8 @@ pub enum Command {
     /// Share the credentials of a cluster in AWS with colleagues, or fetch shared ones
     #[command(after_help = "Examples:\n  kvctl cluster share shop-prod\n  kvctl cluster share -f cluster.yaml --fetch")]
     Share(share::ShareArgs),
-    /// List the clusters known on this machine
-    #[command(after_help = "Example:\n  kvctl cluster list")]
+    /// List the clusters known on this machine, or those of an AWS account
+    #[command(after_help = "Examples:\n  kvctl cluster list\n  kvctl cluster list --provider aws --region eu-west-1")]
     List(list::ClusterListArgs),
 }
 

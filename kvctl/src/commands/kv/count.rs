@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use kvclient::ListQuery;
 
 use super::RequestArgs;
-use super::key::{KeyEncoding, decode};
+use super::key::{KeyEncoding, PrefixFlag, decode};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -18,6 +18,8 @@ pub struct CountArgs {
     /// Count only keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     pub prefix: std::ffi::OsString,
+    #[command(flatten)]
+    prefix_flag: PrefixFlag,
     /// Encoding of the prefix
     #[arg(long, value_enum, default_value_t)]
     pub key_encoding: KeyEncoding,
@@ -28,7 +30,7 @@ pub struct CountArgs {
 
 pub(super) async fn run(session: &Session, args: &CountArgs) -> Result<Exit, CommandError> {
     let query = ListQuery {
-        prefix: decode(args.prefix.as_bytes(), args.key_encoding)?,
+        prefix: decode(args.prefix_flag.or(&args.prefix)?.as_bytes(), args.key_encoding)?,
         consistency: Some(args.carried.consistency.into()),
         timeout: Some(args.carried.timeout),
         ..ListQuery::default()

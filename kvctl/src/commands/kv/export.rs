@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use kvclient::line::Line;
 use kvclient::{Form, ListQuery};
 
-use super::key::{KeyEncoding, decode};
+use super::key::{KeyEncoding, PrefixFlag, decode};
 use crate::data::bulk::{self, PageCursor};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -20,13 +20,15 @@ pub struct ExportArgs {
     /// Export only keys with this prefix
     #[arg(default_value = "", hide_default_value = true)]
     pub prefix: OsString,
+    #[command(flatten)]
+    prefix_flag: PrefixFlag,
     /// Encoding of the prefix argument
     #[arg(long, value_enum, default_value_t)]
     pub key_encoding: KeyEncoding,
 }
 
 pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, CommandError> {
-    let prefix = decode(export.prefix.as_bytes(), export.key_encoding)?;
+    let prefix = decode(export.prefix_flag.or(&export.prefix)?.as_bytes(), export.key_encoding)?;
     let query = ListQuery { prefix, form: Some(Form::Records), ..ListQuery::default() };
     let mut pages = PageCursor::new(bulk::client(session)?.listing_history(false), query);
     let mut text = Vec::new();

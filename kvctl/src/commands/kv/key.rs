@@ -41,6 +41,25 @@ impl KeyArgument {
     }
 }
 
+/// `--prefix` for the commands whose argument is a prefix anyway, because `kv delete` and `kv watch` need that flag.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct PrefixFlag {
+    /// Same as the argument
+    #[arg(long = "prefix", value_name = "PREFIX", num_args = 0..=1, default_missing_value = "", hide = true)]
+    prefix_flag: Option<std::ffi::OsString>,
+}
+
+impl PrefixFlag {
+    /// Returns the prefix from the flag or from the argument.
+    pub(super) fn or<'a>(&'a self, argument: &'a std::ffi::OsString) -> Result<&'a std::ffi::OsString, CommandError> {
+        match &self.prefix_flag {
+            Some(flag) if argument.is_empty() => Ok(flag),
+            Some(flag) if !flag.is_empty() => Err(CommandError::usage("two prefixes were given").hint("leave one out")),
+            _ => Ok(argument),
+        }
+    }
+}
+
 /// Decodes a key.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use kvnode_api::types::{CommonPrefix, ListItem, times};
 use kvnode_runtime::clock;
 
 use super::RequestArgs;
-use super::key::{KeyEncoding, decode, encode};
+use super::key::{KeyEncoding, PrefixFlag, decode, encode};
 use crate::data::keys;
 use crate::data::keys::list::DelimitedEntry;
 use crate::error::CommandError;
@@ -27,6 +27,8 @@ pub struct KeyListArgs {
     /// List only keys with this prefix
     #[arg(default_value = "")]
     pub prefix: std::ffi::OsString,
+    #[command(flatten)]
+    prefix_flag: PrefixFlag,
     /// Start at this key (inclusive)
     #[arg(long, value_name = "KEY")]
     pub start: Option<std::ffi::OsString>,
@@ -63,7 +65,7 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     let key = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
     let is_shown = session.settings.output == OutputMode::Table && std::io::stdout().is_terminal();
     let query = ListQuery {
-        prefix: key(&list.prefix)?,
+        prefix: key(list.prefix_flag.or(&list.prefix)?)?,
         start: list.start.as_ref().map(key).transpose()?,
         end: list.end.as_ref().map(key).transpose()?,
         limit: list.limit,

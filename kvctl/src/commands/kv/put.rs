@@ -54,6 +54,9 @@ pub struct PutArgs {
     pub dry_run: bool,
     #[command(flatten)]
     pub carried: RequestArgs,
+    /// Whether the value follows `--`, and so is no mistyped option.
+    #[arg(skip)]
+    pub(crate) is_escaped: bool,
 }
 
 #[derive(Serialize)]
@@ -94,6 +97,7 @@ impl WriteReceiptJson {
 
 pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, CommandError> {
     let key = put.key.bytes()?;
+    check_for_mistyped_option(session, put)?;
     let value = read_value(put)?;
     if put.dry_run {
         session.ui.line(format!("would store {} bytes under {}", value.len(), key_text::encode(&key)))?;
@@ -120,6 +124,32 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
         session.ui.note(format!("{what} {}: durable on {}", document.key, document.receipt()));
     }
     Ok(Exit::Ok)
+}
+
+/// Asks before a value that looks like an option is stored. Scripts may store such values, so they get a warning.
+fn check_for_mistyped_option(session: &Session, put: &PutArgs) -> Result<(), CommandError> {
+    let value = put.value.as_deref().unwrap_or_default().to_string_lossy();
+    if put.is_escaped || !looks_like_option(&value) {
+        return Ok(());
+    }
+    let option = value.split(['=', ' ', '\n']).next().unwrap_or_default().escape_debug();
+    let usage = "use --file FILE to read a file, - to read standard input, or -- before such a value";
+    if !session.settings.interactive || session.settings.yes || put.dry_run {
+        session.ui.warn(format!("warning: {option} is not an option, so it is taken as the value; {usage}"));
+        return Ok(());
+    }
+    let answer = session.ui.ask(&format!("{option} is not an option. Store it as the value? [y/N]"))?;
+    if matches!(answer.to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(CommandError::new(Exit::Refused, "not confirmed: you did not type y")
+        .hint(format!("nothing was changed; {usage}")))
+}
+
+/// Whether a text starts with one or two hyphens and a letter. Negative numbers and PEM do not.
+fn looks_like_option(value: &str) -> bool {
+    let name = value.strip_prefix("--").or_else(|| value.strip_prefix('-'));
+    name.is_some_and(|name| name.starts_with(|first: char| first.is_ascii_alphabetic()))
 }
 
 fn read_value(put: &PutArgs) -> Result<Bytes, CommandError> {

@@ -256,7 +256,7 @@ impl BackupJob {
             "[Unit]\nDescription=Backup of the kvstore cluster {cluster}\n\
              Wants=network-online.target\nAfter=network-online.target\n\n\
              [Service]\nType=oneshot\n{}ExecStart={}\n\
-             # On SIGINT kvctl removes an incomplete upload.\nKillSignal=SIGINT\nNice=10\nNoNewPrivileges=yes\n",
+             Nice=10\nNoNewPrivileges=yes\n",
             user.chain(environment).collect::<String>(),
             command.join(" ")
         );

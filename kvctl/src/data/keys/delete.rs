@@ -102,12 +102,10 @@ pub(crate) async fn delete_prefix(
 fn offer_undo_file(session: &Session) -> Result<Option<PathBuf>, CommandError> {
     let time = times::moment(clock::wall_micros()).unwrap_or_default().replace(['-', ':'], "");
     let path = PathBuf::from(format!("deleted-{}Z.undo.jsonl", time.split('.').next().unwrap_or_default()));
-    session.ui.warn(format!("Save the values to {} first, so that you can undo this? [Y/n]", path.display()));
-    let mut typed = String::new();
-    let read = std::io::stdin().read_line(&mut typed);
-    match (read, typed.trim().to_lowercase().as_str()) {
-        (Ok(_), "" | "y" | "yes") => undo::check_path(&path).map(|()| Some(path)),
-        (Ok(_), "n" | "no") => Ok(None),
+    let question = format!("Save the values to {} first, so that you can undo this? [Y/n]", path.display());
+    match session.ui.ask(&question)?.to_lowercase().as_str() {
+        "" | "y" | "yes" => undo::check_path(&path).map(|()| Some(path)),
+        "n" | "no" => Ok(None),
         _ => Err(CommandError::new(Exit::Refused, "not confirmed: you did not type y or n")
             .hint("nothing was changed; to choose the file yourself, add --undo-file FILE")),
     }

@@ -11,14 +11,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kvclient::Event;
 use kvnode_api::key_text;
-use nix::sys::signal::Signal;
 
 use super::changes::{ChangeTracker, KeyChange};
 use super::watch::{self, WatchedKeys};
 use super::watched_file::WatchedFile;
 use crate::data::job::handle::JobHandle;
 use crate::data::job::messages::{JobOutcome, JobSpec};
-use crate::data::job::signals::{self, SignalListeners};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -30,15 +28,13 @@ pub(crate) struct WatchActions<'a> {
     pub(crate) changes_only: bool,
 }
 
-/// Follows the keys until a signal arrives. A running command is stopped before this returns.
+/// Follows the keys until the future is dropped, which stops a running command.
 pub(crate) async fn run(
     session: &Session,
     target: WatchedKeys<'_>,
     actions: &WatchActions<'_>,
 ) -> Result<Exit, CommandError> {
     let mut file = actions.file.map(|path| WatchedFile::open(path, actions.script.is_some())).transpose()?;
-    let mut listeners = SignalListeners::install_for(&[Signal::SIGHUP, Signal::SIGTERM])
-        .map_err(|error| CommandError::failed("cannot handle signals").because(&error))?;
     let (mut tracker, mut is_first_event) = (ChangeTracker::new(actions.changes_only), true);
     let each = async |event: &Event| {
         if std::mem::take(&mut is_first_event) && *event == Event::Complete && file.is_some() {
@@ -53,12 +49,7 @@ pub(crate) async fn run(
         }
         Ok(())
     };
-    tokio::select! {
-        biased;
-        signal = listeners.next() => signals::defer(signal),
-        failed = watch::run(session, target, true, each) => match failed? {},
-    }
-    Ok(Exit::Interrupted)
+    match watch::run(session, target, true, each).await? {}
 }
 
 async fn update_file(

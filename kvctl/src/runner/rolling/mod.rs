@@ -147,7 +147,9 @@ impl<D: RollDriver> Roll<'_, D> {
 /// Returns the error for an existing journal, whose roll is either still running or was interrupted.
 fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError {
     if let Err(busy @ state::Error::Busy { .. }) = dir.lock() {
-        return CommandError::new(Exit::Refused, busy.to_string()).hint("nothing was changed; wait for it to finish");
+        return CommandError::new(Exit::Refused, busy.to_string())
+            .hint("nothing was changed; wait for it to finish")
+            .contended();
     }
     unfinished_error(journal)
 }

@@ -2,7 +2,9 @@
 //!
 //! Two state directories stand for two operators.
 
-use std::process::Stdio;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitStatus, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -66,6 +68,66 @@ fn lock_excludes_other_operators_and_loses_no_token() {
             assert_eq!(exit, Some(if delivered_tokens(&bed).contains(&name) { 0 } else { 13 }), "{name}");
         }
     }
+}
+
+/// Runs a command, and sends it a signal while its first call of `action` is in flight.
+fn signal_during(bed: &AwsTestBed, line: &str, action: &'static str, signal: Signal) -> ExitStatus {
+    let pid = Arc::new(OnceLock::new());
+    let known = Arc::clone(&pid);
+    let send = FaultEffect::Meanwhile(Arc::new(move |_| {
+        kill(*known.wait(), signal).expect("our child");
+        clock::pause_thread(Duration::from_millis(200));
+    }));
+    bed.proxy.reset(once(action, send), 0);
+    let mut kvctl = bed.command(line).stdout(Stdio::null()).spawn().expect("kvctl starts");
+    pid.get_or_init(|| Pid::from_raw(kvctl.id().cast_signed()));
+    let status = kvctl.wait().expect("our child");
+    assert_eq!(bed.proxy.hits(), [1], "{line} did not call {action}");
+    status
+}
+
+#[test]
+fn sigterm_releases_the_lock_and_a_waiting_command_follows() {
+    check_signals_and_waiting(&[Signal::SIGTERM]);
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn sigint_and_sighup_release_the_lock() {
+    check_signals_and_waiting(&[Signal::SIGINT, Signal::SIGHUP]);
+}
+
+fn check_signals_and_waiting(signals: &[Signal]) {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "");
+    let check = |line: &str, action, signal| {
+        let status = signal_during(&bed, line, action, signal);
+        let expected = if signal == Signal::SIGINT { (Some(130), None) } else { (None, Some(signal as i32)) };
+        assert_eq!((status.code(), status.signal()), expected, "{signal} to {line}");
+        assert!(read_record(bed.client())["lock"].is_null(), "{signal} to {line}");
+    };
+    check(UP, "CreateVpc", signals[0]);
+    bed.kvctl(&format!("{UP} --state-dir second")).exits(0);
+    terminate(&bed, &["a1", "b1", "c1"]);
+    for &signal in signals {
+        // The first write of the record takes the lock.
+        for line in [UP, DOWN, "certs renew", &format!("token create {signal}")] {
+            check(line, "PUT object", signal);
+        }
+    }
+
+    assert_eq!(bed.kvctl_with("token create a", once("PutParameter", FaultEffect::KillBefore), 0).exit, None);
+    let late = bed.kvctl("token create b --state-dir second --lock-timeout 1s");
+    assert!(late.exits(13).stderr.contains("waiting for the lock"), "{late}");
+    let polls = AtomicUsize::new(0);
+    let release = FaultEffect::Meanwhile(Arc::new(move |client| {
+        if polls.fetch_add(1, Ordering::SeqCst) == 1 {
+            edit_record(client, |record| record["lock"] = json!(null));
+        }
+    }));
+    let rules = vec![FaultRule { actions: "GET object", when: Trigger::First(2), effect: release }];
+    let waited = bed.kvctl_with("token create b --state-dir second --lock-timeout 1m", rules, 0);
+    assert!(waited.exits(0).stderr.contains("waiting for the lock"), "{waited}");
 }
 
 #[test]

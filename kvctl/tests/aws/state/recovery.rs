@@ -132,3 +132,25 @@ fn lost_secrets_are_replaced_and_a_colleague_finishes_a_rotation() {
     assert!(!cluster.kvctl("cluster status", 0).stdout.contains("resources only"));
     cluster.assert_converged("a1 b1 c1");
 }
+
+#[test]
+fn a_new_machine_finds_the_clusters_of_the_account() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "");
+    bed.kvctl(UP).exits(0);
+    assert!(!bed.kvctl("cluster plan").exits(0).stderr.contains("cluster.yaml"), "the file is what was applied");
+    bed.enforce_policy_parts("read-only", "");
+    let list = |options: &str| {
+        let run = bed.kvctl(&format!("cluster list -o jsonl {options}"));
+        run.exits(0).stdout.lines().map(str::to_owned).collect::<Vec<_>>()
+    };
+    assert!(list("--state-dir second").is_empty());
+    let found = list("--state-dir second --provider aws");
+    assert!(
+        matches!(&found[..], [row] if row.contains("kvstore-dev") && row.contains("3 running instances, 6 volumes")),
+        "{found:?}"
+    );
+    assert_eq!(list("--provider aws"), list(""), "a known cluster is listed once");
+    bed.assert_nothing_denied();
+    assert!(list("--state-dir second --region eu-west-1").is_empty());
+}

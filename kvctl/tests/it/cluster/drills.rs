@@ -17,7 +17,7 @@ fn number_at(document: &Value, pointer: &str) -> u64 {
 }
 
 /// Returns whether a signal has suspended the process.
-fn is_stopped(pid: u32) -> bool {
+pub(super) fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T'))
 }

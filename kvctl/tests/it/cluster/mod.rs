@@ -31,9 +31,11 @@ mod rolling_refused;
 mod rolling_resumed;
 mod runbook_fixes;
 mod runbooks;
+mod signals;
 mod state;
 mod terraform_state;
 mod token_expiry;
+mod unused_input;
 mod verify;
 
 pub(crate) use local::{LocalTestCluster, free_ports};

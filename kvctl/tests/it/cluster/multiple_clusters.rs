@@ -39,6 +39,76 @@ fn second_cluster_does_not_affect_the_first() {
     assert_eq!(local.pids(), pids);
 }
 
+/// Returns the options that give a cluster other ports.
+fn port_options() -> String {
+    let [api, peer, gossip] = free_ports();
+    format!("--api-port {api} --peer-port {peer} --gossip-port {gossip}")
+}
+
+#[test]
+fn no_command_moves_on_to_another_cluster_after_the_selected_one_is_deleted() {
+    let local = LocalTestCluster::started();
+    local.succeeds("-q kv put precious 1");
+    let pids = local.pids();
+    local.succeeds(&format!("cluster up stage {}", port_options()));
+    local.succeeds("cluster down --delete-data --yes");
+    for line in [
+        "cluster down --delete-data --yes",
+        "cluster down --provider local",
+        "cluster down --provider aws --delete-data --yes",
+        "--context stage terraform destroy --yes",
+        "cluster up",
+        "rolling-restart",
+        "drill zone-loss",
+        "token rotate --end-old",
+        "certs rotate-ca",
+        "node drain a1",
+        "kv delete precious",
+    ] {
+        assert!(local.exits(2, line).contains("no cluster is selected"), "{line}");
+    }
+    assert_eq!((local.pids(), local.succeeds("--context local kv get precious").as_str()), (pids, "1"));
+    assert!(local.exits(10, "--context stage cluster down local --dry-run").contains("--context stage is not used"));
+    assert!(local.exits(0, "cluster down local").contains("to start it again: kvctl cluster up local"));
+    local.succeeds("context use local");
+    local.succeeds("cluster up");
+}
+
+#[test]
+fn the_default_cluster_needs_no_name_unless_it_would_replace_a_deleted_one() {
+    let local = LocalTestCluster::new();
+    local.succeeds(&format!("{} --keep-context", local.first_up()));
+    assert!(!local.exits(0, "cluster down --delete-data --yes").contains("warning"));
+    local.succeeds(&format!("cluster up stage {}", port_options()));
+    local.succeeds("cluster down --delete-data --yes");
+    local.succeeds(&local.first_up());
+    local.succeeds("-q kv put greeting hello");
+}
+
+#[test]
+fn the_restore_runbook_leaves_a_second_cluster_alone() {
+    let local = LocalTestCluster::started();
+    local.succeeds("-q kv put owner local");
+    let ports = port_options();
+    local.succeeds(&format!("cluster up stage {ports}"));
+    local.succeeds("-q kv put owner stage");
+    local.succeeds("-q backup backups/");
+    let runbook = include_str!("../../../../docs/runbooks/restore.md");
+    let section = runbook.split("\n## ").find(|section| section.starts_with("After losing the cluster"));
+    let lines: Vec<&str> =
+        section.expect("the section").lines().filter_map(|line| line.strip_prefix("$ kvctl ")).collect();
+    assert!(lines.iter().any(|line| line.contains("--delete-data")), "{lines:?}");
+    for line in lines {
+        let line = line.replace("/var/backups/kv/", "backups/").replace("NAME", "stage");
+        local.succeeds(&line.replace("cluster up", &format!("cluster up {ports}")));
+    }
+    for name in ["local", "stage"] {
+        assert_eq!(local.succeeds(&format!("--context {name} kv get owner")), name);
+    }
+    local.succeeds("cluster down stage --delete-data --yes");
+    local.succeeds("context use local");
+}
+
 #[test]
 fn changing_api_port_restarts_nodes_without_failed_writes() {
     let local = LocalTestCluster::started();

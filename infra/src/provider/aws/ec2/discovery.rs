@@ -13,7 +13,7 @@ use crate::provider::aws::client::clients::AwsClients;
 use crate::resource::CLUSTER_TAG;
 use crate::topology::ClusterName;
 
-/// What exists of one cluster.
+/// The resources that were found of one cluster.
 #[derive(Debug, Default)]
 pub struct DiscoveredCluster {
     pub running_instances: usize,

@@ -18,6 +18,8 @@ pub(crate) async fn run(session: &Session, options: &ShareOptions) -> Result<Exi
     let mut remote = RemoteState::connect(session, &target).await?;
     let _locks = (cache::lock_cache(&target.dir)?, target.dir.lock()?);
     remote.load().await?;
+    // These few calls finish even after a signal, so that the lock is released.
+    let _cleanup = session.interruption.postpone_abort();
     let done = match options {
         ShareOptions { fetch: true, .. } => Box::pin(fetch(&mut remote)).await,
         ShareOptions { stop: true, .. } => Box::pin(stop(&mut remote)).await,

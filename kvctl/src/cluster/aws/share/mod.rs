@@ -19,7 +19,7 @@ pub(crate) use command::run;
 pub(super) use plan::StatePlan;
 pub(super) use pull::{SecretUse, resolve_current};
 pub(crate) use pull::{refresh_credentials, refresh_specification};
+pub(crate) use transaction::{check_unlocked, with_lock, with_sync};
 pub(super) use transaction::{
     checkpoint, delete_state, lock, lock_for_cleanup, lock_secrets, publish, record_up, with_removal,
 };
-pub(crate) use transaction::{with_lock, with_sync};

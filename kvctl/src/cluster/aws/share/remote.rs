@@ -162,7 +162,8 @@ impl RemoteState {
         let (name, holder, since) = (&self.target.name, lock.holder.escape_debug(), lock.since.escape_debug());
         Err(CommandError::new(Exit::Refused, format!("{name} is locked by {holder} since {since}"))
             .hint("nothing was changed; try again when that command has finished")
-            .hint(format!("if it was killed, its lock expires in {} s", lock.expires_at - now)))
+            .hint(format!("if it was killed, its lock expires in {} s", lock.expires_at - now))
+            .contended())
     }
 
     pub(super) fn conflict_error(&self) -> CommandError {
@@ -171,7 +172,8 @@ impl RemoteState {
             LockStatus::Lost => CommandError::new(Exit::Partial, format!("this command has lost the lock of {name}"))
                 .hint("it was not renewed in time, and another operator may hold it; run the command again"),
             _ => CommandError::new(Exit::Refused, format!("another operator has changed {name} in the meantime"))
-                .hint("nothing was changed; run the command again"),
+                .hint("nothing was changed; run the command again")
+                .contended(),
         }
     }
 

@@ -14,7 +14,8 @@ use super::cache;
 use super::pull::SecretUse;
 use super::remote::{LockStatus, RemoteState, now_seconds};
 use crate::cluster::aws::daemon;
-use crate::cluster::aws::target::{AwsConnection, AwsTarget};
+use crate::cluster::aws::target::{AwsConnection, AwsTarget, resolve};
+use crate::cluster::layout::LayoutOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -32,7 +33,8 @@ fn current() -> Result<Rc<Mutex<RemoteState>>, CommandError> {
     })
 }
 
-/// Runs a command that uses or changes the cluster's secrets. Its changes are published even if it fails.
+/// Runs a command that uses or changes the cluster's secrets. Its changes are published even if it fails or is
+/// aborted.
 ///
 /// # Errors
 /// Another operator is changing the cluster (exit 13), the command fails, or its changes cannot be published.
@@ -80,9 +82,12 @@ async fn run<T>(
     let mut remote = RemoteState::connect(session, target).await?;
     let _lock = cache::lock_cache(&target.dir)?;
     Box::pin(begin(&mut remote, secrets)).await?;
+    let _cleanup = session.interruption.postpone_abort();
     let shared = Rc::new(Mutex::new(remote));
     let mut command = Box::pin(CURRENT.scope(Rc::clone(&shared), command));
     let done = tokio::select! {
+        biased;
+        () = await_abort(session, &shared) => Err(session.interruption.abort_error()),
         done = &mut command => done,
         lost = Box::pin(renew_until_lost(session, &shared)) => {
             // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
@@ -102,6 +107,25 @@ async fn run<T>(
         remote.unlock().await;
     }
     done.and_then(|value| published.map(|()| value))
+}
+
+/// Waits for an abort, and then for a write of the record that is in flight: it may be the one that takes the lock.
+async fn await_abort(session: &Session, shared: &Mutex<RemoteState>) {
+    session.interruption.wait_for_abort().await;
+    drop(shared.lock().await);
+}
+
+/// Fails if another command holds one of the cluster's locks. It keeps none of them.
+pub(crate) async fn check_unlocked(
+    session: &Session,
+    name: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<(), CommandError> {
+    let target = resolve(session, name, layout)?;
+    drop(cache::lock_cache(&target.dir)?);
+    let mut remote = RemoteState::connect(session, &target).await?;
+    remote.load().await?;
+    remote.refuse_locked(&remote.record)
 }
 
 async fn begin(remote: &mut RemoteState, secrets: SecretUse) -> Result<(), CommandError> {

@@ -1,0 +1,158 @@
+//! Names the right command when the user guesses one, for example from etcdctl, kubectl or redis-cli.
+//!
+//! A guess is never run: `remove` or `stop` could mean several things, and some of them delete data. Typing errors are
+//! left to clap.
+
+use std::ffi::OsString;
+
+use clap::Command;
+use clap::error::{ContextKind, ContextValue};
+
+/// Guesses that the grammar and [`SYNONYMS`] do not resolve. The first that starts the command line wins.
+const GUESSES: &[(&str, &str)] = &[
+    ("version", "--version"),
+    ("snapshot restore", "restore"),
+    ("snapshot", "backup"),
+    ("member add", "node add"),
+    ("member remove", "node decommission"),
+    ("member", "node list"),
+    ("members", "node list"),
+    ("endpoint", "cluster status"),
+    ("user", "token"),
+    ("auth", "token"),
+    ("login", "context add"),
+    ("config", "context"),
+    ("defrag", "compact --reclaim"),
+    ("upgrade", "rolling-restart --upgrade PATH"),
+    ("cluster upgrade", "rolling-restart --upgrade PATH"),
+    ("cluster scale", "cluster up --nodes-per-zone N"),
+    ("cluster delete", "cluster down --delete-data"),
+    ("cluster destroy", "cluster down --delete-data"),
+    ("node restart", "rolling-restart --node NODE"),
+    ("node status", "node list"),
+];
+
+/// Words of other tools, and kvctl's words for the same thing.
+const SYNONYMS: &[(&[&str], &[&str])] = &[
+    (&["create", "new", "add", "start", "apply", "deploy"], &["up", "create", "add", "put"]),
+    (&["stop", "shutdown"], &["down"]),
+    (&["set", "write"], &["put", "use"]),
+    (&["read", "cat"], &["get"]),
+    (&["delete", "del", "remove", "rm"], &["delete", "decommission", "revoke"]),
+    (&["ls", "keys", "scan"], &["list"]),
+    (&["status", "health", "info", "describe", "show", "list"], &["status", "show"]),
+    (&["switch", "select"], &["use"]),
+    (&["incr"], &["increment"]),
+    (&["expire"], &["renew"]),
+    (&["restart"], &["rolling-restart"]),
+];
+
+/// Replaces clap's suggestion, which goes by spelling, if the unknown command has a known meaning.
+pub(super) fn add_suggestions(mut error: clap::Error, grammar: &Command, arguments: &[OsString]) -> clap::Error {
+    let commands = suggest(grammar, &command_words(grammar, arguments));
+    if !commands.is_empty() {
+        let tips = commands.iter().map(|command| format!("try 'kvctl {command}'").into());
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.collect()));
+    }
+    error
+}
+
+/// Returns the arguments without the program, `help`, options, and the values of global options.
+fn command_words<'a>(grammar: &Command, arguments: &'a [OsString]) -> Vec<&'a str> {
+    let takes_value = |word: &str| {
+        grammar.get_arguments().filter(|option| option.get_action().takes_values()).any(|option| {
+            option.get_long().is_some_and(|long| word == format!("--{long}"))
+                || option.get_short().is_some_and(|short| word == format!("-{short}"))
+        })
+    };
+    let mut rest = arguments.iter().skip(1).filter_map(|argument| argument.to_str());
+    let mut words = Vec::new();
+    while let Some(word) = rest.next() {
+        if takes_value(word) {
+            rest.next();
+        } else if !word.starts_with('-') && word != "help" {
+            words.push(word);
+        }
+    }
+    words
+}
+
+fn suggest(grammar: &Command, words: &[&str]) -> Vec<String> {
+    let is_guessed = |guess: &str| words.starts_with(&guess.split(' ').collect::<Vec<_>>());
+    if let Some((_, command)) = GUESSES.iter().find(|(guess, _)| is_guessed(guess)) {
+        return vec![(*command).to_owned()];
+    }
+    let group = words.first().and_then(|first| grammar.find_subcommand(first));
+    let Some(&unknown) = words.get(usize::from(group.is_some())) else { return Vec::new() };
+    let synonyms = SYNONYMS.iter().filter(|(guesses, _)| guesses.contains(&unknown));
+    let synonyms: Vec<&str> = synonyms.flat_map(|(_, names)| names.iter().copied()).collect();
+    let nearby = group.map(|group| find_within(group, &synonyms)).unwrap_or_default();
+    let candidates = [nearby, find_anywhere(grammar, &[unknown]), find_anywhere(grammar, &synonyms)];
+    candidates.into_iter().find(|commands| !commands.is_empty()).unwrap_or_default()
+}
+
+fn find_within(group: &Command, names: &[&str]) -> Vec<String> {
+    let found = group.get_subcommands().map(Command::get_name).filter(|name| names.contains(name));
+    found.map(|name| format!("{} {name}", group.get_name())).collect()
+}
+
+fn find_anywhere(grammar: &Command, names: &[&str]) -> Vec<String> {
+    let mut found = Vec::new();
+    for command in grammar.get_subcommands().filter(|command| command.get_name() != "help") {
+        if names.contains(&command.get_name()) {
+            found.push(command.get_name().to_owned());
+        }
+        found.extend(find_within(command, names));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::error::ErrorKind;
+
+    use super::*;
+
+    fn parse_error(line: &str) -> Option<clap::Error> {
+        crate::cli::parse(&["kvctl"].into_iter().chain(line.split(' ')).map(OsString::from).collect::<Vec<_>>()).err()
+    }
+
+    #[test]
+    fn a_guess_names_the_right_command() {
+        for (guess, expected) in [
+            ("get greeting", "kv get"),
+            ("--context stage -o json put a b", "kv put"),
+            ("watch --help", "kv watch"),
+            ("help status", "cluster status"),
+            ("version", "--version"),
+            ("snapshot save x.db", "backup"),
+            ("member list", "node list"),
+            ("cluster create", "cluster up"),
+            ("cluster stop", "cluster down"),
+            ("cluster logs", "logs"),
+            ("cluster restart", "rolling-restart"),
+            ("kv set a b", "kv put"),
+            ("node remove a1", "node decommission"),
+            ("token delete shop", "token revoke"),
+            ("certs list", "certs show"),
+        ] {
+            let text = parse_error(guess).expect("no such command").to_string();
+            let tips: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("tip: ")).collect();
+            assert_eq!(tips, [format!("try 'kvctl {expected}'")], "{guess}");
+        }
+        assert!(parse_error("clustr").expect("a typing error").to_string().contains("'cluster'"));
+    }
+
+    #[test]
+    fn the_tables_name_only_commands_that_exist() {
+        for (guess, command) in GUESSES {
+            assert_eq!(parse_error(guess).map(|error| error.kind()), Some(ErrorKind::InvalidSubcommand), "{guess}");
+            let kind = parse_error(command).map(|error| error.kind());
+            assert!(!matches!(kind, Some(ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument)), "{command}");
+        }
+        for name in SYNONYMS.iter().flat_map(|(_, names)| names.iter().copied()) {
+            assert!(!find_anywhere(crate::cli::grammar(), &[name]).is_empty(), "{name}");
+        }
+    }
+}

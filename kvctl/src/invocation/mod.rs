@@ -1,0 +1,115 @@
+//! What happens around every command: its settings, its signals, the wait for its cluster's lock, and its error.
+//!
+//! `target` finds the cluster that a command line manages, `lock_wait` implements `--lock-timeout`, and `signals`
+//! stops the command. The commands themselves know none of this.
+
+mod lock_wait;
+mod signals;
+mod target;
+
+use std::process::ExitCode;
+
+use self::target::ManagedCluster;
+use crate::cli::{self, Cli, Command};
+use crate::cluster::dispatch::{self, ClusterHandle};
+use crate::commands;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+use crate::settings::{Environment, Settings};
+use crate::ui;
+
+/// Runs a parsed command line, and prints its error.
+pub(crate) fn run(cli: Cli) -> ExitCode {
+    execute(cli).unwrap_or_else(|error| report(&error).into())
+}
+
+/// Runs the guard process of a job.
+pub(crate) fn run_guard() -> ExitCode {
+    let guarded = start_runtime().and_then(|runtime| runtime.block_on(commands::run_guard()));
+    guarded.unwrap_or_else(|error| report(&error)).into()
+}
+
+fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
+    match &cli.command {
+        Command::Detach(detach) => return Err(commands::detach(detach)),
+        Command::Guard => return Ok(run_guard()),
+        _ => check_global_options(&cli)?,
+    }
+    let settings = Settings::resolve(&cli.global, &Environment::of_process())?;
+    let session = Session::with_grammar(cli::grammar, settings);
+    // `lock` passes signals on to its job instead of stopping.
+    if let Command::Lock(lock) = &cli.command
+        && !lock.show
+    {
+        let runtime = start_runtime()?;
+        let result = runtime.block_on(commands::run_locked(&session, lock));
+        return result.map(ExitCode::from).map_err(|error| complete_error(&session, error));
+    }
+    if commands::is_read_only_command(&cli.command) {
+        session.interruption.end_quietly();
+    }
+    let interruption = session.interruption.clone();
+    signals::supervise(&start_runtime()?, &interruption, move || {
+        run_until_aborted(&session, &cli.command).unwrap_or_else(|error| report(&complete_error(&session, error)))
+    })
+}
+
+fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+    let interruption = &session.interruption;
+    let shows_waits = session.settings.terminal && !session.settings.quiet && !commands::may_be_silent(command);
+    let mut cleanup = None;
+    let result = start_runtime()?.block_on(async {
+        let aborted = async {
+            interruption.wait_for_drop().await;
+            // Dropping the command can take seconds, for example to stop a job.
+            cleanup = Some(interruption.postpone_abort());
+        };
+        tokio::select! {
+            biased;
+            () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
+            done = Box::pin(run_checked(session, command)) => done,
+            never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
+        }
+    });
+    ui::idle_notice::clear();
+    result
+}
+
+async fn run_checked(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+    let managed = ManagedCluster::of(command);
+    if let Some(managed) = &managed {
+        dispatch::check_selection(session, &managed.arguments, managed.may_create)?;
+    }
+    target::warn_of_unused_connection_flags(session, command, managed.as_ref());
+    let arguments = managed.as_ref().map(|managed| &managed.arguments);
+    lock_wait::run(session, arguments, async || commands::run(session, command).await).await
+}
+
+fn start_runtime() -> Result<tokio::runtime::Runtime, CommandError> {
+    // One thread: commands mostly wait, and `bench` shares the machine with the nodes that it measures.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| CommandError::failed("cannot start the runtime").because(&error))
+}
+
+fn complete_error(session: &Session, error: CommandError) -> CommandError {
+    ClusterHandle::explain_expiry(session, error.complete(&session.ui.caller))
+}
+
+fn report(error: &CommandError) -> Exit {
+    ui::print_error(error);
+    error.exit()
+}
+
+/// Rejects the global options that this command would ignore or misread.
+fn check_global_options(cli: &Cli) -> Result<(), CommandError> {
+    if cli.global.output.is_of_reports() && !matches!(cli.command, Command::Verify(_)) {
+        return Err(CommandError::usage("only kvctl verify supports the formats sarif, junit and markdown")
+            .hint("use -o table, -o json or -o jsonl"));
+    }
+    if cli.global.lock_timeout.is_some() && matches!(cli.command, Command::Lock(_)) {
+        return Err(CommandError::usage("--lock-timeout is for commands that change a cluster")
+            .hint("to limit the wait for this lock, use --wait"));
+    }
+    Ok(())
+}

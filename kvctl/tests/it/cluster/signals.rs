@@ -1,0 +1,227 @@
+//! SIGINT, SIGTERM and SIGHUP stop every command in the same way, and `--lock-timeout` waits for another command.
+//!
+//! A signal is sent when the command shows that it is at work, rather than after a time.
+
+use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
+
+use super::drills::is_stopped;
+use super::local::{LocalTestCluster, eventually};
+use super::lock::signal;
+
+const SIGNALS: [Signal; 3] = [SIGINT, SIGTERM, SIGHUP];
+
+/// A kvctl in the background, with its output in a file. It is killed on drop.
+struct BackgroundKvctl<'a> {
+    local: &'a LocalTestCluster,
+    child: Child,
+}
+
+impl<'a> BackgroundKvctl<'a> {
+    fn start(local: &'a LocalTestCluster, line: &str) -> Self {
+        Self::spawn(local, local.command(line).stdin(Stdio::piped()))
+    }
+
+    fn spawn(local: &'a LocalTestCluster, command: &mut Command) -> Self {
+        let output = File::create(local.path("output")).expect("a file");
+        command.stdout(output.try_clone().expect("a handle")).stderr(output);
+        Self { local, child: command.spawn().expect("kvctl runs") }
+    }
+
+    fn output(&self) -> String {
+        fs::read_to_string(self.local.path("output")).expect("readable")
+    }
+
+    fn has_locked(&self) -> bool {
+        fs::read_to_string(self.local.dir().join("lock")).is_ok_and(|pid| pid.trim() == self.child.id().to_string())
+    }
+
+    fn wait(&mut self) -> ExitStatus {
+        // Unlike `wait`, this keeps standard input open.
+        eventually("kvctl ends", || self.child.try_wait().expect("a child").is_some());
+        self.child.wait().expect("a child")
+    }
+
+    #[track_caller]
+    fn stop_with(&mut self, sent: Signal) {
+        signal(self.child.id(), sent);
+        let status = self.wait();
+        let is_expected =
+            if sent == SIGINT { status.code() == Some(130) } else { status.signal() == Some(sent as i32) };
+        assert!(is_expected, "{sent}: {status}: {}", self.output());
+    }
+}
+
+impl Drop for BackgroundKvctl<'_> {
+    fn drop(&mut self) {
+        drop((self.child.kill(), self.child.wait()));
+    }
+}
+
+/// Whether the process has started the thread of its command, which follows its signal handlers.
+fn has_started(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.filter_map(|thread| fs::read_to_string(thread.path().join("comm")).ok()).any(|name| name == "command\n")
+}
+
+/// The sign that a command is at work.
+enum Progress {
+    Locked,
+    Printed(&'static str),
+    Started,
+    NodeCutOff,
+}
+
+struct SignalCase {
+    line: &'static str,
+    progress: Progress,
+    /// A part of the last message.
+    advice: &'static str,
+    /// The command that the message leads to. Without one, the cluster must be healthy as it is.
+    next: Option<&'static str>,
+    /// Whether c1 is paused meanwhile, so that the command cannot finish first.
+    pauses_node: bool,
+}
+
+const AGAIN: &str = "run the same command again";
+
+const fn case(line: &'static str, progress: Progress, advice: &'static str) -> SignalCase {
+    SignalCase { line, progress, advice, next: None, pauses_node: false }
+}
+
+const CASES: [SignalCase; 9] = [
+    SignalCase {
+        next: Some("rolling-restart --abandon"),
+        ..case("rolling-restart --dwell 0s -o jsonl", Progress::Printed("\"drain\""), "\"exit_code\":130")
+    },
+    case("drill partition c --for 60s --margin 0s -c 1", Progress::NodeCutOff, "nodes are repaired"),
+    SignalCase { next: Some("cluster up"), pauses_node: true, ..case("cluster up", Progress::Locked, AGAIN) },
+    SignalCase { next: Some("cluster up"), ..case("cluster down", Progress::Locked, AGAIN) },
+    SignalCase {
+        next: Some("certs rotate-keyring"),
+        pauses_node: true,
+        ..case("certs rotate-keyring", Progress::Locked, AGAIN)
+    },
+    SignalCase { pauses_node: true, ..case("repair", Progress::Started, AGAIN) },
+    SignalCase { pauses_node: true, ..case("compact", Progress::Started, AGAIN) },
+    case("bench --keys 10 -c 1 --duration 60s", Progress::Started, AGAIN),
+    // This one is blocked in a read of standard input.
+    case("restore -", Progress::Started, AGAIN),
+];
+
+#[test]
+fn each_signal_stops_each_command_without_a_held_lock_or_a_drained_node() {
+    let local = LocalTestCluster::started();
+    for sent in SIGNALS {
+        for case in &CASES {
+            let what = format!("{sent} to {}", case.line);
+            let c1 = local.pids()["c1"];
+            let paused = case.pauses_node.then_some(c1);
+            paused.inspect(|pid| signal(*pid, Signal::SIGSTOP));
+            let mut kvctl = BackgroundKvctl::start(&local, case.line);
+            eventually(&what, || match case.progress {
+                Progress::Locked => kvctl.has_locked(),
+                Progress::Printed(text) => kvctl.output().contains(text),
+                Progress::NodeCutOff => is_stopped(c1),
+                Progress::Started => has_started(kvctl.child.id()),
+            });
+            kvctl.stop_with(sent);
+            paused.inspect(|pid| signal(*pid, Signal::SIGCONT));
+            assert!(kvctl.output().contains(case.advice), "{what}: {}", kvctl.output());
+            assert!(!local.run("node list").stdout.contains("drain"), "{what}");
+            if let Some(next) = case.next {
+                local.exits(0, next);
+            }
+            eventually(&what, || local.run("cluster status").exit == 0);
+        }
+    }
+    // This needs the directory's lock and the nodes' lease.
+    local.exits(0, "rolling-restart --node a1 --dwell 0s");
+}
+
+#[test]
+fn each_signal_ends_a_prompt_and_changes_nothing() {
+    let local = LocalTestCluster::started();
+    local.succeeds("-q kv put shop/a 1");
+    for line in ["kv delete --prefix shop/", "cluster down --delete-data", "kv put shop/a --stdin"] {
+        for sent in SIGNALS {
+            let terminal = nix::pty::openpty(None, None).expect("a pseudo-terminal");
+            let mut command = local.command(line);
+            command.stdin(terminal.slave.try_clone().expect("a handle")).stderr(terminal.slave);
+            fs::write(local.path("output"), "").expect("written");
+            let mut kvctl = BackgroundKvctl { local: &local, child: command.spawn().expect("kvctl runs") };
+            drop(command);
+            let mut screen = File::from(terminal.master);
+            read_until(&mut screen, &["To continue, type", "[y/N]"]);
+            kvctl.stop_with(sent);
+            read_until(&mut screen, &["nothing was changed"]);
+        }
+    }
+    assert_eq!(local.succeeds("kv get shop/a"), "1");
+}
+
+#[track_caller]
+fn read_until(screen: &mut File, texts: &[&str]) {
+    let mut shown = String::new();
+    while !texts.iter().any(|text| shown.contains(text)) {
+        let mut buffer = [0; 1024];
+        let length = std::io::Read::read(screen, &mut buffer).unwrap_or_else(|error| panic!("{error} after {shown:?}"));
+        shown.push_str(&String::from_utf8_lossy(&buffer[..length]));
+    }
+}
+
+/// Builds `wrapper… kvctl kv put key -`, which waits for its input before it needs a cluster.
+fn wrapped_put(local: &LocalTestCluster, wrapper: &[&str]) -> Command {
+    let mut command = Command::new(wrapper[0]);
+    command.args(&wrapper[1..]).args([env!("CARGO_BIN_EXE_kvctl"), "kv", "put", "key", "-"]);
+    command.env("KVCTL_STATE_DIR", local.path("state")).stdin(Stdio::piped());
+    command
+}
+
+#[test]
+fn sigterm_stops_kvctl_as_process_1() {
+    let unshare = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"];
+    if !Command::new("unshare").args(&unshare[1..]).arg("true").status().is_ok_and(|status| status.success()) {
+        return testkit::skip("kvctl as process 1 needs user and PID namespaces");
+    }
+    let local = LocalTestCluster::new();
+    let mut parent = BackgroundKvctl::spawn(&local, &mut wrapped_put(&local, &unshare));
+    let children = format!("/proc/{0}/task/{0}/children", parent.child.id());
+    let kvctl = || fs::read_to_string(&children).ok()?.trim().parse::<u32>().ok();
+    eventually("kvctl starts", || kvctl().is_some_and(has_started));
+    signal(kvctl().expect("it runs"), SIGTERM);
+    assert_eq!(parent.wait().code(), Some(143), "{}", parent.output());
+}
+
+#[test]
+fn sighup_stays_ignored_under_nohup() {
+    let local = LocalTestCluster::new();
+    let mut kvctl = BackgroundKvctl::spawn(&local, &mut wrapped_put(&local, &["nohup"]));
+    eventually("kvctl starts", || has_started(kvctl.child.id()));
+    signal(kvctl.child.id(), SIGHUP);
+    kvctl.stop_with(SIGTERM);
+}
+
+#[test]
+fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
+    let local = LocalTestCluster::started();
+    let lock = kvnode_runtime::lock_file::take(&local.dir().join("lock")).expect("free");
+    assert!(local.exits(1, "token create shop").contains("add --lock-timeout"));
+    assert!(local.exits(1, "cluster down --lock-timeout 100ms").contains("not free within --lock-timeout"));
+    assert!(local.exits(2, "lock name --lock-timeout 1s -- true").contains("use --wait"));
+    let start_waiting = |line: &str| {
+        let kvctl = BackgroundKvctl::start(&local, &format!("{line} --lock-timeout 5m"));
+        eventually(line, || kvctl.output().contains("waiting for the lock"));
+        kvctl
+    };
+    for line in ["cluster up", "cluster down local", "rolling-restart"] {
+        start_waiting(line).stop_with(SIGTERM);
+    }
+    let mut waiting = [start_waiting("token create a"), start_waiting("token create b")];
+    drop(lock);
+    assert!(waiting.iter_mut().all(|kvctl| kvctl.wait().success()));
+    assert_eq!(local.json(0, "token list").as_array().map(Vec::len), Some(3));
+}
