@@ -23,7 +23,7 @@
 #   takeover    a cluster that 0.3.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
 #   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
-#   health      each health condition and runbook on real nodes, with its fix (root) 7  kvnode/api/src/health, kvnode/src/node/status
+#   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
@@ -158,7 +158,7 @@ for part; do
     clients) needed="haproxy nginx prometheus node npm java" ;;
     arm) needed="qemu-aarch64 readelf haproxy nft" ;;
     fuzz) needed="c++ prlimit basenc" ;;
-    health) needed="faketime mount" ;;
+    health) needed="faketime mount nft ip prlimit" ;;
     hosts) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
     opentofu) needed="terraform micromamba" ;;

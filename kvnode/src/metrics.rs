@@ -24,6 +24,8 @@ use prometheus_client::registry::Registry;
 use requests::RequestCounters;
 pub use requests::{LATENCY_BUCKETS, RequestSnapshot, bucket_bound_micros};
 
+use crate::runtime::recent_results::RecentResults;
+
 /// Interval between request snapshots for charts. One hour of them is kept.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 const HISTORY_LENGTH: usize = 360;
@@ -198,6 +200,8 @@ pub struct Metrics {
     quorum_failures: Family<Labels, Counter>,
     shed: Family<Label, Counter>,
     sources: Sources,
+    /// How accepting client connections has ended. It is no metric, but the API and the node share only this registry.
+    pub(crate) accept_results: Arc<RecentResults<String>>,
     /// Operations that asked one more replica because the first was slow.
     pub hedged: Counter,
     /// Hints that their targets made durable.
@@ -234,6 +238,7 @@ impl Metrics {
             quorum_failures: Family::default(),
             shed: Family::default(),
             sources,
+            accept_results: Arc::default(),
             hedged: Counter::default(),
             hints_delivered: Counter::default(),
             read_repairs: Counter::default(),

@@ -48,6 +48,30 @@ tests:
             exp_annotations: {summary: 1 members of zone a are dead, runbook: docs/runbooks/node-down.md}
       - {eval_time: 9m, alertname: KvstorePartitionsUnavailable, exp_alerts: []}
 
+  - name: failing work and lost files are reported at once, and only while they last
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_work_failing{node="a1", work="commits"}', values: '0 1 0'}
+      - {series: 'kvnode_work_failing{node="a1", work="requests"}', values: '0 0 0'}
+      - {series: 'kvnode_store_files_lost{node="b1"}', values: '0 1 0'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KvstoreNodeFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a1, work: commits}
+            exp_annotations:
+              summary: the commits of a1 keep failing; kvctl cluster status shows the error
+              runbook: docs/runbooks/node-failing.md
+      - eval_time: 1m
+        alertname: KvstoreDataFilesLost
+        exp_alerts:
+          - exp_labels: {severity: critical, node: b1}
+            exp_annotations:
+              summary: 'the data files of b1 are gone: take a backup before it stops'
+              runbook: docs/runbooks/node-failing.md
+      - {eval_time: 2m, alertname: KvstoreNodeFailing, exp_alerts: []}
+      - {eval_time: 2m, alertname: KvstoreDataFilesLost, exp_alerts: []}
+
   # A store that is rebuilt within minutes raises no alert. One that stays quarantined does, and so does a wrong clock.
   - interval: 1m
     input_series:

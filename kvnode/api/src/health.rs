@@ -2,11 +2,12 @@
 //!
 //! Every node runs [`assess`] for `/v1/health` and `/metrics`. kvctl runs it only where nodes of an older release
 //! cannot. `facts` is the input. `quorums` computes read and write availability, also [`without`] the nodes that a
-//! rolling restart is about to stop. `nodes`, `slowness`, `work`, `zones` and `credentials` find the conditions, and
-//! `journal` tracks when each began.
+//! rolling restart is about to stop. `nodes`, `failures`, `slowness`, `work`, `zones` and `credentials` find the
+//! conditions, and `journal` tracks when each began.
 
 mod credentials;
 mod facts;
+mod failures;
 mod journal;
 mod nodes;
 mod quorums;
@@ -21,6 +22,8 @@ use std::collections::BTreeMap;
 #[doc(hidden)]
 pub use credentials::{CredentialTopic, IssuedCertificates, finish_rotation_advice};
 pub use facts::{Contact, Facts, Member, Move};
+#[doc(hidden)]
+pub use failures::WorkFailures;
 pub use journal::Journal;
 pub use quorums::{Remainder, usable_replicas, without};
 #[doc(hidden)]
@@ -47,14 +50,31 @@ pub fn assess_with_details(
     measured: &BTreeMap<String, Slowness>,
     credentials: &BTreeMap<String, CredentialReport>,
 ) -> HealthDocument {
-    let (mut availability, next_failure) = quorums::assess_availability(facts);
-    let mut conditions = nodes::conditions(facts);
+    assess_with_failures(facts, measured, credentials, &BTreeMap::new())
+}
+
+/// Like [`assess_with_details`], with the failures that each node has found in its own work, by its id.
+#[doc(hidden)]
+#[must_use]
+pub fn assess_with_failures(
+    facts: &Facts,
+    measured: &BTreeMap<String, Slowness>,
+    credentials: &BTreeMap<String, CredentialReport>,
+    failures: &BTreeMap<String, WorkFailures>,
+) -> HealthDocument {
+    let (mut availability, next_failure) =
+        quorums::assess_availability(&failures::facts_for_availability(facts, failures));
+    let mut conditions = failures::store_conditions(facts, failures);
+    conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
+    // Failing requests are named only if no known cause explains them.
+    let mut failing = without_repeats(failures::request_conditions(facts, failures), &conditions);
+    failing.retain(|_| availability.unwritable == 0);
+    conditions.extend_from_slice(&failing);
     conditions.extend(work::conditions(facts));
     conditions.extend(zones::shared_zone_condition(facts));
     let credentials = credentials::RingCredentials::new(facts, credentials);
     conditions.extend(credentials.conditions());
-    let mut slow = slowness::conditions(facts, measured);
-    slow.retain(|slow| !conditions.iter().any(|worse| worse.kind == slow.kind && worse.node == slow.node));
+    let slow = without_repeats(slowness::conditions(facts, measured), &conditions);
     conditions.extend_from_slice(&slow);
     conditions
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
@@ -62,6 +82,9 @@ pub fn assess_with_details(
         Verdict::Unavailable
     } else if credentials.lock_out_clients() {
         "no client that verifies certificates can connect".clone_into(&mut availability.summary);
+        Verdict::Unavailable
+    } else if failures::lock_out_clients(facts, failures) {
+        "requests fail through every node".clone_into(&mut availability.summary);
         Verdict::Unavailable
     } else if conditions.iter().any(|condition| condition.severity == Severity::Warning) {
         Verdict::Degraded
@@ -78,12 +101,18 @@ pub fn assess_with_details(
         availability,
         next_failure,
         transfers: work::transfers(facts),
-        nodes: node_documents(facts, &conditions, &slow),
+        nodes: node_documents(facts, &conditions, &[(&slow, "slow"), (&failing, "failing")]),
         conditions,
         events: Vec::new(),
     };
     health.summary = summary(&health);
     health
+}
+
+/// Drops the conditions whose node already has one of the same kind among the `worse` ones.
+fn without_repeats(mut conditions: Vec<Condition>, worse: &[Condition]) -> Vec<Condition> {
+    conditions.retain(|it| !worse.iter().any(|worse| worse.kind == it.kind && worse.node == it.node));
+    conditions
 }
 
 /// Returns the warnings and their effect on reads and writes, one clause each. Empty for a healthy cluster.
@@ -116,8 +145,11 @@ fn summary(health: &HealthDocument) -> String {
     format!("{nodes} of {nodes} nodes, epoch {epoch}, every partition has {replicas} of {replicas} replicas")
 }
 
+/// Conditions that share their kind with others, and the status that they give a node instead of that kind's.
+type OwnLabels<'a> = [(&'a [Condition], &'static str)];
+
 /// Builds one entry per node name. A node that came back without its data replaces the entry of its old id.
-fn node_documents(facts: &Facts, conditions: &[Condition], slow: &[Condition]) -> Vec<NodeHealth> {
+fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_>) -> Vec<NodeHealth> {
     let document = |listed_member: &Member| {
         let member = facts.successor(listed_member).unwrap_or(listed_member);
         NodeHealth {
@@ -127,7 +159,7 @@ fn node_documents(facts: &Facts, conditions: &[Condition], slow: &[Condition]) -
             api: member.api.clone(),
             version: member.version.clone(),
             state: member.state,
-            status: status_label(member, conditions, slow).to_owned(),
+            status: status_label(member, conditions, labels).to_owned(),
             in_ring: listed_member.in_ring(),
             leaving: listed_member.leaving,
             reachable: member.is_reachable(),
@@ -143,11 +175,13 @@ fn node_documents(facts: &Facts, conditions: &[Condition], slow: &[Condition]) -
     nodes
 }
 
-fn status_label(member: &Member, conditions: &[Condition], slow: &[Condition]) -> &'static str {
+fn status_label(member: &Member, conditions: &[Condition], labels: &OwnLabels<'_>) -> &'static str {
     let own = conditions.iter().find(|condition| condition.node.as_ref() == Some(&member.name));
     let quarantined = member.report().is_some_and(|report| report.quarantine.is_some());
+    if let Some((_, label)) = labels.iter().find(|(labelled, _)| own.is_some_and(|own| labelled.contains(own))) {
+        return label;
+    }
     match own.map(|condition| condition.kind) {
-        _ if own.is_some_and(|condition| slow.contains(condition)) => "slow",
         Some(ConditionKind::NodeDown) if member.state == NodeState::Left => "stopped",
         Some(ConditionKind::NodeDown) => "dead",
         Some(ConditionKind::NodeUnreachable) if member.state == NodeState::Suspect => "suspect",

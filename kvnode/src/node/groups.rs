@@ -11,6 +11,8 @@ use super::gc::{expiry, space, tombstones};
 use super::lease::LeaseStore;
 use super::membership::clocks;
 use super::membership::members::Members;
+use super::outcomes::rounds;
+use super::outcomes::state::Outcomes;
 use super::parts::NodeParts;
 use super::repair::state::Repair;
 use super::repair::{anti_entropy, full, hints, throttle};
@@ -35,6 +37,7 @@ pub(super) struct Groups {
     pub(super) repair: Arc<Repair>,
     pub(super) ring: Arc<RingState>,
     pub(super) gc: Arc<Gc>,
+    outcomes: Arc<Outcomes>,
     pub(super) status: Arc<StatusState>,
     pub(super) lease: LeaseStore,
 }
@@ -59,9 +62,10 @@ impl Groups {
         let repair = Arc::new(Repair::new(&parts, &members, &replica, &capacity));
         let ring = Arc::new(RingState::new(&parts, &members, &replica, &repair));
         let gc = Arc::new(Gc::new(&parts, &members, &replica, &repair, &ring));
-        let status = Arc::new(StatusState::new(&parts, &members, &replica, &repair, &ring, &watch));
+        let outcomes = Arc::new(Outcomes::new(&parts, &members, &replica, &coordinator));
+        let status = Arc::new(StatusState::new(&parts, &members, &replica, &repair, &ring, &watch, &outcomes));
         let lease = LeaseStore::new(parts.storage.clone());
-        Self { parts, capacity, members, replica, coordinator, watch, repair, ring, gc, status, lease }
+        Self { parts, capacity, members, replica, coordinator, watch, repair, ring, gc, outcomes, status, lease }
     }
 
     fn spawn_loops(&self) {
@@ -77,6 +81,8 @@ impl Groups {
         tasks.spawn("anti-entropy", anti_entropy::run(Arc::clone(&self.repair)));
         tasks.spawn("repair", full::run(Arc::clone(&self.repair)));
         tasks.spawn("tombstone gc", tombstones::run(Arc::clone(&self.gc)));
+        tasks.spawn("commit outcomes", rounds::evaluate_commits(Arc::clone(&self.outcomes)));
+        tasks.spawn("request outcomes", rounds::evaluate_requests(Arc::clone(&self.outcomes)));
         tasks.spawn("health", health::run(Arc::clone(&self.status)));
         tasks.spawn("peer reports", health::follow_peers(Arc::clone(&self.status)));
         tasks.spawn("disk space", space::run(Arc::clone(&self.gc)));

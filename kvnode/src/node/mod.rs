@@ -5,7 +5,8 @@
 //! `groups` builds.
 //!
 //! Each group has its own state and imports only groups below it. From the bottom: `membership`, `replica`; then
-//! `coordinator` and `watch` for clients, and `repair`, `ring` and `gc` for background work; `status` reads them.
+//! `coordinator` and `watch` for clients, and `repair`, `ring` and `gc` for background work. `outcomes` evaluates the
+//! results of the work, and `status` reads them all.
 
 mod admin;
 mod coordinator;
@@ -16,6 +17,7 @@ mod membership;
 #[expect(clippy::module_inception, reason = "the handle of a node is a node")]
 pub mod node;
 pub mod operation;
+mod outcomes;
 mod parts;
 mod peer_service;
 mod repair;

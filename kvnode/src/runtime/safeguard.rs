@@ -132,6 +132,10 @@ pub enum Safeguard {
     FreshReports,
     /// A watcher of one key reads it after a new epoch, and when a replica's feed starts, fails or has a gap.
     ReadAfterFeedGap,
+    /// A node derives its health from the outcomes of its commits, requests and self-tests.
+    HealthFromOutcomes,
+    /// A store whose files are no longer in the data directory refuses writes.
+    StoreFilesChecked,
 }
 
 impl Safeguard {

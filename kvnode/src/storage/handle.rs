@@ -245,11 +245,29 @@ impl Storage {
         self.shared().disk.as_ref().is_some_and(|disk| disk.wal.is_engine_down())
     }
 
-    /// Resizes the reserve, and revives an engine or a flush that ran out of space. A node calls it periodically,
-    /// because a full store gets no writes that would trigger it. Blocks on disk I/O.
+    /// Whether files of the store were deleted, moved or replaced, so that it refuses writes.
+    pub(crate) fn has_lost_files(&self) -> bool {
+        self.shared().guard.files.is_lost()
+    }
+
+    /// Returns `Ok` if any records were committed since the last call, otherwise the last error; `None` without either.
+    pub(crate) fn take_commit_results(&self) -> Option<Result<(), WriteError>> {
+        self.shared().commit_results.take()
+    }
+
+    /// Takes the path of a write through the queue, the log and a sync, but leaves the store as it is.
+    pub(crate) fn test_commit(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
+        self.submit(Mutation::SelfTest, QueueClass::External, Some(Box::new(done)));
+    }
+
+    /// Checks that the store's files are in place, resizes the reserve, and revives an engine or a flush that had to
+    /// wait. A node calls it periodically, because such a store gets no writes that would trigger it. Blocks on I/O.
     pub(crate) fn maintain_space(&self) {
         let shared = self.shared();
         let Some(disk) = &shared.disk else { return };
+        if shared.guard.files.check() {
+            return;
+        }
         // The flusher reports a final error.
         if matches!(disk.wal.revive_engine(), Ok(()) | Err(engine::Error::Full)) {
             disk.wal.retry_if_due();

@@ -186,6 +186,9 @@ pub enum WriteError {
     /// The store is closed. Nothing was changed.
     #[error("the store is closed")]
     Closed,
+    /// The store's files are no longer in the data directory, so a write would not survive a stop. Nothing was changed.
+    #[error("the files of the store were deleted, moved or replaced")]
+    FilesLost,
 }
 
 /// The reason that a read failed.

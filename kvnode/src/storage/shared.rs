@@ -35,8 +35,9 @@ use super::read::index::KeyIndex;
 use super::read::readers::ReaderPool;
 use super::read::summary;
 use super::statistics::StorageCounters;
-use super::{ReadError, StorageConfig};
+use super::{ReadError, StorageConfig, WriteError};
 use crate::runtime::clock;
+use crate::runtime::recent_results::RecentResults;
 
 /// Maximum number of corrupt hints tracked per target. With more than this, the disk needs replacing anyway.
 const MAX_CORRUPT_HINTS: usize = 1000;
@@ -53,6 +54,8 @@ pub(super) struct SharedStore {
     pub(super) queue: CommitQueue,
     pub(super) guard: Arc<DiskGuard>,
     pub(super) counters: StorageCounters,
+    /// How the recent batches with records have ended.
+    pub(super) commit_results: RecentResults<WriteError>,
     /// Hint counts as of the last sync. Only the committer changes them.
     pub(super) ledger: Mutex<HintLedger>,
     /// All documents as of the last sync. They are few and small, and serving them from here hides unsynced changes.
@@ -98,6 +101,7 @@ impl SharedStore {
             in_flight: InFlightWrites::new(),
             guard,
             counters: StorageCounters::default(),
+            commit_results: RecentResults::default(),
             ledger: Mutex::new(HintLedger::new()),
             documents: RwLock::new(BTreeMap::new()),
             pending_dirty_marks: Mutex::new(BTreeSet::new()),

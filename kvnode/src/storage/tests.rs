@@ -19,6 +19,7 @@ mod model;
 mod power_cut;
 mod reclaim;
 mod requests;
+mod store_files;
 mod totals;
 mod unreadable;
 mod votes;

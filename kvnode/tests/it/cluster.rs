@@ -87,6 +87,15 @@ impl ProcessCluster {
         cluster
     }
 
+    /// Prepares `a1 b1 c1` on these addresses.
+    pub(crate) async fn prepare_at(hosts: [Ipv4Addr; 3]) -> Self {
+        let mut cluster = Self::empty().await;
+        for (host, name) in hosts.into_iter().zip(["a1", "b1", "c1"]) {
+            cluster.add_node(&name[..1], name, host, Vec::new());
+        }
+        cluster
+    }
+
     /// Prepares six nodes in three zones, each with the given address and launcher command.
     pub(crate) async fn prepare_in_namespaces(places: [(Ipv4Addr, Vec<String>); 6]) -> Self {
         let mut cluster = Self::empty().await;

@@ -21,6 +21,7 @@ mod durability;
 mod failover;
 mod faults;
 mod full_disk;
+mod health;
 mod identity;
 mod keep_alive;
 mod linearizability;

@@ -116,6 +116,50 @@ fn a_slow_node_is_named_if_it_stands_out() {
     );
 }
 
+/// Formats the verdict, its summary, the status of a1 and the causes, if these nodes report these failures.
+fn describe_failures(facts: &Facts, nodes: &[&str], failures: &WorkFailures) -> String {
+    let failures = nodes.iter().map(|name| (format!("id of {name}"), failures.clone())).collect();
+    let health = assess_with_failures(facts, &BTreeMap::new(), &BTreeMap::new(), &failures);
+    assert!(health.nodes.iter().filter_map(|node| node.report.as_ref()).all(|report| !report.disk_hangs));
+    let causes = health.conditions.iter().map(|it| format!(" [{}: {}]", it.kind.name(), it.cause));
+    format!("{:?}, {}: {}{}", health.verdict, health.nodes[0].status, health.summary, causes.collect::<String>())
+}
+
+#[test]
+fn stores_that_take_no_writes_count_against_the_quorums() {
+    let up = three_node_facts(|_| {});
+    let commits = WorkFailures { commits: Some("odd error".to_owned()), ..WorkFailures::default() };
+    assert_eq!(
+        describe_failures(&up, &["a1"], &commits),
+        "Degraded, failing: the store of a1 cannot write; reads and writes continue; one more failure would stop \
+         writes to 4 of 4 partitions [store_failing: odd error]"
+    );
+    let lost = WorkFailures { files_lost: true, ..WorkFailures::default() };
+    let two = describe_failures(&three_node_facts(|it| report_mut(it, 0).corrupt = true), &["a1", "b1"], &lost);
+    let expected = "Unavailable, failing: the data files of a1 are gone; the data files of b1 are gone; 4 of 4 \
+                    partitions refuse new values; reads work [";
+    assert!(two.starts_with(expected), "{two}");
+    let dead = describe_failures(&three_node_facts(|it| kill(it, 0)), &["a1"], &lost);
+    assert!(dead.starts_with("Degraded, dead: a1 is down; reads"), "{dead}");
+}
+
+#[test]
+fn failing_requests_are_named_unless_a_known_cause_explains_them() {
+    let up = three_node_facts(|_| {});
+    let requests = WorkFailures { requests: Some("odd error".to_owned()), ..WorkFailures::default() };
+    assert_eq!(
+        describe_failures(&up, &["a1"], &requests),
+        "Degraded, failing: requests through a1 fail; reads and writes continue [node_unreachable: odd error]"
+    );
+    let all = describe_failures(&up, &["a1", "b1", "c1"], &requests);
+    assert!(all.starts_with("Unavailable") && all.contains("requests fail through every node"), "{all}");
+    let cut_off = three_node_facts(|it| report_mut(it, 1).disconnected.push("id of a1".to_owned()));
+    let alone = three_node_facts(|it| (1..3).for_each(|member| kill(it, member)));
+    for facts in [cut_off, alone] {
+        assert_eq!(describe_failures(&facts, &["a1"], &requests), describe_failures(&facts, &[], &requests));
+    }
+}
+
 #[test]
 fn only_ring_members_affect_the_verdict() {
     let outsider = |facts: &mut Facts| facts.members.push(Member { ring_zone: None, ..member("a2") });

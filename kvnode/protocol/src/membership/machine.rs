@@ -149,7 +149,7 @@ impl Membership {
             MembershipInput::Heard { node, at } => self.on_data_plane_message(node, at),
             MembershipInput::ConnectionLost { node } => self.on_connection_lost(node, &mut step),
             MembershipInput::SetFacts(facts) => self.set_facts(facts, &mut step),
-            MembershipInput::SetLoad(load) => Arc::make_mut(&mut self.local).load = load,
+            MembershipInput::SetLoad(load) => self.set_load(load, &mut step),
             MembershipInput::Join(seeds) => self.contacts.add_seeds(seeds, now),
             MembershipInput::Leave => self.leave(&mut step),
         }
@@ -240,11 +240,22 @@ impl Membership {
         if self.local.facts == facts {
             return;
         }
+        Arc::make_mut(&mut self.local).facts = facts;
+        self.remove_foreign_members(step);
+        self.gossip_changed_record(step);
+    }
+
+    fn set_load(&mut self, load: u8, step: &mut MembershipStep<'_>) {
+        if self.local.load != load {
+            Arc::make_mut(&mut self.local).load = load;
+            self.gossip_changed_record(step);
+        }
+    }
+
+    fn gossip_changed_record(&mut self, step: &mut MembershipStep<'_>) {
         let local = Arc::make_mut(&mut self.local);
-        local.facts = facts;
         local.incarnation = local.incarnation.next();
         self.needs_save = true;
-        self.remove_foreign_members(step);
         if !self.leaving {
             self.queue_update(MemberUpdate::Alive(Arc::clone(&self.local)), step.now);
         }

@@ -106,7 +106,7 @@ pub struct Member {
     pub incarnation: Incarnation,
     pub release: Release,
     pub facts: MemberFacts,
-    /// Load from 0 to 255. It can change without a new incarnation.
+    /// Load from 0 to 255. kvnode advertises 0 unless its work is failing.
     pub load: u8,
 }
 

@@ -113,7 +113,7 @@ pub enum MembershipInput {
     ConnectionLost { node: NodeId },
     /// Updates this node's facts and gossips them under a new incarnation.
     SetFacts(MemberFacts),
-    /// Sets this node's load, 0 to 255. Packets carry it without a new incarnation.
+    /// Sets this node's load, 0 to 255, and gossips a change under a new incarnation.
     SetLoad(u8),
     /// Adds seed addresses through which to join the cluster.
     Join(Vec<ContactAddress>),

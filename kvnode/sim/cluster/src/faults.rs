@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::clients::{self, COLD_KEYS};
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
-use crate::{nodes, operator, recovery};
+use crate::{health, nodes, operator, recovery};
 
 pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
     use ScenarioStep::*;
@@ -28,10 +28,9 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
     }
     match step {
         RestSeconds(seconds) => sim.resting_until.set(Some(time::now() + Duration::from_secs(seconds))),
-        ExpectPrompt => {
-            recovery::await_health(sim).await;
-            sim.promptness.expect_all();
-        }
+        ExpectPrompt => expect_promptness(sim).await,
+        ExpectHealthy => health::expect_healthy(sim).await,
+        ExpectReady(expected) => health::expect_ready(sim, &expected).await,
         Excuse(index) => sim.promptness.excuse(index),
         WaitMillis(millis) => sleep_millis(millis).await,
         SuspendSeconds(seconds) => time::skip(Duration::from_secs(seconds)),
@@ -45,6 +44,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         Resume(index) => node(index).host.set_paused(false),
         Cut(from, to) => net::cut(node(from).host, node(to).host),
         Isolate(index) => isolate(sim, index),
+        CutStreams(index) => net::cut_streams(node(index).host),
         Degrade { delay_millis, loss_percent } => {
             net::set_quality(Quality { most_delay_micros: delay_millis * 1000, loss_percent });
         }
@@ -61,6 +61,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         SetClock { node: index, ahead_seconds } => node(index).host.set_clock_offset(ahead_seconds * 1_000_000),
         Disk(index, fault) => node(index).set_disk_fault(fault),
         Wipe(index) => restart_without_store(sim, index),
+        DeleteFiles(index) => delete_files(sim, index),
         Truncate(index) => truncate_store(sim, index).await,
         Miscount(index) => falsify_counts(sim, index).await,
         Corrupt(index) => corrupt_random_row(sim, node(index).host),
@@ -77,10 +78,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         Reclaim(index) => drop(operator::post_to(sim, index, "reclaim", None).await),
         PutCold(index) => clients::put_batch(sim, index, &COLD_KEYS, Some(Duration::from_secs(1800))).await,
         SwapCold(index) => clients::compare_and_swap_all(sim, index, &COLD_KEYS).await,
-        RaceCold => {
-            let swaps = (0..sim.plan.hosts).map(|index| clients::compare_and_swap_all(sim, index, &COLD_KEYS));
-            join_all(swaps).await;
-        }
+        RaceCold => race_for_cold_keys(sim).await,
         Flood => clients::evict_stored_results(sim).await,
         DeleteMany(index) => clients::delete_many(sim, index).await,
         DeleteCold(index) => clients::delete_batch(sim, index, &COLD_KEYS).await,
@@ -98,6 +96,15 @@ pub(crate) async fn end_all(sim: &Rc<Sim>) {
         nodes::start(sim, index);
     }
     sleep_millis(3000).await;
+}
+
+async fn expect_promptness(sim: &Sim) {
+    recovery::await_health(sim).await;
+    sim.promptness.expect_all();
+}
+
+async fn race_for_cold_keys(sim: &Rc<Sim>) {
+    join_all((0..sim.plan.hosts).map(|index| clients::compare_and_swap_all(sim, index, &COLD_KEYS))).await;
 }
 
 fn cut_power(sim: &Rc<Sim>, index: usize) {
@@ -138,6 +145,12 @@ pub(crate) fn isolate(sim: &Sim, index: usize) {
 pub(crate) fn wipe(sim: &Sim, index: usize) {
     let node = sim.nodes.get(index);
     node.kill();
+    delete_files(sim, index);
+}
+
+fn delete_files(sim: &Sim, index: usize) {
+    let node = sim.nodes.get(index);
+    node.has_deleted_files.set(node.is_running());
     if node.data_directory().exists() {
         std::fs::remove_dir_all(node.data_directory()).expect("a temporary directory can be removed");
     }

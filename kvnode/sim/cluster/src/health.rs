@@ -39,6 +39,7 @@ fn member_faults(sim: &Sim, observer: usize) -> BTreeSet<(EpochNumber, &'static 
             (!node.is_running(), "is down"),
             (node.host.is_paused(), "is paused"),
             (disk::fault(node.host).is_below_floor(), "has a full disk"),
+            (node.has_deleted_files.get(), "has no files"),
             (ring.rebuild_of(member.id).is_some(), "is being rebuilt"),
             (stores.id_of(NODE_NAMES[index]) != Some(member.id), "has lost its store"),
         ];
@@ -48,7 +49,7 @@ fn member_faults(sim: &Sim, observer: usize) -> BTreeSet<(EpochNumber, &'static 
     (0..sim.plan.hosts).filter_map(defect).collect()
 }
 
-async fn fetch_health(sim: &Sim, node: usize) -> Option<HealthDocument> {
+pub(crate) async fn fetch_health(sim: &Sim, node: usize) -> Option<HealthDocument> {
     SimRequest::new("GET /v1/health").fetch(sim, node).await
 }
 
@@ -98,5 +99,23 @@ pub(crate) async fn check_healthy(sim: &Sim, node: usize) -> Result<(), String> 
         Some(health) if health.verdict == Verdict::Healthy => Ok(()),
         Some(health) if warns_only_of_zones(&health) && has_unused_zone(sim) => Ok(()),
         other => Err(format!("all is well, and {} says {:?}", NODE_NAMES[node], other.map(|health| health.summary))),
+    }
+}
+
+/// Fails the run unless every node of the first ring reports HEALTHY and is ready now.
+pub(crate) async fn expect_healthy(sim: &Sim) {
+    for node in 0..sim.plan.members {
+        check_healthy(sim, node).await.err().into_iter().for_each(|text| sim.fail(Rule::Health, text));
+    }
+    expect_ready(sim, &vec![true; sim.plan.members]).await;
+}
+
+/// Fails the run unless exactly these nodes pass `/readyz` now.
+pub(crate) async fn expect_ready(sim: &Sim, expected: &[bool]) {
+    for (node, is_expected) in expected.iter().enumerate() {
+        let probe = SimRequest::new("GET /readyz").send(sim, node).await.map(|it| (it.status, it.body));
+        if matches!(probe, Ok((200, _))) != *is_expected {
+            sim.fail(Rule::Health, format!("{expected:?} should be ready, but {} says {probe:?}", NODE_NAMES[node]));
+        }
     }
 }

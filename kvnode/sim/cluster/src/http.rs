@@ -14,8 +14,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::history::WriteId;
 use crate::nodes::API_PORT;
-use crate::promptness;
 use crate::run::{Rule, Sim};
+use crate::{failing_nodes, promptness};
 
 /// Three times the daemon's default deadline of an operation.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -115,6 +115,7 @@ impl SimRequest {
         let result = self.exchange(sim, node, timeout).await;
         if self.expires_at.is_none_or(|at| time::now() < at) {
             promptness::check(sim, node, self, began, &result);
+            failing_nodes::record(sim, node, self, began, &result);
         }
         result
     }

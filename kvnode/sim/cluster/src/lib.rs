@@ -4,11 +4,13 @@
 //! `clients` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
 //! `stores` what the disks hold, and `recovery` and `full_disks` that the cluster works after the faults.
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
+//! `health` checks the verdict against the faults, and `failing_nodes` against what the clients saw.
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
 mod ambush;
 mod cli;
 mod clients;
+mod failing_nodes;
 mod faults;
 mod full_disks;
 mod health;

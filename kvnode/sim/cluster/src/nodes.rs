@@ -55,6 +55,8 @@ pub(crate) struct SimNode {
     had_disk_errors: Cell<bool>,
     /// Whether a step has corrupted or truncated the store.
     pub(crate) is_damaged: Cell<bool>,
+    /// Whether the data directory was deleted under the running process.
+    pub(crate) has_deleted_files: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -76,7 +78,9 @@ impl SimNodes {
             let (config, (is_running, is_enabled, kills, had_disk_errors, is_damaged)) =
                 (configure(plan, index, &hosts, directory.path()), Default::default());
             disk::set_reserve_file(hosts[index], config.data_dir.join("reserve"));
-            SimNode { host: hosts[index], config, is_running, is_enabled, kills, had_disk_errors, is_damaged }
+            let host = hosts[index];
+            let has_deleted_files = Cell::new(false);
+            SimNode { host, config, is_running, is_enabled, kills, had_disk_errors, is_damaged, has_deleted_files }
         };
         self.nodes.get_or_init(|| (0..plan.hosts).map(node).collect());
         self.directory.replace(Some(directory));
@@ -157,7 +161,7 @@ impl SimNode {
 }
 
 fn causes_errors(fault: Fault) -> bool {
-    matches!(fault, Fault::Filled | Fault::Full | Fault::FailingSyncs)
+    matches!(fault, Fault::Filled | Fault::Full | Fault::OutOfInodes | Fault::FailingSyncs)
 }
 
 /// Starts a node's process. If it is still stopping, it is restarted once it has exited.

@@ -1,7 +1,7 @@
 //! Draws a scenario from a seed: the cluster, the workload, and a list of faults and operator actions.
 //!
 //! Each seed enables a random subset of the fault kinds, which reaches rare combinations sooner than enabling all of
-//! them (Groce et al., Swarm Testing, ISSTA 2012). Four seeds in ten concentrate on a theme. At most one store is
+//! them (Groce et al., Swarm Testing, ISSTA 2012). Five seeds in ten concentrate on a theme. At most one store is
 //! corrupted and one clock is wrong. One store is lost, or rarely two, which may need a forced recovery. A plan is
 //! plain data, so a test can also write one.
 
@@ -34,6 +34,11 @@ pub(crate) enum ScenarioStep {
     ExpectPrompt,
     /// Lifts that bound for requests through one node, until the next `ExpectPrompt`.
     Excuse(usize),
+    /// Checks at once that all nodes report HEALTHY and are ready.
+    ExpectHealthy,
+    /// Checks at once which of the first three nodes are ready.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only scripted plans know the result"))]
+    ExpectReady([bool; 3]),
     /// Suspends all hosts, clients included. This is a cheap way to make hourly and daily jobs due.
     SuspendSeconds(u64),
     Kill(usize),
@@ -49,6 +54,8 @@ pub(crate) enum ScenarioStep {
     /// Cuts the link from the first node to the second.
     Cut(usize, usize),
     Isolate(usize),
+    /// Blocks TCP between a node and its peers. Gossip and clients get through.
+    CutStreams(usize),
     Degrade {
         delay_millis: u64,
         loss_percent: u32,
@@ -65,6 +72,9 @@ pub(crate) enum ScenarioStep {
     },
     Disk(usize, Fault),
     Wipe(usize),
+    /// Deletes the data directory under an idle node. A `Wipe` must follow.
+    #[cfg_attr(not(test), expect(dead_code, reason = "only scripted plans keep the node idle"))]
+    DeleteFiles(usize),
     /// Restarts a node on a store that lacks its last acknowledged batches.
     Truncate(usize),
     /// Stops a node and falsifies its stored counts, as a crash under an older release does.
@@ -248,6 +258,7 @@ impl Plan {
         match theme_number {
             1 | 2 => themes::one_faulty_node(&mut theme, &plan),
             3 => themes::late_attempts_plan(&mut theme, &plan),
+            4 => themes::lasting_fault(&mut theme, &plan),
             _ => plan,
         }
     }

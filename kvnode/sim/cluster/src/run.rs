@@ -18,6 +18,7 @@ use tracing_subscriber::filter::dynamic_filter_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::ambush::Ambush;
+use crate::failing_nodes::{self, ClientResults};
 use crate::history::History;
 use crate::nodes::SimNodes;
 use crate::plan::{NODE_NAMES, Plan};
@@ -50,7 +51,7 @@ pub(crate) enum Rule {
     Liveness,
     /// The cluster serves requests while one node is paused or dead.
     Availability,
-    /// The health verdict is HEALTHY when all is well, and only then.
+    /// The health verdict is HEALTHY when all is well, and only then. Readiness follows the results of requests.
     Health,
     /// Nothing but deletes is stored below the hard floor, and a node with a filled disk still works.
     DiskSpace,
@@ -106,6 +107,7 @@ pub(crate) struct Sim {
     /// Set when the faults have ended. Clients finish, and watchers stay connected.
     pub(crate) is_ending: Cell<bool>,
     pub(crate) promptness: Promptness,
+    pub(crate) client_results: ClientResults,
     pub(crate) seen_updates: RefCell<updates::UpdateObservations>,
     /// Clients start no request before this time.
     pub(crate) resting_until: Cell<Option<time::Instant>>,
@@ -135,6 +137,7 @@ impl Sim {
             ambush,
             is_ending,
             promptness,
+            client_results: ClientResults::default(),
             seen_updates,
             resting_until,
             watched_node,
@@ -254,6 +257,7 @@ async fn run_scenario(sim: Rc<Sim>) {
         let watchers = watchers::start(&sim);
         kvsim_world::spawn(operator::poll_status_routes(Rc::clone(&sim)));
         kvsim_world::spawn(health::monitor(Rc::clone(&sim)));
+        kvsim_world::spawn(failing_nodes::monitor(Rc::clone(&sim)));
         for step in &sim.plan.steps {
             faults::execute(&sim, *step).await;
         }

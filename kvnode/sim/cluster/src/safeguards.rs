@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 63] = [
+const ALL_SAFEGUARDS: [Safeguard; 65] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -71,6 +71,8 @@ const ALL_SAFEGUARDS: [Safeguard; 63] = [
     Safeguard::ReportedByQuorum,
     Safeguard::FreshReports,
     Safeguard::ReadAfterFeedGap,
+    Safeguard::HealthFromOutcomes,
+    Safeguard::StoreFilesChecked,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

@@ -93,6 +93,15 @@ fn fail(sim: &Sim, rule: Rule, key: &Key, text: &str) {
     }
 }
 
+/// A record that is synced to a deleted file would be acknowledged, and lost when the process ends.
+fn check_has_files(sim: &Sim, store: StoreId, row: &Row) {
+    if let Row::Record(key, Some(_)) = row
+        && sim.nodes.get(store.host.number() - 1).has_deleted_files.get()
+    {
+        fail(sim, Rule::Durable, key, &format!("{} stores it in a deleted file", store_node_name(store)));
+    }
+}
+
 impl DurableStores {
     /// The highest epoch that any store holds.
     pub(crate) fn ring(&self) -> Option<&Arc<RingEpoch>> {
@@ -132,6 +141,7 @@ impl DurableStores {
                 return sim.fail(Rule::NoCrash, format!("the row {row:?} cannot be decoded"));
             };
             self.check_disk_floors(sim, store_id, &decoded);
+            check_has_files(sim, store_id, &decoded);
             let moment = match decoded {
                 Row::Record(key, Some(record)) => Some(self.on_record(sim, store_id, &key, &record)),
                 Row::Record(key, None) => {

@@ -1,7 +1,8 @@
-//! Plans for two properties that a random mix of faults rarely tests.
+//! Plans for three properties that a random mix of faults rarely tests.
 //!
 //! The bound on waits applies only while a single node is faulty. A late attempt is dangerous only after its result has
-//! been evicted or lost. Both themes keep the cluster of the plan that they are given, and replace its steps.
+//! been evicted or lost. Health must follow a fault only if it lasts. Each theme keeps the cluster of the plan that it
+//! is given, and replaces its steps.
 
 use kvsim_world::disk::Fault;
 use rand::RngExt as _;
@@ -95,6 +96,34 @@ pub(crate) fn late_attempts_plan(random: &mut StdRng, plan: &Plan) -> Plan {
             _ => {}
         }
         steps.extend([ending, WaitMillis(1000)]);
+    }
+    Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
+}
+
+/// Gives one node or several a fault for over 30 s, while clients keep trying all nodes. Health must be back 30 s after
+/// a fault that left no slow node behind.
+pub(crate) fn lasting_fault(random: &mut StdRng, plan: &Plan) -> Plan {
+    let workload = Workload {
+        clients: plan.members,
+        updaters: 0,
+        hot_keys: 8,
+        most_pause_millis: 1000,
+        read_percent: 50,
+        all_percent: 0,
+        held_percent: 0,
+        watchers: 0,
+        key_watchers: 0,
+        ..plan.workload
+    };
+    let first = random.random_range(0..plan.members);
+    let victims = (0..pick(random, &[1, 2, plan.members])).map(|offset| (first + offset) % plan.members);
+    let disk = pick(random, &[None, None, Some(Fault::OutOfInodes), Some(Fault::OutOfInodes), Some(Fault::HungSyncs)]);
+    let mut steps = vec![WaitMillis(random.random_range(0..5000))];
+    steps.extend(victims.clone().map(|node| disk.map_or(CutStreams(node), |fault| Disk(node, fault))));
+    steps.extend([WaitMillis(38_000), Heal]);
+    steps.extend(victims.map(|node| Disk(node, Fault::None)));
+    if disk == Some(Fault::OutOfInodes) {
+        steps.extend([RestSeconds(30), WaitMillis(30_000), ExpectHealthy]);
     }
     Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
 }

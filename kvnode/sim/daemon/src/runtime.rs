@@ -8,6 +8,8 @@ pub mod expiry;
 pub mod lock_file;
 #[path = "../../../runtime/src/memory.rs"]
 pub mod memory;
+#[path = "../../../src/runtime/recent_results.rs"]
+pub(crate) mod recent_results;
 #[path = "../../../src/runtime/safeguard.rs"]
 pub mod safeguard;
 #[path = "../../../src/runtime/sliced.rs"]

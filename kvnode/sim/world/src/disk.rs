@@ -49,6 +49,8 @@ pub enum Fault {
     Filled,
     /// Writes fail for lack of space, even if the node releases its reserve.
     Full,
+    /// Writes to the log fail for lack of space, although most bytes are free.
+    OutOfInodes,
     /// Syncs fail with an I/O error.
     FailingSyncs,
     /// Syncs succeed and make nothing durable. No guarantee survives this; it tests the checkers.
@@ -236,6 +238,9 @@ pub fn free_bytes(host: Host) -> u64 {
 /// Like [`allocate`], for a write to the log.
 #[doc(hidden)]
 pub fn append(host: Host, new_bytes: u64) -> io::Result<()> {
+    if fault(host) == Fault::OutOfInodes {
+        return Err(ErrorKind::StorageFull.into());
+    }
     allocate(host, new_bytes)
         .inspect(|()| with_disk(host, |disk| (disk.fault_at_append, disk.has_unsynced_log) = (disk.fault, true)))
 }

@@ -37,7 +37,7 @@ pub(super) fn livez<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpR
 pub(super) fn readyz<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
     let query::ReadinessQuery { verbose, excluded } = query::ReadinessQuery::parse(parts.uri.query())?;
     let mut checks = api.node.readiness();
-    if excluded != Some("quorum") {
+    if excluded != Some("quorum") && checks.iter().all(|check| check.name != "quorum") {
         checks.extend(Some(quorum::check(&api.node.view())).filter(|check| verbose || check.failure.is_some()));
     }
     checks.retain(|check| Some(check.name) != excluded);

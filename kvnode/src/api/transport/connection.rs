@@ -78,7 +78,7 @@ pub fn serve<S: NodeService>(
     let (closing, owner) = (port.clone(), clients.clone());
     port.spawn_to_end("api accept", async move {
         let admit = |stream, from| admit(stream, from, &tls, &api, &owner);
-        listener::accept(listener, closing.stopping(), admit).await;
+        listener::accept(listener, closing.stopping(), &api.shared.metrics.accept_results, admit).await;
     });
 }
 

@@ -12,6 +12,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::runtime::clock;
+use crate::runtime::recent_results::RecentResults;
 
 /// The listen backlog, sized for a burst of reconnecting clients.
 const BACKLOG: u32 = 1024;
@@ -57,6 +58,7 @@ fn error_with_address(address: SocketAddr, error: &io::Error) -> io::Error {
 pub(super) async fn accept(
     listener: TcpListener,
     closing: impl Future<Output = ()>,
+    results: &RecentResults<String>,
     mut admit: impl FnMut(TcpStream, SocketAddr),
 ) {
     let mut closing = pin!(closing);
@@ -64,8 +66,15 @@ pub(super) async fn accept(
         tokio::select! {
             () = &mut closing => break,
             accepted = listener.accept() => match accepted {
-                Ok((stream, from)) => admit(stream, from),
+                Ok((stream, from)) => {
+                    results.record_success();
+                    admit(stream, from);
+                }
                 Err(error) => {
+                    // An aborted connection is the client's doing.
+                    if error.kind() != io::ErrorKind::ConnectionAborted {
+                        results.record_failure(format!("it cannot accept connections: {error}"));
+                    }
                     tracing::warn!(%error, "a client connection could not be accepted");
                     clock::sleep(ACCEPT_PAUSE).await;
                 }

@@ -5,7 +5,7 @@
 //! Anything unusual is handed back, and the caller runs it as a single operation.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol::id::EpochNumber;
 use tokio::sync::oneshot::{self, Receiver};
@@ -15,7 +15,7 @@ use super::outbox::{MessageSharing, Outbox};
 use super::request::{self, VersionedRecord};
 use super::state::Coordinator;
 use super::write::{self, WriteInput};
-use super::{failure, forward};
+use super::{client_results, failure, forward};
 use crate::node::operation::{BatchItem, BatchOutcome, FailedOperation, OperationOptions, WriteReceipt};
 use crate::runtime::clock;
 
@@ -58,7 +58,7 @@ pub(in crate::node) async fn run(
     let mut outcomes = std::pin::pin!(async {
         let mut outcomes = Vec::with_capacity(started.len());
         for started in started {
-            outcomes.push(await_outcome(coordinator, started, options).await);
+            outcomes.push(await_outcome(coordinator, started, started_at, options).await);
         }
         outcomes
     });
@@ -73,8 +73,11 @@ pub(in crate::node) async fn run(
 async fn await_outcome(
     coordinator: &Coordinator,
     started: Option<PendingItem>,
+    started_at: Instant,
     options: OperationOptions,
 ) -> Option<BatchOutcome> {
+    let results = &coordinator.client_results;
+    let results = if matches!(started, Some(PendingItem::Get(..))) { &results.reads } else { &results.writes };
     let outcome = match started? {
         PendingItem::Get(epoch, found) => match found.await.ok()? {
             Ok((_, version)) if request::needs_settling(coordinator, version, options) => return None,
@@ -85,7 +88,11 @@ async fn await_outcome(
             wrote.await.unwrap_or(Err(unknown)).map_or_else(BatchOutcome::Failed, BatchOutcome::Wrote)
         }
     };
+    let failed = if let BatchOutcome::Failed(failed) = &outcome { Some(failed) } else { None };
     // A single operation waits out a reconnect or an epoch change.
-    let is_retryable = matches!(&outcome, BatchOutcome::Failed(it) if forward::is_retryable_elsewhere(&it.failure));
-    (!is_retryable).then_some(outcome)
+    if failed.is_some_and(|failed| forward::is_retryable_elsewhere(&failed.failure)) {
+        return None;
+    }
+    client_results::record(results, failed, started_at, options);
+    Some(outcome)
 }

@@ -16,7 +16,7 @@ use protocol::register::ReplicaRefusal;
 use super::flight::OperationContext;
 use super::route::KeyRoute;
 use super::state::Coordinator;
-use super::{expired, forward, listing, request, write};
+use super::{client_results, expired, forward, listing, request, write};
 use crate::node::operation::{
     FailedOperation, ListQuery, ListResult, OperationOptions, PutValue, ReadResult, WriteReceipt,
 };
@@ -43,6 +43,7 @@ pub(in crate::node) async fn get(
     loop {
         let result = read_once(coordinator, key.clone(), options).await;
         if !should_retry(coordinator, &result, began, options) {
+            client_results::record(&coordinator.client_results.reads, result.as_ref().err(), began, options);
             return result.map(|(epoch, record)| request::to_read_result(coordinator, epoch, record));
         }
         Box::pin(clock::sleep(RETRY_DELAY)).await;
@@ -87,6 +88,7 @@ pub(super) async fn put_intent(
     loop {
         let result = write_once(coordinator, coordinator.route(&key)?, key.clone(), intent.clone(), options).await;
         if !should_retry(coordinator, &result, began, options) {
+            client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
             return result;
         }
         Box::pin(clock::sleep(RETRY_DELAY)).await;

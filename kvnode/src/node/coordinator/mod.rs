@@ -3,13 +3,14 @@
 //! Reading order: `dispatch` (the entry points), `state`, `route` and `routing` (which replicas, in which order),
 //! `flight` (an operation in flight), `outbox` (its messages), `schedule` (its timers), `request` (reads and votes),
 //! `write`, `batch`, `conditional`, `forward`, `listing` with `scan_plan`, `explain`. `failure`, `hedging` and
-//! `key_queue` support them.
+//! `key_queue` support them, and `client_results` collects how they ended.
 //!
 //! Conditional writes and updates enter at `updates`. `conditional` chooses their proposer with the help of
 //! `contention`, and `handover` brings them there. `queued_writes` queues them for `proposer`, which uses
 //! `deciding_vote`, and `result_lookup` with `result_cache`.
 
 pub(super) mod batch;
+mod client_results;
 mod conditional;
 mod contention;
 mod deciding_vote;

@@ -16,6 +16,7 @@ use protocol::register::{ReplicaRefusal, ReplicaRequest};
 use protocol::ring::epoch::{NodeAddress, RingEpoch, RingNode};
 use protocol::stamp::Stamp;
 
+use super::client_results::ClientResults;
 use super::contention::KeyActivities;
 use super::failure::no_ring;
 use super::hedging::{self, AvoidedNodes, HedgeBudget, SLOW_PEER_PENALTY};
@@ -75,6 +76,7 @@ pub(in crate::node) struct Coordinator {
     pub(super) activities: KeyActivities,
     pub(super) results: ResultCache,
     pub(super) settled: SettledExpiries,
+    pub(in crate::node) client_results: ClientResults,
     /// When a replica last refused an operation for its epoch, which means that nodes are adopting the next one.
     pub(super) last_epoch_mismatch: Mutex<Option<Instant>>,
     /// The replicas that stalled in a round, possibly this node.
@@ -107,6 +109,7 @@ impl Coordinator {
             activities: KeyActivities::new(rand::random()),
             results: ResultCache::load(&parts.storage),
             settled: SettledExpiries::default(),
+            client_results: ClientResults::default(),
             last_epoch_mismatch: Mutex::default(),
             slow_replicas: AvoidedNodes::default(),
             silent_proposers: AvoidedNodes::default(),

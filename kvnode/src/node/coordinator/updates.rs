@@ -18,7 +18,7 @@ use protocol::register::update::{AtomicUpdate, UpdateStatus};
 use protocol::stamp::Stamp;
 
 use super::state::Coordinator;
-use super::{conditional, dispatch, failure, handover, request, write};
+use super::{client_results, conditional, dispatch, failure, handover, request, write};
 use crate::node::operation::{
     ConditionalResult, ConditionalWrite, FailedOperation, OperationOptions, PutValue, UpdateReceipt, UpdateWrite,
     WriteReceipt,
@@ -124,6 +124,7 @@ async fn run_with_retries(
     has_idempotency_key: bool,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
+    let began = clock::monotonic_now();
     let result = match work {
         Ok(work) if options.consistency == Consistency::All => {
             Box::pin(submit_to_all(coordinator, key, work, options)).await
@@ -131,6 +132,14 @@ async fn run_with_retries(
         Ok(work) => conditional::submit(coordinator, key, work, options).await,
         Err(failed) => Err(failed),
     };
+    // A refused condition needs no write, and contention for one key can use up the deadline.
+    let is_telling = match &result {
+        Ok(updated) => updated.verdict.ending.is_applied(),
+        Err(failed) => failed.failure.kind != FailureKind::Deadline,
+    };
+    if is_telling {
+        client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
+    }
     result.map_err(|mut failed: FailedOperation| {
         let may_be_retry = has_idempotency_key && Safeguard::UnknownRetries.is_on();
         failed.failure.may_be_applied |= may_be_retry;

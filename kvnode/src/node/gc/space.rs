@@ -1,4 +1,4 @@
-//! Periodically lets the store maintain its disk reserve and recover from a full disk, even if no writes arrive.
+//! Periodically lets the store check its files, maintain its reserve and recover from a full disk, even without writes.
 //!
 //! The work is done by `Storage::maintain_space`.
 

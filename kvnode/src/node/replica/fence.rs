@@ -144,8 +144,8 @@ pub(in crate::node) fn merge_refused_write(replica: &Arc<Replica>, partition: Pa
     if has_passed || replica.check_fence(replica.epoch_number(), partition) == Err(ReplicaRefusal::NotReplica) {
         return;
     }
-    // Anti-entropy brings the value once there is space.
-    if record.version().is_value && replica.storage.disk_full() {
+    // Anti-entropy brings the value once the store takes it.
+    if (record.version().is_value && replica.storage.disk_full()) || replica.storage.has_lost_files() {
         return;
     }
     let (later, written, stamp) = (Arc::clone(replica), key.clone(), record.stamp);

@@ -72,6 +72,8 @@ pub(super) fn to_refusal(error: &WriteError) -> ReplicaRefusal {
     match error {
         WriteError::Overloaded => ReplicaRefusal::Overloaded,
         WriteError::BelowFloor => ReplicaRefusal::DiskFull,
+        // Unlike `StoreFailed`, this proves to the coordinator that nothing was stored.
+        WriteError::FilesLost => ReplicaRefusal::NotReplica,
         // Part of the batch may be on disk: the coordinator must not call it "not applied".
         WriteError::DiskFull | WriteError::Failed { .. } => ReplicaRefusal::StoreFailed,
         WriteError::TooLarge { .. } | WriteError::Damaged | WriteError::Closed => ReplicaRefusal::StoreFailed,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use kvnode_api::health::{Contact, assess_with_details};
+use kvnode_api::health::{Contact, assess_with_failures};
 use kvnode_api::types::HealthDocument;
 use protocol::id::NodeId;
 
@@ -121,7 +121,10 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     let mut slowness: BTreeMap<_, _> =
         status.reported_slowness.lock().iter().map(|(peer, slowness)| (peer.to_string(), slowness.clone())).collect();
     slowness.insert(status.id.to_string(), status.detector.lock().slowness());
-    assess_with_details(&facts, &slowness, &status.credentials.all(&status.members.local))
+    let mut failures: BTreeMap<_, _> =
+        status.reported_failures.lock().iter().map(|(peer, failures)| (peer.to_string(), failures.clone())).collect();
+    failures.insert(status.id.to_string(), status.outcomes.failures());
+    assess_with_failures(&facts, &slowness, &status.credentials.all(&status.members.local), &failures)
 }
 
 /// Returns the peers that are alive or suspect, sorted by id, and forgets the reports of all others.
@@ -131,6 +134,7 @@ fn retain_present_peers(status: &StatusState) -> Vec<NodeId> {
     let peers: Vec<NodeId> = peers.map(|record| record.member.id).collect();
     status.exchange.lock().retain(&peers);
     status.reported_slowness.lock().retain(|peer, _| peers.binary_search(peer).is_ok());
+    status.reported_failures.lock().retain(|peer, _| peers.binary_search(peer).is_ok());
     status.credentials.peers.lock().retain(|peer, _| peers.binary_search(peer).is_ok());
     peers
 }
@@ -169,9 +173,9 @@ async fn request_report(status: &StatusState, peer: NodeId, request: &PeerReques
 }
 
 fn ingest_peer_report(status: &StatusState, peer: NodeId, bytes: &[u8]) -> Contact {
-    let Ok(ReportMessage { report, actors, events, slowness, credentials }) = serde_json::from_slice(bytes) else {
-        return Contact::Unreported;
-    };
+    let Some(message) = ReportMessage::decode(bytes, peer) else { return Contact::Unreported };
+    let ReportMessage { report, actors, events, slowness, credentials, failures } = message;
+    status.reported_failures.lock().insert(peer, failures);
     status.reported_slowness.lock().insert(peer, slowness);
     status.credentials.peers.lock().insert(peer, (credentials, clock::monotonic_now()));
     drop(status.actors.add(actors));

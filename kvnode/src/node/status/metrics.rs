@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kvnode_api::health::WorkFailures;
+
 use super::state::StatusState;
 use super::view;
 use crate::metrics::{MetricSample, Metrics};
@@ -30,6 +32,7 @@ fn samples(status: &StatusState) -> Vec<MetricSample> {
     samples.extend(traffic_samples("tcp", &status.members.local.traffic.received));
     samples.extend(traffic_samples("udp", status.members.gossip.received_by_zone()));
     samples.extend(clock_samples(status));
+    samples.extend(failure_samples(&status.outcomes.failures()));
     samples.extend(status.credentials.samples(&status.peers));
     let watchers = u32::try_from(status.watch.watchers()).unwrap_or(u32::MAX);
     samples.push(MetricSample::gauge("watchers", "Clients that watch keys through this node", f64::from(watchers)));
@@ -40,6 +43,18 @@ fn samples(status: &StatusState) -> Vec<MetricSample> {
         quarantined,
     ));
     samples
+}
+
+fn failure_samples(failures: &WorkFailures) -> [MetricSample; 3] {
+    let flag = |name, help, is_set: bool| MetricSample::gauge(name, help, f64::from(u8::from(is_set)));
+    let failing = |work: &str, is_set| {
+        flag("work_failing", "1 while this work of the node keeps failing", is_set).with("work", work)
+    };
+    [
+        flag("store_files_lost", "1 while files of the store are not in the data directory", failures.files_lost),
+        failing("commits", failures.commits.is_some()),
+        failing("requests", failures.requests.is_some()),
+    ]
 }
 
 /// Whether a peer is down and no longer in the ring. Its `peer_connected` would keep an alert firing for days.

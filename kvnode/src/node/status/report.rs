@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kvnode_api::credentials::CredentialReport;
-use kvnode_api::health::Slowness;
+use kvnode_api::health::{Slowness, WorkFailures};
 use kvnode_api::times;
 use kvnode_api::types::{DiskDocument, HealthEvent, HintBacklog, NodeReport, TransferReport};
 use protocol::id::NodeId;
@@ -39,9 +39,30 @@ pub(super) struct ReportMessage {
     pub(super) slowness: Slowness,
     #[serde(default)]
     pub(super) credentials: CredentialReport,
+    #[serde(default)]
+    pub(super) failures: WorkFailures,
 }
 
 impl ReportMessage {
+    /// Repeats the failures in fields that release 0.4.0 knows, so that such a peer does not report HEALTHY. It shows a
+    /// disk that hangs, or a node that cannot reach itself.
+    fn with_failures_for_0_4_0(mut self, sender: NodeId) -> Self {
+        self.report.disk_hangs |= self.failures.refuses_writes();
+        if self.failures.requests.is_some() {
+            self.report.disconnected.push(sender.to_string());
+        }
+        self
+    }
+
+    /// Decodes a peer's message, without what it added for release 0.4.0.
+    pub(super) fn decode(bytes: &[u8], sender: NodeId) -> Option<Self> {
+        let mut message: Self = serde_json::from_slice(bytes).ok()?;
+        message.report.disk_hangs &= !message.failures.refuses_writes();
+        let sender = sender.to_string();
+        message.report.disconnected.retain(|peer| *peer != sender);
+        Some(message)
+    }
+
     /// Hashes all that can change a health condition. It leaves out the fields that change in a healthy cluster too.
     fn into_fingerprint(self, has_trusted_clock: bool) -> u64 {
         let epoch = self.report.epoch.min(1);
@@ -77,7 +98,9 @@ pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
 fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
     let (actors, credentials) = (status.actors.latest(), status.credentials.own(&status.members.local));
-    ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials }
+    let failures = status.outcomes.failures();
+    ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials, failures }
+        .with_failures_for_0_4_0(status.id)
 }
 
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
@@ -151,6 +174,17 @@ mod tests {
         assert_eq!(of(usual()), of(NodeReport { epoch: 2, uptime_seconds: 9, keys: 9, store_bytes: 9, ..usual() }));
         assert_ne!(of(usual()), of(NodeReport { corrupt: true, ..usual() }));
         assert_ne!(of(usual()), of(NodeReport { epoch: 0, ..usual() }));
+    }
+
+    #[test]
+    fn only_release_0_4_0_sees_failures_in_the_old_fields() {
+        let sender = NodeId::from_bits(1);
+        let failures = WorkFailures { files_lost: true, commits: None, requests: Some("error".to_owned()) };
+        let message = || ReportMessage { failures: failures.clone(), ..ReportMessage::default() };
+        let bytes = message().with_failures_for_0_4_0(sender).encode();
+        let old = serde_json::from_slice::<ReportMessage>(&bytes).expect("a message").report;
+        assert!(old.disk_hangs && old.disconnected == [sender.to_string()], "{old:?}");
+        assert_eq!(ReportMessage::decode(&bytes, sender), Some(message()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use kvnode_api::health::{Journal, Slowness};
+use kvnode_api::health::{Journal, Slowness, WorkFailures};
 use parking_lot::Mutex;
 use protocol::id::NodeId;
 use tokio::sync::Semaphore;
@@ -19,6 +19,7 @@ use super::exchange::ReportExchange;
 use super::slowness::SlownessDetector;
 use super::timers::StallTimers;
 use crate::node::membership::members::Members;
+use crate::node::outcomes::state::Outcomes;
 use crate::node::parts::NodeParts;
 use crate::node::repair::state::Repair;
 use crate::node::replica::state::Replica;
@@ -41,6 +42,7 @@ pub(in crate::node) struct StatusState {
     pub(super) repair: Arc<Repair>,
     pub(super) ring_state: Arc<RingState>,
     pub(super) watch: Arc<WatchHub>,
+    pub(super) outcomes: Arc<Outcomes>,
     pub(super) started_at: Instant,
     /// The node's start time on the wall clock, in microseconds.
     pub(super) started_micros: u64,
@@ -53,6 +55,8 @@ pub(in crate::node) struct StatusState {
     pub(super) detector: Mutex<SlownessDetector>,
     /// The slowness that each peer last reported. It outlasts a missed report, so that conditions do not flap.
     pub(super) reported_slowness: Mutex<BTreeMap<NodeId, Slowness>>,
+    /// The failures that each peer last reported.
+    pub(super) reported_failures: Mutex<BTreeMap<NodeId, WorkFailures>>,
     pub(super) rounds: Semaphore,
     pub(super) exchange: Mutex<ReportExchange>,
     pub(super) journal: Mutex<Journal>,
@@ -66,6 +70,7 @@ impl StatusState {
         repair: &Arc<Repair>,
         ring_state: &Arc<RingState>,
         watch: &Arc<WatchHub>,
+        outcomes: &Arc<Outcomes>,
     ) -> Self {
         Self {
             id: parts.id,
@@ -76,6 +81,7 @@ impl StatusState {
             repair: Arc::clone(repair),
             ring_state: Arc::clone(ring_state),
             watch: Arc::clone(watch),
+            outcomes: Arc::clone(outcomes),
             started_at: clock::monotonic_now(),
             started_micros: clock::wall_micros(),
             corrupt: AtomicBool::new(false),
@@ -85,6 +91,7 @@ impl StatusState {
             timers: Mutex::default(),
             detector: Mutex::default(),
             reported_slowness: Mutex::default(),
+            reported_failures: Mutex::default(),
             rounds: Semaphore::new(MAX_ROUNDS),
             exchange: Mutex::default(),
             journal: Mutex::default(),

@@ -15,6 +15,7 @@ use crate::node::admin::{ClusterView, LocalView, NodeView, ProbeCheck, RingChang
 use crate::node::membership::clocks;
 use crate::node::membership::gossip::MemberRecord;
 use crate::node::operation::MemberState;
+use crate::node::outcomes::readiness::out_of_service;
 use crate::node::ring::adoption;
 use crate::node::ring::rebuild::{self, CopyProgress};
 use crate::peer::claim::NodeIdClaim;
@@ -243,14 +244,17 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
     let rebuild = rebuild_progress(status).map(|CopyProgress { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
     });
+    let failing = out_of_service(&status.outcomes);
     let mut checks = liveness(status);
     checks.extend([
-        ProbeCheck { name: "store", failure: quarantine_notice(status).or(down) },
+        ProbeCheck { name: "store", failure: quarantine_notice(status).or(down).or(failing.store) },
         ProbeCheck { name: "ring", failure: ring_failure },
         ProbeCheck { name: "disk", failure: full },
         ProbeCheck { name: "draining", failure: draining },
         ProbeCheck { name: "rebuild", failure: rebuild },
     ]);
+    // Without a failure here, the API checks the quorums by the liveness of the members.
+    checks.extend(failing.quorum.map(|reason| ProbeCheck { name: "quorum", failure: Some(reason) }));
     checks
 }
 

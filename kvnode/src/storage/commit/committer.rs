@@ -62,7 +62,8 @@ pub(in crate::storage) struct Committer {
 
 /// A batch that is visible in the engine but not yet durable.
 struct UnsyncedBatch {
-    number: u64,
+    /// `None` for a self-test, which leaves no entry in the log.
+    number: Option<u64>,
     bytes: usize,
     published: BatchEffects,
     completions: PendingCompletions,
@@ -144,6 +145,7 @@ impl Committer {
             let failed = WriteError::Failed { reason: Arc::clone(reason) };
             return self.refuse(operations, &failed);
         }
+        let operations = self.refuse_client_data_if_files_are_lost(operations);
         self.reopen_if_down();
         if self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due()) {
             return self.refuse(operations, &WriteError::DiskFull);
@@ -151,7 +153,7 @@ impl Committer {
         let shared = Arc::clone(&self.shared);
         let (mut batch, published, mut completions) = self.build_batch(&shared, operations);
         if batch.is_empty() {
-            return self.complete(completions);
+            return self.finish_without_changes(completions);
         }
         if let Some(disk) = &shared.disk {
             // A log entry is atomic anyway, and a joined batch spares the tally its list of changes.
@@ -178,9 +180,35 @@ impl Committer {
                 if !Safeguard::SyncBeforeAck.is_on() {
                     self.complete(std::mem::take(&mut completions));
                 }
-                self.unsynced = Some(UnsyncedBatch { number: tally.batch, bytes, published, completions });
+                self.unsynced = Some(UnsyncedBatch { number: Some(tally.batch), bytes, published, completions });
             }
             Err(error) => self.abort_batch(&error, completions),
+        }
+    }
+
+    /// Documents are still written, because the node must follow the ring for others to be rebuilt from it. That is
+    /// safe: without its files the node comes back under a new id, and no peer relies on the promises of the old one.
+    fn refuse_client_data_if_files_are_lost(&self, operations: Vec<QueuedOperation>) -> Vec<QueuedOperation> {
+        if !self.shared.guard.files.check_log_paths() {
+            return operations;
+        }
+        let (refused, rest) = operations.into_iter().partition(|it| it.mutation.stores_client_data());
+        self.refuse(refused, &WriteError::FilesLost);
+        rest
+    }
+
+    /// Completes operations that change no row. A self-test among them still writes to the log, and waits for a sync.
+    fn finish_without_changes(&mut self, completions: PendingCompletions) {
+        let has_self_test = completions.iter().any(|(it, _)| matches!(it.mutation, Mutation::SelfTest));
+        match &self.shared.disk {
+            Some(disk) if has_self_test => match disk.wal.write_test_page() {
+                Ok(()) => {
+                    let published = BatchEffects::default();
+                    self.unsynced = Some(UnsyncedBatch { number: None, bytes: 0, published, completions });
+                }
+                Err(error) => self.abort_batch(&error, completions),
+            },
+            _ => self.complete(completions),
         }
     }
 
@@ -189,10 +217,15 @@ impl Committer {
         if let Err(error) = self.shared.store.sync() {
             return self.abort_batch(&error, completions);
         }
-        self.shared.acknowledged.record(number);
         let operations = completions.iter().map(|(it, _)| it.mutation.operations()).sum();
         self.shared.counters.committed(operations, bytes, started.elapsed());
-        self.publish(published);
+        if let Some(number) = number {
+            self.shared.acknowledged.record(number);
+            self.publish(published);
+            if completions.iter().any(|(it, _)| it.mutation.stores_client_data()) {
+                self.shared.commit_results.record_success();
+            }
+        }
         self.complete(completions);
     }
 
@@ -284,10 +317,9 @@ impl Committer {
         self.reject(&outcome, completions);
     }
 
-    fn reject(&mut self, outcome: &WriteError, mut completions: PendingCompletions) {
+    fn reject(&mut self, outcome: &WriteError, completions: PendingCompletions) {
         self.shared.pending_dirty_marks.lock().append(&mut self.marking);
-        completions.iter_mut().for_each(|(_, result)| *result = Err(outcome.clone()));
-        self.complete(completions);
+        self.refuse(completions.into_iter().map(|(operation, _)| operation).collect(), outcome);
     }
 
     fn reopen_if_down(&mut self) {
@@ -315,8 +347,11 @@ impl Committer {
         });
     }
 
-    /// Fails operations without adding them to a batch.
+    /// Fails operations that are in no batch, or in one that was not written.
     fn refuse(&self, operations: Vec<QueuedOperation>, error: &WriteError) {
+        if operations.iter().any(|it| it.mutation.stores_client_data()) {
+            self.shared.commit_results.record_failure(error.clone());
+        }
         self.complete(operations.into_iter().map(|operation| (operation, Err(error.clone()))).collect());
     }
 

@@ -119,9 +119,16 @@ pub(in crate::storage) enum Mutation {
     ReclaimExpired { rows: Vec<Bytes>, ended_by: u64 },
     /// Remove tombstones that still have the given stamp, along with their votes if those predate `votes_before`.
     DropTombstones { tombstones: Vec<(Bytes, Stamp)>, votes_before: VoteCutoff },
+    /// Change nothing, but write to the log and sync it.
+    SelfTest,
 }
 
 impl Mutation {
+    /// Whether the mutation stores clients' data or votes on it, as opposed to the node's own bookkeeping.
+    pub(in crate::storage) fn stores_client_data(&self) -> bool {
+        matches!(self, Self::Write(_) | Self::WriteMany(_) | Self::Hint { .. } | Self::Vote(_) | Self::Requests { .. })
+    }
+
     /// Returns the writes and bytes that this mutation counts against the queue limits.
     pub(in crate::storage) fn weight(&self) -> (usize, usize) {
         match self {
@@ -129,7 +136,7 @@ impl Mutation {
             Self::WriteMany(writes) => (writes.len(), writes.iter().map(EncodedRecord::size).sum()),
             Self::Hint { record, .. } => (1, record.size()),
             Self::RemoveHints { delivered, .. } => (1, delivered.iter().map(|(row, _)| row.len()).sum()),
-            Self::MarkDirty { .. } | Self::ClearDirty { .. } => (1, 0),
+            Self::MarkDirty { .. } | Self::ClearDirty { .. } | Self::SelfTest => (1, 0),
             Self::Document { bytes, .. } => (1, bytes.as_ref().map_or(0, Bytes::len)),
             Self::Vote(vote) => (1, vote.size()),
             Self::Requests { parts, bytes, .. } => (parts.len(), *bytes),

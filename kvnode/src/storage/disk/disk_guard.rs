@@ -14,6 +14,7 @@ use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
 
 use super::reserve::DiskReserve;
+use super::store_files::StoreFiles;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -68,6 +69,7 @@ pub(in crate::storage) struct DiskGuard {
     full: AtomicBool,
     space: Mutex<Option<DiskSpace>>,
     pub(in crate::storage) reserve: Arc<DiskReserve>,
+    pub(in crate::storage) files: Arc<StoreFiles>,
     /// The bytes of rows that are only in the log so far.
     pub(in crate::storage) unflushed_bytes: AtomicU64,
 }
@@ -84,6 +86,7 @@ impl DiskGuard {
             full: AtomicBool::new(false),
             space: Mutex::new(None),
             reserve: Arc::default(),
+            files: Arc::default(),
             unflushed_bytes: AtomicU64::new(0),
         }
     }

@@ -13,12 +13,12 @@ use super::disk_guard::DiskSpace;
 use super::reserve::ReserveLoan;
 use crate::runtime::clock;
 use crate::runtime::worker::{self, Worker};
-use crate::storage::Storage;
 use crate::storage::commit::committer::FailOnPanic;
 use crate::storage::engine::on_disk::{Rewrite, RewriteStep};
 use crate::storage::engine::{Error, Store as _};
 use crate::storage::shared::SharedStore;
 use crate::storage::wal::Wal;
+use crate::storage::{Storage, WriteError};
 
 /// Free space kept above the disk floor, for the writes between two checks.
 const MARGIN_BYTES: u64 = 64 << 20;
@@ -121,6 +121,9 @@ impl ReclaimJob {
             return Err(Error::Failed { reason: "the node is stopping".into() });
         }
         let guard = &shared.guard;
+        if guard.files.is_lost() {
+            return Err(Error::Failed { reason: WriteError::FilesLost.to_string().into() });
+        }
         let Some(limit) = self.limit else {
             self.wal.revive_engine()?;
             self.empty_log(shared)?;

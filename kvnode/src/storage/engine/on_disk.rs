@@ -18,6 +18,10 @@ use self::copy::RewriteStage;
 pub(in crate::storage) use self::copy::{Rewrite, RewriteStep};
 use super::{Batch, Error, Rows, Store, engine_copies, engine_dir};
 use crate::storage::disk::disk_guard::DiskGuard;
+use crate::storage::disk::store_files::StoreFile;
+
+/// Where both engines keep their data: a file of sled, and a directory of fjall.
+const DATA_ENTRY: &str = "db";
 
 /// An open disk engine. Its methods have the same contracts as their namesakes in [`Store`].
 pub(in crate::storage) trait Database: Sized + Send + Sync + 'static {
@@ -87,7 +91,9 @@ impl<D: Database> DiskEngine<D> {
             engine_dir::remove_leftovers(&files).map_err(|error| from_io(&error))?;
         }
         let open = if guard.is_below_hard_floor() { D::open_paused } else { D::open };
-        catch_engine_panic(|| open(&files, cache_bytes))
+        let database = catch_engine_panic(|| open(&files, cache_bytes))?;
+        guard.files.watch(StoreFile::Engine, files.join(DATA_ENTRY));
+        Ok(database)
     }
 
     fn with<T>(&self, operation: impl FnOnce(&D) -> Result<T, Error>) -> Result<T, Error> {
@@ -162,6 +168,7 @@ impl<D: Database> Store for DiskEngine<D> {
 
     fn close(&self) {
         self.abandon_rewrite();
+        self.guard.files.forget(StoreFile::Engine);
         let Ok(database) = std::mem::replace(&mut *self.database.write(), Err(Error::Closed)) else { return };
         if catch_engine_panic(|| database.close()).is_ok() && !self.failed.load(Ordering::Relaxed) {
             // If the marker stays, the next start merely rereads the files from disk.

@@ -6,10 +6,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::entry::{self, WalEntry};
 use super::table::WalTable;
 use crate::runtime::wal_file::WalFile;
+use crate::storage::disk::store_files::{StoreFile, StoreFiles};
 use crate::storage::engine::Error;
 use crate::storage::engine::engine_dir::sync_dir;
 use crate::storage::engine::on_disk::{from_io, from_sync_error};
@@ -21,6 +23,7 @@ pub(super) const MAX_GROWTH_BYTES: u64 = 1 << 20;
 
 pub(super) struct WalFiles {
     directory: PathBuf,
+    store_files: Arc<StoreFiles>,
     open: [Option<WalFile>; 2],
     lengths: [u64; 2],
     /// The index of the active log file, to which entries are appended.
@@ -35,11 +38,16 @@ pub(super) struct WalFiles {
 }
 
 /// Reads the entries after `mark` into two tables, the newer one first. Changes nothing on disk.
-pub(super) fn replay(directory: &Path, mark: u64) -> Result<(WalFiles, [WalTable; 2]), Error> {
+pub(super) fn replay(
+    directory: &Path,
+    mark: u64,
+    store_files: Arc<StoreFiles>,
+) -> Result<(WalFiles, [WalTable; 2]), Error> {
     let (mut runs, mut lengths, mut highest) = (Vec::new(), [0; 2], 0);
     for (half, name) in NAMES.iter().enumerate() {
         let bytes = ignore_not_found(std::fs::read(directory.join(name))).map_err(|error| from_io(&error))?;
         lengths[half] = bytes.len() as u64;
+        store_files.watch(StoreFile::Log(half), directory.join(name));
         highest = highest.max(entry::highest_number(&bytes));
         let run: Vec<WalEntry> =
             entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > mark).collect();
@@ -67,6 +75,7 @@ pub(super) fn replay(directory: &Path, mark: u64) -> Result<(WalFiles, [WalTable
     }
     let files = WalFiles {
         directory: directory.to_owned(),
+        store_files,
         open: [None, None],
         lengths,
         half,
@@ -89,23 +98,51 @@ fn ignore_not_found<T: Default>(result: io::Result<T>) -> io::Result<T> {
 }
 
 impl WalFiles {
+    /// Opens the active file if necessary. A file that cannot be created because the store's files are lost counts as
+    /// a full disk, since any other error would stop the node.
+    fn open_active(&mut self) -> Result<(), Error> {
+        if self.open[self.half].is_some() {
+            return Ok(());
+        }
+        if self.store_files.check() {
+            return Err(Error::Full);
+        }
+        let path = self.directory.join(NAMES[self.half]);
+        let file = WalFile::open(&path)
+            .map_err(|error| if error.kind() == io::ErrorKind::NotFound { Error::Full } else { from_io(&error) })?;
+        sync_dir(&self.directory).map_err(|error| from_sync_error(&error))?;
+        self.store_files.watch(StoreFile::Log(self.half), path);
+        self.open[self.half] = Some(file);
+        Ok(())
+    }
+
+    /// Writes at the place of the next entry, for the next sync.
+    fn write_next(&mut self, pages: &[u8]) -> Result<(), Error> {
+        self.sync()?;
+        self.open_active()?;
+        if let Some(file) = &mut self.open[self.half] {
+            file.write_at(pages, self.position).map_err(|error| from_io(&error))?;
+        }
+        self.is_unsynced = true;
+        Ok(())
+    }
+
+    /// Writes a page of zeros, which is no entry and which the next entry overwrites.
+    pub(super) fn write_test_page(&mut self) -> Result<(), Error> {
+        self.write_next(&ZEROS[..entry::PAGE_BYTES])?;
+        self.lengths[self.half] = self.length().max(self.position + entry::PAGE_BYTES as u64);
+        Ok(())
+    }
+
     /// Writes the next entry. After an error the next attempt takes the same place and number.
     pub(super) fn append(&mut self, pages: &[u8], half_bytes: u64) -> Result<(), Error> {
-        self.sync()?;
-        let file = match &mut self.open[self.half] {
-            Some(file) => file,
-            closed => {
-                let file = WalFile::open(&self.directory.join(NAMES[self.half])).map_err(|error| from_io(&error))?;
-                sync_dir(&self.directory).map_err(|error| from_sync_error(&error))?;
-                closed.insert(file)
-            }
-        };
-        file.write_at(pages, self.position).map_err(|error| from_io(&error))?;
+        self.write_next(pages)?;
         self.position += pages.len() as u64;
         self.number += 1;
-        self.is_unsynced = true;
         let length = &mut self.lengths[self.half];
-        if self.position > *length {
+        if let Some(file) = &mut self.open[self.half]
+            && self.position > *length
+        {
             *length = self.position;
             let goal = half_bytes.min(self.position + self.position.min(MAX_GROWTH_BYTES));
             while *length < goal {
@@ -141,6 +178,7 @@ impl WalFiles {
     /// Deletes the other half, whose entries must all be durable in the engine.
     pub(super) fn remove_other(&mut self) -> Result<(), Error> {
         let other = 1 - self.half;
+        self.store_files.forget(StoreFile::Log(other));
         (self.open[other], self.lengths[other]) = (None, 0);
         ignore_not_found(std::fs::remove_file(self.directory.join(NAMES[other]))).map_err(|error| from_io(&error))
     }

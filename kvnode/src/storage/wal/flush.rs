@@ -3,7 +3,7 @@
 //! A thread of its own does this. A writer that needs the frozen half runs the same steps, which holds it back while
 //! the flush lags. On a full disk the flush borrows from the reserve. When that is spent, the table stays in memory and
 //! its entries in the log, and the flush is retried a second or more later. An engine that ran out of space is
-//! reopened.
+//! reopened. The flush also waits while files of the store are lost, because the engine may fail without them.
 //!
 //! The thread works as late as it can, and in step with the writers. It then never holds a core for long, and it can
 //! skip the rows that have been rewritten in the active half meanwhile, because a replay restores those.
@@ -61,6 +61,8 @@ pub(super) struct FlushProgress {
     has_reopened: bool,
     /// The engine's size after the last sync outside a flush.
     idle_bytes: u64,
+    /// An error of the engine that is not reported while files are lost: stopping the node would lose the data.
+    deferred_error: Option<Error>,
 }
 
 impl FlushProgress {
@@ -103,7 +105,11 @@ impl Wal {
         let Some(table) = self.tables.read().frozen.clone() else { return Ok(()) };
         let FlushStatus { stalled_at: None, is_down } = *self.signal.lock() else { return Err(Error::Full) };
         let has_unsynced_rows = progress.unsynced_bytes > 0;
-        let outcome = if is_down {
+        let mut outcome = if self.guard.files.is_lost() {
+            Err(Error::Full)
+        } else if let Some(error) = progress.deferred_error.take() {
+            Err(error)
+        } else if is_down {
             self.reopen_engine(&mut progress)
         } else if self.guard.reserve.lend_to_flush(&mut progress.loan, has_unsynced_rows) {
             match self.write_step(&mut progress, &table) {
@@ -115,6 +121,9 @@ impl Wal {
         } else {
             Err(Error::Full)
         };
+        if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.check() {
+            progress.deferred_error = std::mem::replace(&mut outcome, Err(Error::Full)).err();
+        }
         if outcome == Err(Error::Full) {
             (progress.loan, progress.has_reopened) = (None, false);
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
@@ -203,6 +212,10 @@ impl Wal {
 
     /// Reopens the engine. All transient failures are reported as [`Error::Full`].
     fn reopen_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
+        // Opening would create an empty engine in the place of the lost one.
+        if self.guard.files.check() {
+            return Err(Error::Full);
+        }
         // Opening reads the whole engine, which is wasted while nothing can be written.
         if self.is_engine_down() && self.guard.reserve.spendable_bytes() < SYNC_BYTES as u64 {
             return Err(Error::Full);

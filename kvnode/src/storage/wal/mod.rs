@@ -44,6 +44,8 @@ const MAX_HALF_BYTES: u64 = 32 << 20;
 const SHORT_HALF_BYTES: u64 = 4 << 20;
 /// Entries after a start that may exceed a half whose flush waits for space. A node cannot start without writing.
 const STARTUP_ENTRIES: u64 = 32;
+/// The size to which the active half may grow while files are lost. Only documents and bookkeeping are written then.
+const MAX_HALF_BYTES_WITHOUT_FILES: u64 = 2 * MAX_HALF_BYTES;
 /// The smallest cache that an engine is given.
 const MIN_CACHE_BYTES: u64 = 1 << 20;
 
@@ -116,7 +118,7 @@ impl Wal {
         guard: Arc<DiskGuard>,
     ) -> Result<Self, Error> {
         let mark = tally::last_batch(&*engine)?;
-        let (files, [newer, older]) = files::replay(directory, mark)?;
+        let (files, [newer, older]) = files::replay(directory, mark, Arc::clone(&guard.files))?;
         let frozen = (older.bytes() > 0).then(|| Arc::new(older));
         Ok(Self {
             engine,
@@ -143,6 +145,15 @@ impl Wal {
     pub(super) fn make_room(&self, bytes: usize) -> Result<(), Error> {
         self.keep_pace_with_flush(bytes);
         self.ensure_room(&mut self.files.lock(), bytes)
+    }
+
+    /// Does what appending an entry of one page does, but adds no entry. The caller syncs the log.
+    pub(super) fn write_test_page(&self) -> Result<(), Error> {
+        let mut files = self.files.lock();
+        self.ensure_room(&mut files, entry::PAGE_BYTES)?;
+        self.record_fatal_error(files.write_test_page())?;
+        self.file_bytes.store(files.bytes(), Ordering::Relaxed);
+        Ok(())
     }
 
     /// Moves the mark past all entries so far. Writes continue meanwhile.
@@ -222,8 +233,11 @@ impl Wal {
         }
     }
 
-    /// Whether the log's active half may exceed its limits while the flush waits for space.
+    /// Whether the log's active half may exceed its limits while the flush waits for space or for lost files.
     fn may_overrun(&self, files: &WalFiles, table_bytes: u64) -> bool {
+        if self.guard.files.is_lost() {
+            return files.position.max(table_bytes) < MAX_HALF_BYTES_WITHOUT_FILES;
+        }
         let has_room = || files.position.max(table_bytes) < MAX_HALF_BYTES && self.guard.reserve.has_room_for_deletes();
         self.guard.is_full() && (files.number < self.replayed + STARTUP_ENTRIES || has_room())
     }
@@ -255,6 +269,9 @@ impl Wal {
         self.check_open()?;
         if files.position == 0 {
             return Ok(());
+        }
+        if self.guard.files.check() {
+            return Err(Error::Full);
         }
         self.record_fatal_error(files.sync())?;
         self.flush_frozen()?;

@@ -27,7 +27,7 @@ pub(super) const CRATES: &[&str] = &[
 
 const KVNODE: ImportRules = &[
     ("runtime", &[]),
-    ("metrics", &[]),
+    ("metrics", &["runtime::recent_results"]),
     ("admission", &["runtime"]),
     ("storage", &["runtime", "metrics"]),
     ("peer", &["gossip::keyring", "runtime", "metrics"]),

@@ -80,6 +80,21 @@ groups:
         annotations:
           summary: "a checksum failed on {{ $labels.node }}: its disk is going"
 
+      # These two have no `for`, because the node has already waited until it is sure.
+      - alert: KvstoreDataFilesLost
+        expr: kvnode_store_files_lost == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "the data files of {{ $labels.node }} are gone: take a backup before it stops"
+          runbook: docs/runbooks/node-failing.md
+
+      - alert: KvstoreNodeFailing
+        expr: kvnode_work_failing == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.work }} of {{ $labels.node }} keep failing; kvctl cluster status shows the error"
+          runbook: docs/runbooks/node-failing.md
+
       - alert: KvstoreStorePutAside
         expr: kvnode_store_put_aside == 1
         for: 5m

@@ -1,6 +1,7 @@
 //! A sample of seeds, determinism, the background jobs, and a test of the checks themselves.
 
 mod corruption;
+mod health;
 mod operation_costs;
 mod regressions;
 mod safeguards;

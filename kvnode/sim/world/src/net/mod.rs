@@ -40,6 +40,7 @@ thread_local! {
     static QUALITY: Cell<Quality> = const { Cell::new(Quality::GOOD) };
     static LOSSY_HOST: Cell<Option<(Host, u32)>> = const { Cell::new(None) };
     static CUT: RefCell<BTreeSet<(Host, Host)>> = const { RefCell::new(BTreeSet::new()) };
+    static WITHOUT_STREAMS: RefCell<BTreeSet<Host>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// Sets the delay and loss rate of all network links.
@@ -58,6 +59,12 @@ pub fn cut(from: Host, to: Host) {
     CUT.with_borrow_mut(|cut| cut.insert((from, to)));
 }
 
+/// Drops the TCP packets between one host and the other nodes, until [`heal`]. Datagrams and clients get through.
+#[doc(hidden)]
+pub fn cut_streams(host: Host) {
+    WITHOUT_STREAMS.with_borrow_mut(|hosts| hosts.insert(host));
+}
+
 /// Restores all links of one host.
 pub fn reconnect(host: Host) {
     CUT.with_borrow_mut(|cut| cut.retain(|(from, to)| *from != host && *to != host));
@@ -66,6 +73,7 @@ pub fn reconnect(host: Host) {
 /// Restores all links and their quality.
 pub fn heal() {
     CUT.take();
+    WITHOUT_STREAMS.take();
     LOSSY_HOST.take();
     set_quality(Quality::GOOD);
 }
@@ -79,6 +87,11 @@ pub(crate) fn reset() {
 
 fn is_cut(from: Host, to: Host) -> bool {
     CUT.with_borrow(|cut| cut.contains(&(from, to)))
+}
+
+fn is_stream_cut(from: Host, to: Host) -> bool {
+    let is_blocked = WITHOUT_STREAMS.with_borrow(|hosts| hosts.contains(&from) || hosts.contains(&to));
+    is_cut(from, to) || (is_blocked && traffic::is_between_nodes(from, to))
 }
 
 fn delay() -> Duration {

@@ -97,7 +97,7 @@ impl TcpNetwork {
 
     fn deliver(&mut self, id: u64) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
-        let (is_open, mut is_refused) = (!super::is_cut(pipe.from, pipe.to), false);
+        let (is_open, mut is_refused) = (!super::is_stream_cut(pipe.from, pipe.to), false);
         while let Some((_, segment)) = pipe.in_flight.pop_front_if(|(arrival, _)| is_open && *arrival <= time::now()) {
             match segment {
                 Segment::Data(_) if pipe.is_reader_closed => is_refused = true,
@@ -168,7 +168,7 @@ impl TcpStream {
         let address: SocketAddr = address.parse().map_err(io::Error::other)?;
         let (own, peer) = (Host::current(), Host::from_ip(address.ip()).ok_or(ErrorKind::HostUnreachable)?);
         time::sleep(super::delay()).await;
-        while super::is_cut(own, peer) || super::is_cut(peer, own) {
+        while super::is_stream_cut(own, peer) || super::is_stream_cut(peer, own) {
             time::sleep(Duration::from_secs(1)).await;
         }
         Ok(Self { read_pipe: TCP.with_borrow_mut(|tcp| tcp.connect(own, peer, address))?, peer })

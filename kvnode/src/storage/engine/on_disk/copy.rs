@@ -10,7 +10,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{Database, DiskEngine, catch_engine_panic, from_io};
+use super::{DATA_ENTRY, Database, DiskEngine, catch_engine_panic, from_io};
+use crate::storage::disk::store_files::StoreFile;
 use crate::storage::engine::{Batch, Error, Store, engine_copies};
 use crate::storage::format::keyspace;
 
@@ -169,7 +170,7 @@ impl<D: Database> DiskEngine<D> {
     }
 
     fn switch(&self, copy: D, last: &[u8]) -> Result<RewriteStep, Error> {
-        let (number, _) = self.next_copy();
+        let (number, path) = self.next_copy();
         let mut stage = self.rewrite.lock();
         match stage.take() {
             Some(RewriteStage::Reopening { backlog, .. }) => {
@@ -197,6 +198,7 @@ impl<D: Database> DiskEngine<D> {
             }
             return Err(error);
         }
+        self.guard.files.watch(StoreFile::Engine, path.join(DATA_ENTRY));
         let mut database = self.database.write();
         self.copy_number.store(number, Ordering::Relaxed);
         let scans = std::mem::take(&mut *self.scans.lock());

@@ -1,0 +1,92 @@
+//! The conditions of nodes whose work keeps failing, with the last error as their cause.
+//!
+//! Released clients match on `ConditionKind`, so these conditions use existing kinds: `store_failing` for a store that
+//! takes no writes, and `node_unreachable` for a node through which requests fail.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::facts::{Contact, Facts, Member, advice};
+use crate::types::{Condition, ConditionKind};
+
+/// The lasting failures that one node has found in its own work.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WorkFailures {
+    /// Whether files of its store are no longer in the data directory.
+    pub files_lost: bool,
+    /// The last error of its commits, if they fail and neither a full nor a hung disk explains that.
+    pub commits: Option<String>,
+    /// The last error of the client requests that it coordinates, if they fail.
+    pub requests: Option<String>,
+}
+
+impl WorkFailures {
+    /// Whether the node's store takes no writes.
+    #[must_use]
+    pub fn refuses_writes(&self) -> bool {
+        self.files_lost || self.commits.is_some()
+    }
+}
+
+/// The failures of each node, by its id.
+pub(super) type FailuresById = BTreeMap<String, WorkFailures>;
+
+/// Returns the ring members that have sent a report, with the failures in it.
+fn reporting<'a>(facts: &'a Facts, failures: &'a FailuresById) -> impl Iterator<Item = (&'a Member, &'a WorkFailures)> {
+    let members = facts.members.iter().filter(|member| member.in_ring() && member.is_reachable());
+    members.filter_map(|member| Some((member, failures.get(&member.id)?)))
+}
+
+/// Returns the facts from which availability follows. There a store that refuses writes counts like a hung disk.
+pub(super) fn facts_for_availability<'a>(facts: &'a Facts, failures: &FailuresById) -> Cow<'a, Facts> {
+    let mut adjusted = Cow::Borrowed(facts);
+    for (index, member) in facts.members.iter().enumerate() {
+        if failures.get(&member.id).is_some_and(WorkFailures::refuses_writes)
+            && let Contact::Reported(report) = &mut adjusted.to_mut().members[index].contact
+        {
+            report.disk_hangs = true;
+        }
+    }
+    adjusted
+}
+
+pub(super) fn store_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
+    let condition = |(member, failures): (&Member, &WorkFailures)| {
+        let name = &member.name;
+        let (texts, action) = if failures.files_lost {
+            let summary = format!("the data files of {name} are gone");
+            let cause = "they were deleted, moved or replaced; it refuses writes, and can be read until it stops";
+            let action = format!(
+                "move the files back, or take a backup before any node stops and then restart {name} alone, so that \
+                 it is rebuilt"
+            );
+            ((summary, cause.to_owned()), action)
+        } else {
+            let texts = (format!("the store of {name} cannot write"), failures.commits.clone()?);
+            (texts, format!("check the disk and the file system of {name}; it recovers by itself"))
+        };
+        Some(facts.warning(ConditionKind::StoreFailing, Some(member), texts, advice(action, &[])))
+    };
+    reporting(facts, failures).filter_map(condition).collect()
+}
+
+pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
+    let condition = |(member, failures): (&Member, &WorkFailures)| {
+        let name = &member.name;
+        let texts = (format!("requests through {name} fail"), failures.requests.clone()?);
+        let action =
+            format!("check the log, the load and the limits of {name}, and that large packets reach its peers");
+        Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, advice(action, &[])))
+    };
+    reporting(facts, failures).filter_map(condition).collect()
+}
+
+/// Whether requests fail through every ring member that serves.
+pub(super) fn lock_out_clients(facts: &Facts, failures: &FailuresById) -> bool {
+    let mut serving = facts.members.iter().filter(|member| member.in_ring() && member.serves()).peekable();
+    let is_failing = |member: &Member| failures.get(&member.id).is_some_and(|it| it.requests.is_some());
+    serving.peek().is_some() && serving.all(is_failing)
+}
