@@ -44,7 +44,10 @@ fn a_move_finishes_when_its_receiver_cannot_look_up_keys_that_it_does_not_hold()
 #[test]
 fn tombstone_gc_finishes_when_a_partition_that_moved_away_is_corrupt() {
     for fault in [Corrupt(C2), BreakBlock(C2)] {
-        let steps = [Pause(C2), WaitMillis(15_000), Drain(C2), AwaitStableRing, fault, Resume(C2), Compact];
+        // A clean stop empties the log. Otherwise it usually holds a newer version of the row that is corrupted.
+        let flushes = [Restart(C2), WaitMillis(3000)];
+        let drains = [Pause(C2), WaitMillis(15_000), Drain(C2), AwaitStableRing, fault, Resume(C2), Compact];
+        let steps = [&flushes[..], &drains].concat();
         let expected = ["Resume(3)", "[c2] ERROR the store can no longer be trusted"];
         assert!((1..20).any(|seed| has_in_order(&run_and_trace(seed, &steps), &expected)), "{fault:?}");
     }
