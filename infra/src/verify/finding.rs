@@ -229,6 +229,9 @@ pub struct ChangedTraffic {
     pub peers: Vec<String>,
     /// False if the change depends on a value that is not known yet.
     pub certain: bool,
+    /// The resource that the internet can newly reach through rules that the group already had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
 }
 
 /// Records that a waiver or a baseline accepted a finding.

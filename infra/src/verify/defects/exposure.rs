@@ -23,7 +23,7 @@ pub(in crate::verify) enum ExposureDefect<'a> {
     Denied { group: &'a str, ports: &'a RuleTraffic, row: &'a DeniedRow },
     #[error("could not be determined: {what}")]
     Unknown { what: &'a str },
-    #[error("a row of `denied` names the group {name:?}, which was not found")]
+    #[error("a row of `denied` names the group {name:?}, which was not found or is being deleted")]
     NoSuchGroup { name: &'a str },
 }
 

@@ -24,11 +24,25 @@ use crate::verify::layers::routes::{self, NextHop};
 /// Whether the packets reach a group member, or what stops them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Arrival<'a> {
-    Arrives { at: &'a str },
+    Arrives {
+        at: &'a str,
+    },
+    /// The member has a public address, but its routes or its ACL are not known.
+    MayArrive {
+        at: &'a str,
+    },
     Unknown,
-    DroppedByAcl { at: &'a str, acl: &'a str },
-    NoRoute { at: &'a str, table: &'a str },
-    NoPublicAddress { at: &'a str },
+    DroppedByAcl {
+        at: &'a str,
+        acl: &'a str,
+    },
+    NoRoute {
+        at: &'a str,
+        table: &'a str,
+    },
+    NoPublicAddress {
+        at: &'a str,
+    },
     Unused,
 }
 
@@ -36,6 +50,7 @@ impl fmt::Display for Arrival<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Arrives { at } => write!(f, "the packet arrives at {at}"),
+            Self::MayArrive { at } => write!(f, "{at} has a public address, but the path to it is not known"),
             Self::Unknown => f.write_str("whether the packet arrives is not known"),
             Self::DroppedByAcl { at, .. } => write!(f, "a network ACL drops the packet before {at}"),
             Self::NoRoute { at, .. } => write!(f, "{at} has no route to an internet gateway"),
@@ -75,6 +90,13 @@ impl RoutedSenders {
     }
 }
 
+/// The packets from the internet that get as far as a member's security groups.
+pub(super) struct Reach {
+    pub(super) certain: PacketSet,
+    /// This also includes the packets that no known layer stops.
+    pub(super) possible: PacketSet,
+}
+
 /// Follows packets to the members of groups. Each route table and network ACL is evaluated once.
 pub(super) struct ArrivalTracer<'a> {
     index: &'a InventoryIndex<'a>,
@@ -106,20 +128,50 @@ impl<'a> ArrivalTracer<'a> {
         Self { reaching_unassigned: PacketSet::union_of(&reaching), ..tracer }
     }
 
-    /// Follows packets of one address family, and picks a witness among those that get furthest.
-    pub(super) fn trace(&self, group: &InventoryGroup, set: &PacketSet, is_v4: bool) -> (Option<Witness>, Arrival<'a>) {
-        let members = distinct_members(self.index.members(&group.id).iter().copied());
+    /// What reaches any of these members. With `only_public`, a member counts only if its public address is known.
+    pub(super) fn reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
+        let mut certain = Vec::new();
+        let mut possible = Vec::new();
+        for member in distinct_members(members.iter().copied()) {
+            for (is_v4, is_public) in [(true, member.has_public_ipv4), (false, member.has_public_ipv6)] {
+                if !is_public.unwrap_or(!only_public) {
+                    continue;
+                }
+                let subnet = self.subnet(member);
+                let routes = subnet.and_then(|one| self.tables.get(one.routes.as_ref()?.0.as_str()));
+                let acl = subnet.and_then(|one| self.acls.get(one.acl.as_ref()?.0.as_str()));
+                let layers = routes.map(|routes| &routes.possible).into_iter().chain(acl);
+                let unstopped = layers.fold(from_sources(family(is_v4)), |set, layer| set.intersection(layer));
+                if let (Some(true), Some(routes), Some(_)) = (is_public, routes, acl) {
+                    certain.push(unstopped.intersection(&routes.certain));
+                }
+                possible.push(unstopped);
+            }
+        }
+        Reach { certain: PacketSet::union_of(&certain), possible: PacketSet::union_of(&possible) }
+    }
+
+    /// Follows packets of one address family to members of a group, and picks a witness among those that get furthest.
+    pub(super) fn trace(
+        &self,
+        group: &InventoryGroup,
+        members: &[&'a GroupMember],
+        set: &PacketSet,
+        is_v4: bool,
+    ) -> (Option<Witness>, Arrival<'a>) {
+        let members = distinct_members(members.iter().copied());
         let tried = members.map(|member| (Some(member), self.follow(member, set.clone(), is_v4)));
         let rank = |arrival: &Arrival<'_>| match arrival {
             Arrival::Arrives { .. } => 0,
-            Arrival::Unknown => 1,
-            _ => 2,
+            Arrival::MayArrive { .. } => 1,
+            Arrival::Unknown => 2,
+            _ => 3,
         };
         let has_all_members = self.index.inventory.has_all_members;
         let without_members = if has_all_members { Arrival::Unused } else { Arrival::Unknown };
         let best = tried.min_by_key(|(_, (_, arrival))| rank(arrival));
         let (member, (mut packets, mut arrival)) = best.unwrap_or_else(|| (None, (set.clone(), without_members)));
-        if rank(&arrival) == 2 && (!(has_all_members || group.is_new) || set.overlaps(&self.reaching_unassigned)) {
+        if rank(&arrival) == 3 && (!(has_all_members || group.is_new) || set.overlaps(&self.reaching_unassigned)) {
             arrival = Arrival::Unknown;
         }
         if packets.overlaps(&SERVICE_PORTS) {
@@ -130,7 +182,7 @@ impl<'a> ArrivalTracer<'a> {
         }
         let (arrives, stopped_by) = match arrival {
             Arrival::Arrives { .. } => (Some(true), None),
-            Arrival::Unknown => (None, None),
+            Arrival::MayArrive { .. } | Arrival::Unknown => (None, None),
             Arrival::DroppedByAcl { acl: by, .. } | Arrival::NoRoute { table: by, .. } => {
                 (Some(false), Some(by.to_owned()))
             }
@@ -167,6 +219,7 @@ impl<'a> ArrivalTracer<'a> {
         let is_known = is_public.is_some() && acl.is_some() && member.groups.is_some();
         match routes.map(|(_, senders)| set.intersection(&senders.certain)) {
             Some(routed) if is_known && !routed.is_empty() => (routed, Arrival::Arrives { at }),
+            _ if is_public.is_some() && member.groups.is_some() => (set, Arrival::MayArrive { at }),
             _ => (set, Arrival::Unknown),
         }
     }

@@ -1,12 +1,13 @@
 //! Lists the packets that a plan opens and closes in each security group, inbound and outbound.
 //!
 //! The lists are differences of packet sets, so they do not depend on how the rules are written. They include private
-//! addresses and other groups, which cause no findings.
+//! addresses and other groups, which cause no findings, and the members that the plan exposes to existing rules.
 
 use std::collections::BTreeMap;
 
 use packets::PacketSet;
 
+use super::exposed::{GroupExposure, find_exposures, unread_groups};
 use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
 use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
@@ -38,8 +39,37 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
             changes.push(change);
         }
     }
+    let unread = unread_groups(&after);
+    for exposure in find_exposures(&after, &before, &unread) {
+        let group = &exposure.group.label;
+        let rows = exposure_rows(&exposure);
+        match changes.iter_mut().find(|change| change.group == *group) {
+            Some(change) => change.opens.extend(rows),
+            None => {
+                let location = inventory.locations.get(group).cloned();
+                changes.push(GroupChange { group: group.clone(), location, opens: rows, closes: Vec::new() });
+            }
+        }
+    }
     changes.sort_by(|one, other| one.group.cmp(&other.group));
     changes
+}
+
+fn exposure_rows(exposure: &GroupExposure<'_>) -> Vec<ChangedTraffic> {
+    let mut rows = Vec::new();
+    for member in &exposure.members {
+        let certain = to_set(member.rules.iter().filter(|rule| rule.unknown.is_none()).map(|rule| &rule.form));
+        let possible = to_set(member.rules.iter().map(|rule| &rule.form)).difference(&certain);
+        for (set, is_certain) in [(certain, true), (possible, false)] {
+            for row in to_rows(&set) {
+                let traffic = describe(&row, "", Direction::In, is_certain, &exposure.redaction);
+                let summary = format!("{} to {}", traffic.summary, member.place);
+                rows.push(ChangedTraffic { summary, member: Some(member.place.to_owned()), ..traffic });
+            }
+        }
+    }
+    rows.dedup();
+    rows
 }
 
 fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut GroupChange) {
@@ -97,5 +127,6 @@ fn describe(
         ports: (!redaction.hides_ports).then(|| row.ports.clone().into_inner()),
         peers,
         certain,
+        member: None,
     }
 }

@@ -22,7 +22,8 @@ pub(super) const ADMINISTRATION: Explanation = Explanation {
 pub(super) const DATABASE: Explanation = Explanation {
     id: "KV-OPEN-002",
     title: "No database port is open to the internet",
-    rationale: "One weak password or unpatched flaw then exposes all data. Some databases have no password by default.",
+    rationale: "One weak password or unpatched flaw then exposes all data. Some databases have no password by default. \
+        The finding is critical if a resource with a public address uses the group, and nothing is known to stop the packet.",
     fix: "allow only the security group of the database's clients",
     example: "the internet (0.0.0.0/0) may reach tcp/5400-5500 (PostgreSQL, Redshift) of db; no interface uses the group",
     ..ADMINISTRATION

@@ -22,6 +22,10 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
     let (group, mut findings) = (review.group, Vec::new());
     // A rule whose group is not known before the apply may belong to any group.
     for row in rows.iter().filter(|row| group.is_unidentified || group.matches_name(&row.to)) {
+        // A member is exposed only to the internet.
+        if !review.exposed.is_empty() && !matches!(&row.from, DeniedSource::Addresses(block) if is_public(block)) {
+            continue;
+        }
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
         let (mut sure, mut possible) = (Vec::new(), Vec::new());
         for rule in review.examined.iter().filter(|rule| rule.form.overlaps_ports(&ports)) {
@@ -110,16 +114,19 @@ fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
     Some(Witness::of(PacketSet::union_of(from_addresses).witness()?, true))
 }
 
-/// A row that names no group, before or after a plan, could never fail, so it is reported as unknown.
+/// A row that names no group could never fail, so it is reported as unknown. The groups of `prior` count too.
 pub(super) fn unmatched_group_findings<'a>(
-    indexes: [&InventoryIndex<'_>; 2],
+    index: &InventoryIndex<'_>,
+    prior: Option<&InventoryIndex<'_>>,
     rows: &'a [DeniedRow],
 ) -> impl Iterator<Item = Finding> + use<'a> {
     let named = rows.iter().flat_map(|row| match &row.from {
         DeniedSource::Group(from) => vec![&row.to, from],
         DeniedSource::Addresses(_) => vec![&row.to],
     });
-    let is_missing = |name: &&String| *name != "*" && indexes.iter().all(|index| index.named(name).is_empty());
+    let is_missing = |name: &&String| {
+        *name != "*" && index.named(name).is_empty() && prior.is_none_or(|prior| prior.named(name).is_empty())
+    };
     named.filter(is_missing).collect::<std::collections::BTreeSet<_>>().into_iter().map(|name| {
         let resource = FindingSubject { kind: None, id: name.clone(), name: String::new() };
         DENIED.finding(resource, &[name], &ExposureDefect::NoSuchGroup { name })

@@ -9,9 +9,9 @@ use ipnet::IpNet;
 use packets::PacketSet;
 
 use super::arrival::ArrivalTracer;
-use super::checks::{LIMITED_SOURCES, RULES_ARE_KNOWN};
+use super::checks::{DATABASE, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::index::InventoryIndex;
-use super::inventory::{InventoryGroup, unidentified_label};
+use super::inventory::{GroupMember, InventoryGroup, unidentified_label};
 use super::masks::{mask_block, mask_name};
 use super::opening::{Opening, find_openings, is_public};
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
@@ -23,7 +23,10 @@ use crate::verify::layers::groups::RuleTraffic;
 /// One security group under examination.
 pub(super) struct GroupReview<'a> {
     pub(super) index: &'a InventoryIndex<'a>,
+    pub(super) tracer: &'a ArrivalTracer<'a>,
     pub(super) group: &'a InventoryGroup,
+    /// The members that a plan newly exposes to the examined rules; empty if the rules themselves are examined.
+    pub(super) exposed: Vec<&'a GroupMember>,
     /// All inbound rules.
     pub(super) rules: Vec<ParsedRule<'a>>,
     /// The rules, or parts of rules, about which findings are reported.
@@ -32,19 +35,22 @@ pub(super) struct GroupReview<'a> {
 }
 
 impl<'a> GroupReview<'a> {
-    pub(super) fn findings(&self, tracer: &ArrivalTracer<'_>) -> Vec<Finding> {
+    pub(super) fn findings(&self) -> Vec<Finding> {
         let openings = find_openings(self.rules.iter().filter(|rule| rule.has_known_addresses()));
-        let open = openings.iter().filter_map(|opening| self.opening_finding(opening, tracer));
+        let open = openings.iter().filter_map(|opening| self.opening_finding(opening));
         open.chain(self.own_address_findings()).chain(self.unknown_findings()).collect()
     }
 
     /// Adds the responsible rules, their location and their packets to a finding.
     pub(super) fn with_evidence(&self, finding: Finding, rules: &[ParsedRule<'_>], parts: Vec<TrafficPart>) -> Finding {
         let places: BTreeSet<&str> = rules.iter().map(|rule| rule.place).collect();
+        let members: BTreeSet<&str> = self.exposed.iter().map(|member| member.place.as_str()).collect();
         let locations = &self.index.inventory.locations;
         // The rule with the largest block is the one to change.
         let widest = rules.iter().min_by_key(|rule| rule.form.remotes.iter().map(IpNet::prefix_len).min());
-        let location = widest.and_then(|rule| locations.get(rule.place)).or_else(|| locations.get(&self.group.label));
+        let mut candidates =
+            members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
+        let location = candidates.find_map(|place| locations.get(place));
         let mut labels = vec![self.group.label.clone(), self.group.id.clone()];
         // Waivers and baselines that were written without the source name the group after its rule.
         labels.extend(places.iter().map(|place| unidentified_label(place)));
@@ -52,11 +58,26 @@ impl<'a> GroupReview<'a> {
         let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
         Finding {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
-            because: places.into_iter().map(str::to_owned).collect(),
+            because: places.into_iter().chain(members).map(str::to_owned).collect(),
             location: location.cloned(),
             traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records, sources })),
             ..finding
         }
+    }
+
+    fn members(&self) -> &[&'a GroupMember] {
+        if self.exposed.is_empty() { self.index.members(&self.group.id) } else { &self.exposed }
+    }
+
+    /// Makes the packets to database ports critical if nothing is known to stop them before a public member.
+    fn raise_databases(&self, mut parts: Vec<TrafficPart>, only_public: bool) -> Vec<TrafficPart> {
+        let mut raised = Vec::new();
+        for part in parts.iter_mut().filter(|part| part.check == DATABASE.id) {
+            let packets = part.packets.intersection(&self.tracer.reach(self.members(), only_public).possible);
+            part.packets = part.packets.difference(&packets);
+            raised.push(TrafficPart { severity: Severity::Critical, packets, ..part.clone() });
+        }
+        parts.into_iter().chain(raised).filter(|part| !part.packets.is_empty()).collect()
     }
 
     fn baseline_records(&self, rule: &ParsedRule<'_>) -> Vec<String> {
@@ -70,7 +91,7 @@ impl<'a> GroupReview<'a> {
         peers.into_iter().map(|peer| format!("{} from {peer}", rule.form.ports_label())).collect()
     }
 
-    fn opening_finding(&self, opening: &Opening<'_>, tracer: &ArrivalTracer<'_>) -> Option<Finding> {
+    fn opening_finding(&self, opening: &Opening<'_>) -> Option<Finding> {
         let Opening { range, is_v4, .. } = opening;
         let candidates = self.examined.iter().filter(|rule| {
             rule.form.overlaps_ports(range) && rule.has_known_addresses() && opening.places.contains(rule.place)
@@ -82,9 +103,9 @@ impl<'a> GroupReview<'a> {
         });
         let rules: Vec<ParsedRule<'_>> =
             narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect();
-        let parts = opening.parts_within(&to_set(rules.iter().map(|rule| &rule.form)));
+        let parts = self.raise_databases(opening.parts_within(&to_set(rules.iter().map(|rule| &rule.form))), true);
         let worst = parts.iter().max_by_key(|part| part.severity)?;
-        let (witness, arrival) = tracer.trace(self.group, &worst.packets, *is_v4);
+        let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *is_v4);
         let ports: Vec<RuleTraffic> = rules.iter().map(|rule| with_sources(&rule.form, family(true))).collect();
         let ports = if ports.len() == 1 { ports } else { to_rows(&to_set(&ports)) };
         let defect = ExposureDefect::Open {
@@ -147,8 +168,9 @@ impl<'a> GroupReview<'a> {
         }
         let has_addresses = |rule: &&ParsedRule<'_>| matches!(rule.peer, RulePeer::Addresses | RulePeer::UnreadList(_));
         let worst_openings = find_openings(self.rules.iter().filter(has_addresses));
-        let known: Vec<ParsedRule<'a>> = self.rules.iter().filter(|rule| rule.unknown.is_none()).cloned().collect();
-        let known = AdmittedTraffic::of(&known);
+        // For an exposed member it is the path that may be unknown, so known rules settle nothing.
+        let settles = |rule: &&ParsedRule<'_>| rule.unknown.is_none() && self.exposed.is_empty();
+        let known = AdmittedTraffic::of(&self.rules.iter().filter(settles).cloned().collect::<Vec<_>>());
         let mut by_cause: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
         for rule in &self.examined {
             if let Some(what) = &rule.unknown {
@@ -162,6 +184,7 @@ impl<'a> GroupReview<'a> {
             let own = rules.iter().filter(|rule| matches!(rule.peer, RulePeer::Own { is_public: true, .. }));
             let parts: Vec<TrafficPart> =
                 near.flat_map(|opening| opening.parts_within(&packets)).chain(own.map(own_address_part)).collect();
+            let parts = self.raise_databases(parts, false);
             let item = format!("{}/{what}", self.group.label);
             let finding = RULES_ARE_KNOWN.finding(self.group.subject(), &[item], &ExposureDefect::Unknown { what });
             (!parts.is_empty()).then(|| self.with_evidence(finding, &rules, parts))

@@ -18,7 +18,9 @@ impl<'a> InventoryIndex<'a> {
     pub(super) fn of(inventory: &'a Inventory) -> Self {
         let mut index = Self { inventory, named: BTreeMap::new(), members: BTreeMap::new() };
         for group in &inventory.groups {
-            for word in ["*", &group.id, &group.name, &group.label] {
+            for word in
+                ["*", &group.id, &group.name, &group.label].into_iter().chain(group.aliases.iter().map(String::as_str))
+            {
                 index.named.entry(word).or_default().push(group);
             }
         }

@@ -40,7 +40,7 @@ pub struct Inventory {
     /// The addresses that a plan creates, by the Terraform reference that rules hold in place of a CIDR block.
     #[doc(hidden)]
     pub own_addresses: BTreeMap<String, OwnAddress>,
-    /// The places in the Terraform source, by the address of a group or rule.
+    /// The places in the Terraform source, by the address of a group, rule or member.
     #[doc(hidden)]
     pub locations: BTreeMap<String, SourceLocation>,
     /// The groups before a plan is applied.
@@ -110,6 +110,12 @@ pub struct InventoryGroup {
     /// Whether a plan creates the group, so that no resource outside the plan uses it.
     #[doc(hidden)]
     pub is_new: bool,
+    /// Whether the group belongs to another configuration, so that it may have further rules.
+    #[doc(hidden)]
+    pub is_foreign: bool,
+    /// Further words by which a `denied` row names the group, such as its name before a plan.
+    #[doc(hidden)]
+    pub aliases: Vec<String>,
     /// The addresses of the rules whose peers are sensitive.
     #[doc(hidden)]
     pub sensitive_peers: BTreeSet<String>,
@@ -130,7 +136,7 @@ impl InventoryGroup {
 
     /// Whether a group name in a policy matches this group.
     pub(super) fn matches_name(&self, word: &str) -> bool {
-        word == "*" || [&self.id, &self.name, &self.label].iter().any(|known| *known == word)
+        word == "*" || [&self.id, &self.name, &self.label].into_iter().chain(&self.aliases).any(|known| known == word)
     }
 }
 

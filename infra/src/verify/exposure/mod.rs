@@ -3,8 +3,8 @@
 //! It needs no cluster. `inventory` is the input, which `aws_cli` can read and `index` makes searchable. `rules` parses
 //! rules, `sets` converts them to packet sets and back, `opening` finds the open ports, and `arrival` follows a packet
 //! through routes and network ACLs. `findings` reports the results under the ids in `checks`, and `denied` applies the
-//! rows of a policy. `changes` compares a plan with its prior state, and `coverage` applies waivers and baselines,
-//! in which `masks` stand for sensitive sources.
+//! rows of a policy. `changes` compares a plan with its prior state, and `exposed` finds the resources that it newly
+//! exposes. `coverage` applies waivers and baselines, in which `masks` stand for sensitive sources.
 
 mod arrival;
 mod aws_cli;
@@ -12,6 +12,7 @@ mod changes;
 mod checks;
 pub(super) mod coverage;
 mod denied;
+mod exposed;
 mod findings;
 mod index;
 pub mod inventory;
@@ -25,11 +26,14 @@ mod tests;
 #[doc(hidden)]
 pub use self::{aws_cli::read_described_groups, changes::list_changes};
 
+use std::collections::BTreeMap;
+
 use self::arrival::ArrivalTracer;
 use self::checks::{ALL, INPUT_IS_COMPLETE, RULES_ARE_KNOWN};
+use self::exposed::GroupExposure;
 use self::findings::GroupReview;
 use self::index::InventoryIndex;
-use self::inventory::{InputGap, Inventory};
+use self::inventory::{InputGap, Inventory, InventoryGroup};
 use self::rules::{Redaction, parse_rules, subtract};
 use super::defects::{ExposureDefect, UndeterminedReason};
 use super::explanation::Explanation;
@@ -70,28 +74,43 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
         findings.push(RULES_ARE_KNOWN.finding(resource, &[format!("unseen/{}", refused.action)], &unknown));
     }
     let empty = Inventory::default();
-    let (index, prior) =
-        (InventoryIndex::of(inventory), InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty)));
-    let (tracer, mut has_examined_rules) = (ArrivalTracer::of(&index), false);
+    let index = InventoryIndex::of(inventory);
+    let prior = InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty));
+    let tracer = ArrivalTracer::of(&index);
+    let unread = if only_changes { exposed::unread_groups(&index) } else { BTreeMap::new() };
+    let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unread) } else { Vec::new() };
+    let mut has_examined_rules = false;
+    let mut examine = |review: GroupReview<'_>| {
+        has_examined_rules = true;
+        findings.extend(review.findings());
+        findings.extend(denied::violations(&review, rows));
+    };
     for group in &inventory.groups {
-        let (rules, mut redaction) = (parse_rules(&index, group, Direction::In), Redaction::default());
+        let rules = parse_rules(&index, group, Direction::In);
+        let mut redaction = Redaction::default();
         redaction.add(group, &rules);
         let mut before = Vec::new();
-        if let Some(old) = prior.counterpart(group).filter(|_| only_changes) {
+        if only_changes && let Some(old) = prior.counterpart(group) {
             before = parse_rules(&prior, old, Direction::In);
             redaction.add(old, &before);
         }
         let examined = subtract(&rules, &before);
         if !examined.is_empty() {
-            has_examined_rules = true;
-            let review = GroupReview { index: &index, group, rules, examined, redaction };
-            findings.extend(review.findings(&tracer));
-            findings.extend(denied::violations(&review, rows));
+            let exposed = Vec::new();
+            examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
         }
+    }
+    for GroupExposure { group, rules, members, redaction } in exposures {
+        let exposed = members.iter().flat_map(|one| one.interfaces.clone()).collect();
+        let examined = members.into_iter().flat_map(|one| one.rules).collect();
+        examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
     }
     let is_complete = findings.iter().all(|one| one.status != FindingStatus::Unknown);
     if has_examined_rules || !only_changes {
-        findings.extend(denied::unmatched_group_findings([&index, &prior], rows));
+        // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
+        let is_new = |group: &InventoryGroup| prior.counterpart(group).is_none();
+        let excuses_deleted = only_changes && !inventory.groups.iter().any(is_new);
+        findings.extend(denied::unmatched_group_findings(&index, excuses_deleted.then_some(&prior), rows));
     }
     let checked = |check: &Explanation| check_result(check, &findings, is_complete, !rows.is_empty());
     let mut report =

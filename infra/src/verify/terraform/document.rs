@@ -31,6 +31,7 @@ pub(super) struct TerraformResource {
     pub(super) kind: String,
     /// The name of the resource block, for example `this`.
     pub(super) name: String,
+    is_data: bool,
     /// The `for_each` key, or the `count` index as a string.
     pub(super) key: Option<String>,
     /// The known attribute values.
@@ -45,6 +46,16 @@ impl TerraformResource {
     /// A string attribute that is known and not empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.as_str().filter(|text| !text.is_empty())
+    }
+
+    /// A boolean attribute that is known.
+    pub(super) fn flag(&self, name: &str) -> Option<bool> {
+        self.values.get(name)?.as_bool()
+    }
+
+    /// Whether this is a data source rather than a managed resource.
+    pub(super) const fn is_data(&self) -> bool {
+        self.is_data
     }
 
     /// Whether the value at a path of names and indexes is sensitive, as a whole or in part.
@@ -230,6 +241,7 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
         modules: parse_module_path(module),
         kind: text("type")?,
         name: text("name")?,
+        is_data: resource["mode"] == "data",
         key,
         values: values.as_object().cloned().unwrap_or_default(),
         sensitive: Vec::from_iter(has_mark(sensitive).then(|| sensitive.clone())),

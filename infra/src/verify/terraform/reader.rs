@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::details::{ResourceLocation, TerraformDetails, UnknownAttribute};
 use super::document::{TerraformJson, TerraformResource};
 use super::references::ReferenceResolver;
-use super::source::Evaluator;
+use super::source::{Evaluator, PartialValue};
 use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus, UnreadableKinds};
 use crate::resource::{CLUSTER_TAG, IdentifiedBy, Kind, Reference, Spec, Tags};
 
@@ -119,14 +119,23 @@ impl<'a> ResourceReader<'a> {
         self.unknown.entry(kind).or_default().insert(format!("{}.{what}", item.address));
     }
 
-    /// Whether a value of one of these kinds was needed and not known.
-    pub(super) fn has_unknown(&self, kinds: &[Kind]) -> bool {
-        kinds.iter().any(|kind| self.unknown.contains_key(kind))
-    }
-
     /// Whether the configuration sets an attribute to a value that is known only after the apply.
     pub(super) fn is_unknown_and_set(&self, item: &'a TerraformResource, name: &str) -> bool {
         self.document.is_plan && !item.values.contains_key(name) && self.resolver.targets(item, &[name], &[]).is_some()
+    }
+
+    /// Whether the plan's configuration sets an attribute.
+    pub(super) fn is_configured(&self, item: &'a TerraformResource, name: &str) -> bool {
+        self.resolver.is_configured(item, name)
+    }
+
+    /// Whether a plan omits blocks that the configuration may have. Only the source shows dynamic ones.
+    pub(super) fn has_unknown_blocks(&self, item: &'a TerraformResource, name: &str) -> bool {
+        if !self.document.is_plan || item.values.contains_key(name) {
+            return false;
+        }
+        let written = self.evaluator().and_then(|evaluator| evaluator.nested_blocks(item, name));
+        written.map_or_else(|| self.is_unknown_and_set(item, name), |all| !all.is_empty())
     }
 
     /// Whether a resource's planned inline blocks come from its configuration, rather than from its state.
@@ -151,13 +160,36 @@ impl<'a> ResourceReader<'a> {
 
     /// The ids in an attribute that refers to one resource or several; none if they are not known.
     pub(super) fn ids(&self, item: &'a TerraformResource, name: &str, types: &[&str]) -> Option<Vec<String>> {
+        self.ids_at(item, &[name], types)
+    }
+
+    /// Like [`Self::ids`], for a path of block names, indexes and the attribute's name.
+    pub(super) fn ids_at(&self, item: &'a TerraformResource, path: &[&str], types: &[&str]) -> Option<Vec<String>> {
         let id = |value: &Value| value.as_str().map(|text| self.reference_to(text).to_string());
-        match item.values.get(name) {
-            Some(Value::Array(all)) => all.iter().map(id).collect(),
+        match value_at_path(item, path) {
+            Some(Value::Array(all)) => {
+                all.iter().map(id).collect::<Option<_>>().or_else(|| self.evaluated_ids(item, path))
+            }
             Some(one) => Some(id(one).into_iter().filter(|id| !id.is_empty()).collect()),
-            None if !self.is_unknown_and_set(item, name) => Some(Vec::new()),
-            None => self.referenced_ids(item, &[name], types),
+            None if !self.document.is_plan => Some(Vec::new()),
+            None => self.evaluated_ids(item, path).or_else(|| self.referenced_ids(item, path, types)),
         }
+    }
+
+    /// The id in an attribute, if it certainly refers to one resource.
+    pub(super) fn single_id(&self, item: &'a TerraformResource, name: &str, types: &[&str]) -> Option<String> {
+        self.ids(item, name, types).filter(|ids| ids.len() == 1)?.pop()
+    }
+
+    /// The ids that the source gives an attribute. One new id makes a plan omit a whole set, with its known ids.
+    fn evaluated_ids(&self, item: &TerraformResource, path: &[&str]) -> Option<Vec<String>> {
+        let value = self.resolver.evaluate(item, path)?;
+        let all = if let PartialValue::List(all, _) = &value { all.as_slice() } else { std::slice::from_ref(&value) };
+        let id = |one: &PartialValue| match one.as_placeholder() {
+            Some((number, "id", "")) => self.evaluator()?.resource(number).map(resource_id),
+            _ => Some(self.reference_to(&one.known_text()?).to_string()),
+        };
+        all.iter().filter(|one| **one != PartialValue::Null).map(id).collect()
     }
 
     /// Returns a resource's id, or its address if it has no id yet.
@@ -226,6 +258,9 @@ impl<'a> ResourceReader<'a> {
     ) -> BTreeSet<Reference> {
         match value_at_path(item, path) {
             Some(Value::Array(all)) => {
+                if self.document.is_plan && all.contains(&Value::Null) {
+                    self.record_unknown(kind, item, &path.join("."));
+                }
                 all.iter().filter_map(Value::as_str).map(|text| self.reference_to(text)).collect()
             }
             Some(_) => BTreeSet::new(),
@@ -458,7 +493,7 @@ fn resource_id(item: &TerraformResource) -> String {
 }
 
 /// Returns the value at a path of attribute names and indexes, or `None` if it is omitted.
-fn value_at_path<'v>(item: &'v TerraformResource, path: &[&str]) -> Option<&'v Value> {
+pub(super) fn value_at_path<'v>(item: &'v TerraformResource, path: &[&str]) -> Option<&'v Value> {
     let (first, rest) = path.split_first()?;
     let mut value = item.values.get(*first)?;
     for step in rest {

@@ -158,7 +158,7 @@ impl<'a> ReferenceResolver<'a> {
     }
 
     /// Evaluates an attribute of a resource, or of its only block of a name, in the source.
-    fn evaluate(&self, item: &TerraformResource, path: &[&str]) -> Option<PartialValue> {
+    pub(super) fn evaluate(&self, item: &TerraformResource, path: &[&str]) -> Option<PartialValue> {
         match path {
             [name] => self.evaluator?.attribute(item, name),
             [block, "0", name] => match self.evaluator?.nested_blocks(item, block)?.as_slice() {

@@ -13,7 +13,7 @@ use crate::resource::{
 };
 
 /// A route's target attributes, apart from those for internet and NAT gateways.
-const OTHER_TARGET_ATTRIBUTES: [&str; 11] = [
+pub(super) const OTHER_TARGET_ATTRIBUTES: [&str; 11] = [
     "instance_id",
     "network_interface_id",
     "vpc_peering_connection_id",
@@ -27,7 +27,7 @@ const OTHER_TARGET_ATTRIBUTES: [&str; 11] = [
     "nat_instance_id",
 ];
 /// A route's destination attributes. Inline routes use the first two.
-const DESTINATION_ATTRIBUTES: [&str; 5] = [
+pub(super) const DESTINATION_ATTRIBUTES: [&str; 5] = [
     "cidr_block",
     "ipv6_cidr_block",
     "destination_cidr_block",

@@ -15,7 +15,7 @@ use crate::resource::{Direction, Peer, Reference, SecurityGroupRule};
 use crate::verify::exposure::inventory::{Inventory, InventoryGroup, PossibleRule, unidentified_label};
 use crate::verify::finding::SourceLocation;
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::terraform::document::TerraformResource;
+use crate::verify::terraform::document::{TerraformResource, marks_below};
 use crate::verify::terraform::filters::{INLINE_BLOCKS, build_rule};
 use crate::verify::terraform::reader::{GROUP, ResourceReader};
 use crate::verify::terraform::source::TerraformSource;
@@ -147,13 +147,25 @@ fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
 }
 
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
-    let is_unknown = reader.is_unknown_and_set(item, "ingress")
-        || (!item.values.contains_key("ingress") && reader.declares_blocks(item, "ingress"));
+    let is_unknown = reader.has_unknown_blocks(item, "ingress");
+    let any_egress = |block: &str| PossibleRule {
+        place: format!("{}.egress", item.address),
+        unknown: format!("{}.egress", item.address),
+        worst_case: build_rule(
+            &Value::Null,
+            "protocol",
+            Reference::Id(reader.id(item)),
+            Direction::Out,
+            Peer::Cidr(block.to_owned()),
+        ),
+    };
+    let has_unknown_egress = reader.has_unknown_blocks(item, "egress");
     InventoryGroup {
         id: reader.id(item),
         name: item.text("name").unwrap_or_default().to_owned(),
         label: item.address.clone(),
         unknown: Vec::from_iter(is_unknown.then(|| format!("{}.ingress", item.address))),
+        possible_rules: if has_unknown_egress { [ANY_V4, ANY_V6].map(any_egress).into() } else { Vec::new() },
         // A default group is also used by every interface that names no group.
         is_new: item.text("id").is_none() && item.kind == "aws_security_group",
         has_sensitive_name: item.is_sensitive(&["name"]) || item.is_sensitive(&["name_prefix"]),
@@ -167,7 +179,15 @@ fn foreign_group(rules: &DeclaredRules<'_>, data: Option<&TerraformResource>) ->
     let label = if is_unidentified { unidentified_label(&rules.place()) } else { rules.group.clone() };
     let name = data.and_then(|data| data.text("name")).unwrap_or_default().to_owned();
     let has_sensitive_name = data.is_some_and(|data| data.is_sensitive(&["name"]));
-    InventoryGroup { id: label.clone(), label, name, has_sensitive_name, is_unidentified, ..InventoryGroup::default() }
+    InventoryGroup {
+        id: label.clone(),
+        label,
+        name,
+        has_sensitive_name,
+        is_unidentified,
+        is_foreign: true,
+        ..InventoryGroup::default()
+    }
 }
 
 /// Adds one rule for each peer and prefix list entry, and the worst case of whatever is unknown.
@@ -280,6 +300,10 @@ fn with_peers<'a>(
     let mut peers: Vec<Peer> = texts(v4).into_iter().chain(texts(v6)).map(Peer::Cidr).collect();
     if values["self"] == true || values["self"] == "true" {
         peers.push(Peer::Group(Reference::Id(rules.group.clone())));
+    }
+    let marks = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
+    if is_unknown("self") && *marks == true {
+        peers.push(Peer::Group(Reference::Id(format!("(unknown: {}.self)", rules.place()))));
     }
     // A rule resource cannot have both a source group and these peers, although a plan omits the unset group.
     let may_name_groups = !rules.block.is_empty() || (peers.is_empty() && !is_unknown(v4));

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::resource::{Direction, Peer, PortRange, Reference, SecurityGroupRule};
 use crate::verify::exposure::inventory::{InventoryGroup, PossibleRule};
-use crate::verify::terraform::document::{TerraformResource, has_mark};
+use crate::verify::terraform::document::{TerraformResource, array_items, has_mark};
 use crate::verify::terraform::reader::{GROUP, ResourceReader};
 
 const SSH: i32 = 22;
@@ -74,7 +74,11 @@ fn node_group_rule<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
 
 /// Elastic Beanstalk opens SSH for an environment that has a key, to everyone unless the source is restricted.
 fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
-    let settings = item.values.get("setting")?.as_array()?;
+    let rule = |from, to, source| ImplicitRule { attribute: "setting", ports: PortRange { from, to }, source };
+    let settings = item.values.get("setting").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    if item.unknown["setting"] == true || array_items(&item.unknown, "setting").any(|marks| marks["name"] == true) {
+        return Some(rule(SSH, SSH, None));
+    }
     let option = |name: &str| {
         let is_match = |one: &&Value| one["namespace"] == "aws:autoscaling:launchconfiguration" && one["name"] == name;
         settings.iter().find(is_match).map(|one| one["value"].as_str()).filter(|value| *value != Some(""))
@@ -82,7 +86,6 @@ fn beanstalk_rule(item: &TerraformResource) -> Option<ImplicitRule> {
     if option("EC2KeyName").is_none() || option("DisableDefaultEC2SecurityGroup") == Some(Some("true")) {
         return None;
     }
-    let rule = |from, to, source| ImplicitRule { attribute: "setting", ports: PortRange { from, to }, source };
     let Some(restriction) = option("SSHSourceRestriction") else {
         return Some(rule(SSH, SSH, Some(EVERYONE.to_owned())));
     };
@@ -104,7 +107,10 @@ fn has_unread_rules(item: &TerraformResource) -> bool {
     };
     match item.kind.as_str() {
         "awscc_ec2_security_group" | "awscc_ec2_security_group_ingress" => true,
-        "aws_cloudformation_stack" | "aws_cloudformation_stack_set" => names_groups("template_body"),
+        "aws_cloudformation_stack" | "aws_cloudformation_stack_set" => {
+            let has_url = item.values.get("template_url") != Some(&Value::Null);
+            names_groups("template_body") || (item.unknown["template_body"] == true && !has_url)
+        }
         "aws_cloudcontrolapi_resource" => names_groups("type_name"),
         _ => false,
     }

@@ -1,16 +1,21 @@
 //! Reads the resources that use security groups, with their subnets and whether they have public addresses.
 //!
-//! Instances, load balancers and RDS instances are understood. Any other resource may use any group, unless its type is
-//! known to have no interfaces. So no packet is reported as stopped when it might arrive there.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+//! Instances, interfaces and load balancers have their own readers. Other types are read by the attribute names that the
+//! AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so no
+//! packet is reported as stopped when it might arrive there.
 
 use serde_json::Value;
 
+use super::addressing::{INTERFACE_OWNERS, PublicAddressing};
+use super::subnets::SUBNETS;
 use crate::verify::exposure::inventory::GroupMember;
-use crate::verify::terraform::document::TerraformResource;
-use crate::verify::terraform::reader::{GROUP, ResourceReader, SUBNET};
+use crate::verify::terraform::document::{TerraformResource, has_mark};
+use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
+
+const GROUP_ATTRIBUTES: &[&str] = &["vpc_security_group_ids", "security_groups", "security_group_ids"];
+const SUBNET_ATTRIBUTES: &[&str] = &["subnets", "subnet_ids", "subnet_id", "vpc_zone_identifier"];
+const PUBLIC_ATTRIBUTES: &[&str] = &["publicly_accessible", "assign_public_ip", "associate_public_ip_address"];
+const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
 
 /// Prefixes of resource types that neither have network interfaces nor assign groups to any.
 const WITHOUT_INTERFACES: &[&str] = &[
@@ -55,132 +60,223 @@ const WITHOUT_INTERFACES: &[&str] = &[
     "tls_",
 ];
 
-/// The public IPv4 addresses that other resources give to instances.
-#[derive(Default)]
-struct PublicAddressing {
-    /// `map_public_ip_on_launch` of each subnet.
-    subnets: BTreeMap<String, bool>,
-    with_elastic_ip: BTreeSet<String>,
-    /// Whether an Elastic IP may be associated with any instance.
-    has_stray_elastic_ip: bool,
+struct MemberReader<'r, 'a> {
+    reader: &'r ResourceReader<'a>,
+    addressing: PublicAddressing<'r, 'a>,
 }
 
-/// All members. A load balancer is one member in each of its subnets.
+/// All members. A resource in several subnets is one member in each.
 pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
-    let (document, addressing) = (reader.document(), read_public_addressing(reader));
+    let all = MemberReader { reader, addressing: PublicAddressing::read(reader) };
+    let items = &reader.document().items;
     let mut members = Vec::new();
-    for item in &document.items {
-        let member = GroupMember { place: item.address.clone(), ..GroupMember::default() };
-        let flag = |name: &str| item.values.get(name).and_then(Value::as_bool);
+    for item in items {
         match item.kind.as_str() {
-            "aws_instance" => members.push(instance_member(reader, &addressing, item, member)),
-            "aws_lb" | "aws_alb" | "aws_elb" => {
-                let is_internal = flag("internal").or((!reader.is_unknown_and_set(item, "internal")).then_some(false));
-                // A network load balancer forwards packets with their source address, also to private targets.
-                if item.text("load_balancer_type") == Some("network") && is_internal != Some(true) {
-                    members.push(member.clone());
-                }
-                let member = GroupMember {
-                    groups: reader.ids(item, "security_groups", GROUP),
-                    has_public_ipv4: is_internal.map(|is_internal| !is_internal),
-                    has_public_ipv6: is_internal.filter(|is_internal| *is_internal).map(|_| false),
-                    ..member
-                };
-                match reader.ids(item, "subnets", SUBNET).filter(|subnets| !subnets.is_empty()) {
-                    Some(all) => {
-                        members.extend(all.into_iter().map(|id| GroupMember { subnet: Some(id), ..member.clone() }));
-                    }
-                    None => members.push(member),
-                }
-            }
-            "aws_db_instance" => {
-                let groups = reader.ids(item, "vpc_security_group_ids", GROUP);
-                members.push(GroupMember { groups, has_public_ipv4: flag("publicly_accessible"), ..member });
-            }
-            "aws_vpc" | "aws_route" => {}
+            "aws_instance" | "aws_spot_instance_request" | "aws_network_interface" => members.push(all.instance(item)),
+            "aws_lb" | "aws_alb" | "aws_elb" => members.extend(all.load_balancer(item)),
+            "aws_db_instance" => members.extend(all.by_attribute_names(item)),
+            "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
             kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
-            _ => members.extend(generic_members(item, member)),
+            _ => members.extend(all.by_attribute_names(item).into_iter().chain([unknown_member(item)])),
         }
+    }
+    for attachment in items.iter().filter(|item| item.kind == GROUP_ATTACHMENT) {
+        all.attach_group(attachment, &mut members);
     }
     members
 }
 
-fn instance_member<'a>(
-    reader: &ResourceReader<'a>,
-    addressing: &PublicAddressing,
-    item: &'a TerraformResource,
-    member: GroupMember,
-) -> GroupMember {
-    // Before the launch, a template or an interface may supply the groups and the public address.
-    let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
-    if item.text("id").is_none()
-        && ["launch_template", "network_interface", "primary_network_interface"].into_iter().any(has_block)
-    {
-        return member;
-    }
-    let both = ["vpc_security_group_ids", "security_groups"].map(|name| reader.ids(item, name, GROUP));
-    let groups = both.into_iter().collect::<Option<Vec<_>>>().map(|both| both.concat());
-    // `security_groups` may hold names, which match no id.
-    let groups = groups.filter(|all| {
-        item.text("id").is_some() || all.iter().all(|id| id.starts_with("sg-") || id.contains("security_group."))
-    });
-    let subnet = reader.ids(item, "subnet_id", SUBNET).filter(|ids| ids.len() == 1).and_then(|mut ids| ids.pop());
-    let ipv6 = item.values.get("ipv6_addresses").and_then(Value::as_array);
-    let addresses = item.values.get("private_ip").into_iter().chain(ipv6.into_iter().flatten());
-    let addresses =
-        addresses.filter(|_| !item.is_sensitive(&["private_ip"]) && !item.is_sensitive(&["ipv6_addresses"]));
-    let addresses: Vec<IpAddr> = addresses.filter_map(|address| address.as_str()?.parse().ok()).collect();
-    let own =
-        match (item.values.get("public_ip").and_then(Value::as_str), item.values.get("associate_public_ip_address")) {
-            (Some(address), _) if !address.is_empty() => Some(true),
-            (_, Some(Value::Bool(flag))) => Some(*flag),
-            _ if reader.is_unknown_and_set(item, "associate_public_ip_address") => None,
-            _ => subnet.as_ref().and_then(|id| addressing.subnets.get(id)).copied(),
-        };
-    let has_public_ipv4 = if own == Some(true) || addressing.with_elastic_ip.contains(&reader.id(item)) {
-        Some(true)
-    } else {
-        own.filter(|_| !addressing.has_stray_elastic_ip)
-    };
-    GroupMember {
-        groups,
-        subnet,
-        addresses,
-        has_public_ipv4,
-        has_public_ipv6: ipv6.map(|all| !all.is_empty()),
-        ..member
+/// The attribute through which a plan most likely exposes a member: one that it changes.
+pub(super) fn changed_attribute(item: &TerraformResource, before: &TerraformResource) -> Option<&'static str> {
+    let mut names = [GROUP_ATTRIBUTES, PUBLIC_ATTRIBUTES, &["internal"], SUBNET_ATTRIBUTES].into_iter().flatten();
+    names.find(|name| item.values.get(**name) != before.values.get(**name)).copied()
+}
+
+fn unknown_member(item: &TerraformResource) -> GroupMember {
+    GroupMember { place: item.address.clone(), ..GroupMember::default() }
+}
+
+fn in_subnets(member: GroupMember, subnets: Option<Vec<String>>) -> Vec<GroupMember> {
+    match subnets.filter(|all| !all.is_empty()) {
+        Some(all) => all.into_iter().map(|id| GroupMember { subnet: Some(id), ..member.clone() }).collect(),
+        None => vec![member],
     }
 }
 
-fn read_public_addressing(reader: &ResourceReader<'_>) -> PublicAddressing {
-    let mut found = PublicAddressing::default();
-    for item in &reader.document().items {
-        found.subnets.extend(item.values.get("map_public_ip_on_launch").map(|flag| (reader.id(item), flag == true)));
-        let (by_instance, by_interface) = match item.kind.as_str() {
-            "aws_eip" => ("instance", "network_interface"),
-            "aws_eip_association" => ("instance_id", "network_interface_id"),
-            _ => continue,
-        };
-        let names_interface = reader.is_unknown_and_set(item, by_interface) || item.text(by_interface).is_some();
-        match reader.ids(item, by_instance, &["aws_instance"]) {
-            Some(ids) if !ids.is_empty() || !names_interface => found.with_elastic_ip.extend(ids),
-            _ => found.has_stray_elastic_ip = true,
+/// The paths of those attributes that a resource has, at the top or in its first block of any name.
+fn attribute_paths<'i>(item: &'i TerraformResource, names: &[&'i str]) -> Vec<Vec<&'i str>> {
+    let mut paths = Vec::new();
+    for &name in names {
+        if item.values.contains_key(name) || has_mark(&item.unknown[name]) {
+            paths.push(vec![name]);
+        }
+        for (block, values) in &item.values {
+            if values[0].get(name).is_some() || has_mark(&item.unknown[block][0][name]) {
+                paths.push(vec![block.as_str(), "0", name]);
+            }
         }
     }
-    found
+    paths
 }
 
-/// A resource of another type: a member of the groups that any attribute names, and possibly of any other.
-fn generic_members(item: &TerraformResource, member: GroupMember) -> [GroupMember; 2] {
-    fn collect(value: &Value, ids: &mut Vec<String>) {
-        match value {
-            Value::String(text) if text.starts_with("sg-") => ids.push(text.clone()),
-            Value::Array(all) => all.iter().for_each(|one| collect(one, ids)),
-            Value::Object(all) => all.values().for_each(|one| collect(one, ids)),
-            _ => {}
+/// Whether a resource asks for a public address. Launch templates hold the flag as a string.
+fn requests_public_address(item: &TerraformResource) -> Option<bool> {
+    attribute_paths(item, PUBLIC_ATTRIBUTES).iter().find_map(|path| match value_at_path(item, path)? {
+        Value::String(text) => text.parse().ok(),
+        other => other.as_bool(),
+    })
+}
+
+impl<'a> MemberReader<'_, 'a> {
+    fn instance(&self, item: &'a TerraformResource) -> GroupMember {
+        let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
+        let is_new = item.text("id").is_none();
+        // Before the launch, a template or an interface may supply the groups and the public address.
+        let template = if is_new { self.launch_template(item) } else { None };
+        let has_other_source = has_block("network_interface")
+            || has_block("primary_network_interface")
+            || (has_block("launch_template") && template.is_none());
+        let mut groups = self.groups(item);
+        if is_new && groups.as_ref().is_some_and(Vec::is_empty) {
+            if has_other_source {
+                return unknown_member(item);
+            }
+            groups = template.map_or(groups, |template| self.groups(template));
+        }
+        let subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
+        if groups.as_ref().is_some_and(Vec::is_empty) {
+            groups = Some(self.default_groups());
+        }
+        let ipv6 = item.values.get("ipv6_addresses").and_then(Value::as_array).into_iter().flatten();
+        let mut addresses = Vec::new();
+        if !item.is_sensitive(&["private_ip"]) && !item.is_sensitive(&["ipv6_addresses"]) {
+            let texts = item.text("private_ip").into_iter().chain(ipv6.filter_map(Value::as_str));
+            addresses = texts.filter_map(|address| address.parse().ok()).collect();
+        }
+        let has_public_ipv4 = if item.kind == "aws_network_interface" {
+            self.addressing.with_elastic_ips(item, Some(false))
+        } else {
+            self.addressing.instance_ipv4(item, subnet.as_deref(), template.and_then(requests_public_address))
+        };
+        let has_public_ipv6 = self.addressing.ipv6(item, subnet.as_deref());
+        GroupMember { place: item.address.clone(), groups, subnet, addresses, has_public_ipv4, has_public_ipv6 }
+    }
+
+    fn load_balancer(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
+        let is_known = !self.reader.is_unknown_and_set(item, "internal");
+        let is_public = is_known.then(|| item.flag("internal") != Some(true));
+        let is_dual_stack = item.text("ip_address_type").is_some_and(|kind| kind != "ipv4");
+        let member = GroupMember {
+            groups: self.groups(item),
+            has_public_ipv4: is_public,
+            has_public_ipv6: if is_dual_stack { is_public } else { Some(false) },
+            ..unknown_member(item)
+        };
+        let mut members = in_subnets(member, self.ids(item, SUBNET_ATTRIBUTES, SUBNETS));
+        // A network load balancer forwards packets with their source address, also to private targets.
+        if item.text("load_balancer_type") == Some("network") && is_public != Some(false) {
+            members.push(unknown_member(item));
+        }
+        members
+    }
+
+    fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
+        let template = self.launch_template(item);
+        let cluster = self.named(item, &["cluster_identifier"], "aws_rds_cluster");
+        let owners = || [Some(item), template, cluster].into_iter().flatten();
+        let groups = owners().map(|owner| self.groups(owner)).collect::<Option<Vec<_>>>().map(|all| all.concat());
+        if groups.as_ref().is_some_and(Vec::is_empty) {
+            return Vec::new();
+        }
+        let subnet_group = owners()
+            .find_map(|owner| self.named(owner, &["db_subnet_group_name"], "aws_db_subnet_group"))
+            .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
+        let subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
+        let requested = owners().find_map(requests_public_address);
+        let is_open = |name: &&str| self.reader.is_unknown_and_set(item, name);
+        let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
+        for member in &mut members {
+            member.has_public_ipv4 = match requested {
+                None if template.is_some() => self.addressing.subnet_assigns_ipv4(member.subnet.as_deref()),
+                None if !attribute_paths(item, PUBLIC_ATTRIBUTES).is_empty()
+                    && PUBLIC_ATTRIBUTES.iter().any(is_open) =>
+                {
+                    None
+                }
+                _ => Some(requested == Some(true)),
+            };
+            member.has_public_ipv6 = Some(false);
+        }
+        members
+    }
+
+    /// Adds the group to the instance or interface. If that is not in the document, the attachment stands for it.
+    fn attach_group(&self, attachment: &'a TerraformResource, members: &mut Vec<GroupMember>) {
+        let groups = self.reader.ids(attachment, "security_group_id", GROUP);
+        let interface = self.reader.single_id(attachment, "network_interface_id", INTERFACE_OWNERS);
+        let is_owner = |item: &&TerraformResource| {
+            let id = interface.as_deref();
+            id == Some(&self.reader.id(item)) || (id.is_some() && id == item.text("primary_network_interface_id"))
+        };
+        let owner = self.reader.document().items.iter().find(is_owner);
+        match owner.and_then(|owner| members.iter_mut().find(|member| member.place == owner.address)) {
+            Some(member) => member.groups = member.groups.take().zip(groups).map(|(own, more)| [own, more].concat()),
+            None => members.push(GroupMember { groups, ..unknown_member(attachment) }),
         }
     }
-    let mut ids = Vec::new();
-    item.values.values().for_each(|value| collect(value, &mut ids));
-    [GroupMember { groups: Some(ids), ..member.clone() }, member]
+
+    /// The ids in all of these attributes; `None` if one is not known.
+    fn ids(&self, item: &'a TerraformResource, names: &[&'static str], types: &[&str]) -> Option<Vec<String>> {
+        let mut paths = attribute_paths(item, names);
+        paths.extend(names.iter().filter(|name| self.reader.is_configured(item, name)).map(|name| vec![*name]));
+        let all: Vec<Vec<String>> =
+            paths.iter().map(|path| self.reader.ids_at(item, path, types)).collect::<Option<_>>()?;
+        let mut ids = all.concat();
+        ids.sort();
+        ids.dedup();
+        Some(ids)
+    }
+
+    /// In a default VPC, `security_groups` holds names. An existing instance lists their ids too.
+    fn groups(&self, item: &'a TerraformResource) -> Option<Vec<String>> {
+        let is_id = |word: &String| word.starts_with("sg-") || word.contains("security_group");
+        let (mut ids, names): (Vec<String>, Vec<String>) =
+            self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id);
+        if item.text("id").is_none() || ids.is_empty() {
+            for name in names {
+                let mut groups = self.reader.document().items.iter().filter(|one| GROUP.contains(&one.kind.as_str()));
+                let group = groups.find(|group| group.text("name") == Some(&name));
+                ids.push(group.map_or(name, |group| self.reader.id(group)));
+            }
+        }
+        Some(ids)
+    }
+
+    /// The groups that an instance may get if it names none.
+    fn default_groups(&self) -> Vec<String> {
+        let items = self.reader.document().items.iter();
+        items.filter(|item| item.kind == "aws_default_security_group").map(|item| self.reader.id(item)).collect()
+    }
+
+    fn launch_template(&self, item: &'a TerraformResource) -> Option<&'a TerraformResource> {
+        let by_name = || self.named(item, &["launch_configuration"], "aws_launch_configuration");
+        if item.values.get("launch_template").is_none_or(|blocks| blocks.get(0).is_none()) {
+            return by_name();
+        }
+        ["id", "name"].iter().find_map(|name| self.named(item, &["launch_template", "0", name], "aws_launch_template"))
+    }
+
+    /// The resource of this type that an attribute names by id or name.
+    fn named(&self, item: &'a TerraformResource, path: &[&str], kind: &str) -> Option<&'a TerraformResource> {
+        let Some(value) = value_at_path(item, path) else {
+            let candidates =
+                if has_mark(&item.unknown[path[0]]) { self.reader.candidates(item, path, &[kind]) } else { Vec::new() };
+            return if let [only] = candidates[..] { Some(only) } else { None };
+        };
+        let word = value.as_str().filter(|word| !word.is_empty())?;
+        let has_name = |one: &TerraformResource| {
+            ["id", "name", "cluster_identifier"].iter().any(|name| one.text(name) == Some(word))
+        };
+        self.reader.document().items.iter().find(|one| one.kind == kind && one.address != item.address && has_name(one))
+    }
 }

@@ -1,26 +1,30 @@
 //! Reads all security groups of a plan or state for the exposure checks, regardless of owner.
 //!
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
-//! groups that AWS creates, `members` the resources that use groups, `subnets` routes and network ACLs, and `prior` the
-//! state before a plan. A value that is not known before the apply stays unknown; nothing is guessed.
+//! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, and `subnets`
+//! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones, and
+//! `omissions` recognizes a targeted plan. A value that is not known before the apply stays unknown.
 
+mod addressing;
 mod completion;
 mod groups;
 mod implicit;
+mod lineage;
 mod members;
+mod omissions;
 mod prefix_lists;
 mod prior;
 mod subnets;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{TerraformJson, TerraformResource};
 use super::reader::ResourceReader;
 use super::source::{Evaluator, SourceFiles, TerraformSource};
 use super::{ReadError, formats};
-use crate::verify::exposure::inventory::Inventory;
+use crate::verify::exposure::inventory::{InputGap, Inventory};
 use crate::verify::snapshot::SnapshotSource;
 
 /// All security groups of a plan or state, with the file's metadata.
@@ -57,32 +61,54 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
     let mut whole = formats::parse_json(text)?;
     let mut document = TerraformJson::from_json(&mut whole)?;
     let before = prior::read_prior_resources(&whole)?;
-    let gap = prior::complete_document(&whole, &before, &mut document);
+    let mut gap = prior::complete_document(&whole, &before, &mut document);
+    let may_be_targeted = document.is_plan && whole.get("complete").is_none();
     drop(whole);
     let source = candidates.iter().find_map(|files| TerraformSource::load(*files, &document));
     let evaluator = source.as_ref().map(|source| Evaluator::new(&document, source));
     let reader = ResourceReader::new(&document, String::new()).with_evaluator(evaluator.as_ref());
-    let groups = groups::read(&reader, source.as_ref());
-    let inventory = Inventory {
-        members: members::read(&reader),
-        // Resources of other configurations may use the groups too.
-        has_all_members: false,
-        subnets: subnets::read(reader),
-        gap,
-        prior: document.is_plan.then(|| Box::new(prior_inventory(&document, before))),
-        ..groups
-    };
     let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
     let mut notes: Vec<String> =
         unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect();
+    if may_be_targeted && gap.is_none() {
+        let omissions = omissions::find(&document, evaluator.as_ref());
+        gap = omissions.is_certain.then_some(InputGap::Partial);
+        notes.extend(omissions.undecided.first().map(|block| {
+            format!(
+                "this plan does not say whether -target was used; blocks such as {block} are assumed to be turned off"
+            )
+        }));
+    }
+    let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref()) };
+    if document.is_plan {
+        let prior = prior_inventory(&document, before);
+        lineage::keep_former_names(&mut inventory, &prior);
+        inventory.prior = Some(Box::new(prior));
+    }
     notes.extend(source.iter().flat_map(|source| source.notes.clone()));
-    let (taken, has_source_files) = (document.timestamp.clone(), source.is_some());
-    Ok(AllGroups { inventory, source: document.source(), taken, has_source_files, notes })
+    let taken = document.timestamp.clone();
+    Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes })
+}
+
+/// `has_all_members` stays false, because resources of other configurations may use the groups too.
+fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>) -> Inventory {
+    let mut inventory =
+        Inventory { members: members::read(reader), subnets: subnets::read(reader), ..groups::read(reader, source) };
+    let Some(source) = source else { return inventory };
+    let document = reader.document();
+    let places: BTreeSet<&String> = inventory.members.iter().map(|member| &member.place).collect();
+    let before: BTreeMap<&String, _> = document.superseded.iter().map(|item| (&item.address, item)).collect();
+    for item in document.items.iter().filter(|item| places.contains(&item.address)) {
+        let changed = before.get(&item.address).and_then(|old| members::changed_attribute(item, old));
+        let offset = changed.and_then(|name| source.attribute_offset(item, name));
+        inventory.locations.extend(source.locate(item, offset).map(|location| (item.address.clone(), location)));
+    }
+    inventory
 }
 
 fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
-    let mut inventory = groups::read(&ResourceReader::new(&state, String::new()), None);
+    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None);
     // Unread rules count as unchanged only while their resource is.
     let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
     let planned: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();

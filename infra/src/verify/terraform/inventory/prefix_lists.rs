@@ -25,6 +25,8 @@ pub(super) struct PrefixListEntries {
     pub(super) has_unknown: bool,
     pub(super) is_sensitive: bool,
     declares_entries: bool,
+    /// Whether the plan omits the entries, and there is no source to show whether a dynamic block has any.
+    may_hide_entries: bool,
 }
 
 impl PrefixListEntries {
@@ -59,11 +61,13 @@ pub(super) fn read(
             continue;
         };
         let list = lists.entry(id.clone()).or_default();
+        // The provider does not allow blocks beside separate entries.
+        list.may_hide_entries = false;
         list.add(&completion.resource(item, &["cidr"])["cidr"]);
         list.is_sensitive |= item.is_sensitive(&["cidr"]);
     }
     // An entry whose list is not known may belong to any of them.
-    lists.values_mut().for_each(|list| list.has_unknown |= has_stray_entry);
+    lists.values_mut().for_each(|list| list.has_unknown |= has_stray_entry || list.may_hide_entries);
     lists
 }
 
@@ -85,16 +89,18 @@ fn managed_list<'a>(
     completion: &mut RuleCompletion<'_>,
     item: &'a TerraformResource,
 ) -> PrefixListEntries {
+    let written = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"));
     let mut list = PrefixListEntries {
         known: BTreeSet::new(),
         is_read: true,
-        has_unknown: reader.is_unknown_and_set(item, "entry"),
+        has_unknown: reader.has_unknown_blocks(item, "entry"),
         is_sensitive: item.is_sensitive(&["entry"]),
         declares_entries: reader.declares_blocks(item, "entry"),
+        may_hide_entries: reader.document().is_plan && !item.values.contains_key("entry") && written.is_none(),
     };
     array_items(&Value::Object(item.values.clone()), "entry").for_each(|entry| list.add(&entry["cidr"]));
     if list.has_unknown
-        && let Some(written) = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"))
+        && let Some(written) = written
     {
         list.has_unknown = written.is_empty();
         for block in written {

@@ -50,15 +50,6 @@ pub(super) fn complete_document(
     let mut is_partial = whole["complete"] == false
         || array_items(whole, "deferred_changes").next().is_some()
         || actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
-    // Terraform before 1.8 does not say whether a plan is complete.
-    if let Some(root) = document.configuration.as_ref().filter(|_| whole.get("complete").is_none()) {
-        let blocks = document.items.iter().chain(prior).map(|item| {
-            let calls: String = item.modules.iter().map(|step| format!("module.{}.", step.name)).collect();
-            format!("{calls}{}.{}", item.kind, item.name)
-        });
-        let is_destroy = planned.is_empty() && !actions.is_empty();
-        is_partial |= !is_destroy && lacks_group(root, "", &blocks.collect());
-    }
     // Without a list of changes, the planned values alone say what remains.
     let lists_changes = is_partial || planned.is_empty() || !actions.is_empty();
     let mut kept = Vec::new();
@@ -69,19 +60,4 @@ pub(super) fn complete_document(
     }
     document.items.extend(kept);
     if document.is_errored { Some(InputGap::Errored) } else { is_partial.then_some(InputGap::Partial) }
-}
-
-/// Whether a group or rule that must have exactly one instance is not in the plan.
-fn lacks_group(module: &Value, prefix: &str, planned: &BTreeSet<String>) -> bool {
-    let is_single =
-        |block: &Value| block.get("count_expression").is_none() && block.get("for_each_expression").is_none();
-    let is_missing = |one: &Value| {
-        let address = format!("{prefix}{}", one["address"].as_str().unwrap_or_default());
-        let is_relevant =
-            one["mode"] == "managed" && one["type"].as_str().is_some_and(|kind| kind.contains("security_group"));
-        is_relevant && is_single(one) && !planned.contains(&address)
-    };
-    let mut calls = module["module_calls"].as_object().into_iter().flatten().filter(|(_, call)| is_single(call));
-    array_items(module, "resources").any(is_missing)
-        || calls.any(|(name, call)| lacks_group(&call["module"], &format!("{prefix}module.{name}."), planned))
 }

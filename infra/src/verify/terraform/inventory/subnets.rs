@@ -1,130 +1,303 @@
-//! Finds the route table and the network ACL of each subnet, where the document settles them.
+//! Finds the route table and the network ACL of each subnet, as far as the document settles them.
 //!
-//! A subnet without an association uses its VPC's main route table and default ACL. Their contents are known only if
-//! the plan creates the VPC and leaves both as AWS makes them.
+//! Both are lists of rows, written inline or as separate resources, and a subnet without an association uses its VPC's
+//! default one. An unknown row affects only its own list. A default ACL that the document does not describe is taken to
+//! allow everything, as AWS creates it; that assumption can only report more exposure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ipnet::IpNet;
 use packets::all_addresses;
 use serde_json::Value;
 
-use crate::observed::ObservedResource;
-use crate::resource::{Direction, Kind, NetworkAclEntry, RouteTarget, Spec};
+use crate::resource::{Direction, PortRange, Reference, RouteTarget};
 use crate::verify::exposure::inventory::InventorySubnet;
 use crate::verify::snapshot::SnapshotAclEntry;
-use crate::verify::terraform::document::TerraformResource;
+use crate::verify::terraform::document::{TerraformJson, TerraformResource};
+use crate::verify::terraform::filters::{normalize_protocol, read_number};
 use crate::verify::terraform::reader::ResourceReader;
-use crate::verify::terraform::{filters, routing};
+use crate::verify::terraform::routing::{DESTINATION_ATTRIBUTES, OTHER_TARGET_ATTRIBUTES};
 
-/// Route tables and network ACLs by id, and their associations by subnet.
-#[derive(Default)]
-struct SubnetFilters<'a> {
-    routes: BTreeMap<String, BTreeMap<String, RouteTarget>>,
-    entries: BTreeMap<String, Vec<&'a NetworkAclEntry>>,
-    table_of: BTreeMap<String, String>,
-    acl_of: BTreeMap<String, String>,
+pub(super) const SUBNETS: &[&str] = &["aws_subnet", "aws_default_subnet"];
+const VPCS: &[&str] = &["aws_vpc", "aws_default_vpc"];
+/// The key of the rows that are not known, and the id of a list that is not known.
+const UNKNOWN: &str = "(unknown)";
+
+/// The rows of a list by destination or rule number; `None` for those that are not known.
+type Rows<Row> = BTreeMap<String, Option<Row>>;
+
+/// How Terraform describes route tables, or network ACLs.
+struct ListSchema<Row> {
+    /// The type of a list, that of a VPC's default list, and the VPC's, through which the default list is referenced.
+    types: [&'static str; 3],
+    /// The attribute with the id of the default list, in a VPC and in the resource of that list.
+    default_id: &'static str,
+    inline_block: &'static str,
+    row_type: &'static str,
+    association_type: &'static str,
+    /// The attribute by which rows and associations name their list.
+    list_id: &'static str,
+    read_row: fn(&Value, &TerraformJson) -> Option<(String, Row)>,
 }
 
-/// The subnets that the document creates, by id.
-pub(super) fn read(mut reader: ResourceReader<'_>) -> BTreeMap<String, InventorySubnet> {
+const ROUTE_TABLES: ListSchema<RouteTarget> = ListSchema {
+    types: ["aws_route_table", "aws_default_route_table", "aws_vpc"],
+    default_id: "default_route_table_id",
+    inline_block: "route",
+    row_type: "aws_route",
+    association_type: "aws_route_table_association",
+    list_id: "route_table_id",
+    read_row: read_route,
+};
+
+const NETWORK_ACLS: ListSchema<SnapshotAclEntry> = ListSchema {
+    types: ["aws_network_acl", "aws_default_network_acl", "aws_vpc"],
+    default_id: "default_network_acl_id",
+    inline_block: "ingress",
+    row_type: "aws_network_acl_rule",
+    association_type: "aws_network_acl_association",
+    list_id: "network_acl_id",
+    read_row: read_acl_entry,
+};
+
+/// All route tables, or all network ACLs. The default list of a VPC that does not exist yet has the VPC's id.
+struct SubnetLists<'r, 'a, Row> {
+    reader: &'r ResourceReader<'a>,
+    schema: ListSchema<Row>,
+    rows: BTreeMap<String, Rows<Row>>,
+    /// The lists that are resources of the document.
+    described: BTreeSet<String>,
+    /// The ids of default lists, by the id of the resource that adopts them.
+    adopted: BTreeMap<String, String>,
+    by_subnet: BTreeMap<String, String>,
+    has_stray_association: bool,
+}
+
+/// The subnets that the document manages or looks up, by id.
+pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySubnet> {
     let document = reader.document();
-    let is_relevant = |item: &&TerraformResource| {
-        ["aws_subnet", "aws_route", "aws_network_acl"].iter().any(|kind| item.kind.starts_with(kind))
-    };
-    for item in document.items.iter().filter(is_relevant) {
-        let Some((_, translate)) = routing::TYPES.iter().chain(filters::TYPES).find(|(kind, _)| *kind == item.kind)
-        else {
-            continue;
-        };
-        reader.begin(item);
-        // A witness would show an address of the block.
-        if item.values.keys().any(|name| !name.starts_with("tags") && item.is_sensitive(&[name])) {
-            return BTreeMap::new();
-        }
-        if item.kind.starts_with("aws_network_acl") && has_unknown_entry(&item.unknown) {
-            reader.record_unknown(Kind::NetworkAclEntry, item, "protocol");
-        }
-        translate(&mut reader, item);
+    let tables = SubnetLists::read(reader, ROUTE_TABLES);
+    let acls = SubnetLists::read(reader, NETWORK_ACLS);
+    let mut vpcs = BTreeMap::new();
+    for vpc in document.data.iter().chain(&document.items).filter(|item| VPCS.contains(&item.kind.as_str())) {
+        vpcs.insert(reader.id(vpc), vpc);
     }
-    filters::drop_inline_duplicates(&mut reader);
-    let knows_routes = !reader.has_unknown(&[Kind::Route, Kind::RouteTableAssociation]);
-    let knows_acls = !reader.has_unknown(&[Kind::NetworkAclEntry, Kind::NetworkAclAssociation]);
-    let found = reader.into_found();
-    let (filters, ids) = (SubnetFilters::of(&found), found.iter().map(|one| &one.id).collect::<BTreeSet<_>>());
-    let lacks = |kinds: &[&str]| !document.items.iter().any(|item| kinds.contains(&item.kind.as_str()));
-    // A table or ACL that is not in the document may be the default one, named by an attribute of its VPC.
-    let keeps_main_table = lacks(&["aws_default_route_table", "aws_main_route_table_association"])
-        && filters.routes.keys().all(|id| ids.contains(id));
-    let keeps_default_acl = lacks(&["aws_default_network_acl"]) && filters.entries.keys().all(|id| ids.contains(id));
-    // Before it exists, a VPC's id is its address.
-    let addresses: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();
-    let subnet = |one: &ObservedResource| {
-        let Spec::Subnet(spec) = &one.spec else { return None };
-        let vpc = spec.vpc.to_string();
-        let routes = match filters.table_of.get(&one.id) {
-            Some(id) => ids.contains(id).then(|| (id.clone(), filters.routes.get(id).cloned().unwrap_or_default())),
-            None => (addresses.contains(&vpc) && keeps_main_table)
-                .then(|| (format!("the main route table of {vpc}"), [].into())),
-        };
-        let acl = match filters.acl_of.get(&one.id) {
-            Some(id) => filters.acl_entries(id).filter(|_| ids.contains(id)).map(|entries| (id.clone(), entries)),
-            None => (addresses.contains(&vpc) && keeps_default_acl).then(|| allow_all_acl(&vpc)),
-        };
-        let (routes, acl) = (routes.filter(|_| knows_routes), acl.filter(|_| knows_acls));
-        Some((one.id.clone(), InventorySubnet { block: Some(spec.cidr.into()), routes, acl }))
-    };
-    found.iter().filter_map(subnet).collect()
+    let mut main_tables = BTreeMap::new();
+    for link in of_type(&document.items, "aws_main_route_table_association") {
+        main_tables.extend(reader.single_id(link, "vpc_id", VPCS).map(|vpc| (vpc, tables.named_by(link))));
+    }
+    // A subnet of another configuration is known only through its associations.
+    let mut subnets = BTreeMap::new();
+    for id in tables.by_subnet.keys().chain(acls.by_subnet.keys()) {
+        let routes = tables.by_subnet.get(id).map(|table| tables.routes(table, false));
+        let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, false));
+        subnets.insert(id.clone(), InventorySubnet { block: None, routes, acl });
+    }
+    for item in document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str())) {
+        let id = reader.id(item);
+        let subnet = subnets.entry(id.clone()).or_default();
+        // A witness would show an address of the block.
+        if !item.is_sensitive(&["cidr_block"]) {
+            subnet.block = item.text("cidr_block").and_then(|block| block.parse().ok());
+        }
+        if item.is_data() {
+            continue;
+        }
+        let vpc_id = reader.single_id(item, "vpc_id", VPCS).unwrap_or_else(|| UNKNOWN.to_owned());
+        let vpc = vpcs.get(&vpc_id);
+        let attribute = |name: &str| vpc.and_then(|vpc| vpc.text(name));
+        if tables.uses_default(&id) {
+            let is_new = vpc.is_some_and(|vpc| vpc.kind == "aws_vpc" && !vpc.is_data() && vpc.text("id").is_none());
+            let table = main_tables.get(&vpc_id).map(String::as_str).or_else(|| attribute("main_route_table_id"));
+            subnet.routes = Some(tables.routes(table.unwrap_or(&vpc_id), is_new && table.is_none()));
+        }
+        if acls.uses_default(&id) {
+            subnet.acl = acls.entries(attribute(acls.schema.default_id).unwrap_or(&vpc_id), true);
+        }
+    }
+    subnets
 }
 
-/// Whether a plan's `after_unknown` marks the action, protocol or ports of an ACL entry.
-fn has_unknown_entry(marks: &Value) -> bool {
-    ["action", "rule_action", "protocol", "from_port", "to_port"].iter().any(|name| marks[name] == true)
-        || marks["ingress"].as_array().is_some_and(|all| all.iter().any(has_unknown_entry))
+fn of_type<'a>(items: &'a [TerraformResource], kind: &'static str) -> impl Iterator<Item = &'a TerraformResource> {
+    items.iter().filter(move |item| item.kind == kind)
 }
 
-impl<'a> SubnetFilters<'a> {
-    fn of(found: &'a [ObservedResource]) -> Self {
-        let mut all = Self::default();
-        for one in found {
-            match &one.spec {
-                Spec::Route(route) => {
-                    all.routes
-                        .entry(route.table.to_string())
-                        .or_default()
-                        .insert(route.destination.clone(), route.target.clone());
+impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
+    fn read(reader: &'r ResourceReader<'a>, schema: ListSchema<Row>) -> Self {
+        let mut lists = Self {
+            reader,
+            schema,
+            rows: BTreeMap::new(),
+            described: BTreeSet::new(),
+            adopted: BTreeMap::new(),
+            by_subnet: BTreeMap::new(),
+            has_stray_association: false,
+        };
+        let document = reader.document();
+        let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
+        let mut items: Vec<&TerraformResource> =
+            document.items.iter().filter(|item| lists.schema.types[..2].contains(&item.kind.as_str())).collect();
+        // An unchanged ACL still lists a subnet that the plan moves to another one.
+        items.sort_by_key(|item| item.text("id").is_none() || changed.contains(&item.address));
+        items.into_iter().for_each(|item| lists.add_list(item));
+        lists.add_separate_rows();
+        for link in of_type(&document.superseded, lists.schema.association_type) {
+            lists.by_subnet.remove(link.text("subnet_id").unwrap_or_default());
+        }
+        for link in of_type(&document.items, lists.schema.association_type) {
+            lists.associate(link, "subnet_id", &lists.named_by(link));
+        }
+        lists
+    }
+
+    fn add_list(&mut self, item: &'a TerraformResource) {
+        let mut id = self.reader.id(item);
+        if item.kind == self.schema.types[1] {
+            let default = self.reader.single_id(item, self.schema.default_id, VPCS).unwrap_or_else(|| id.clone());
+            self.adopted.insert(std::mem::replace(&mut id, default.clone()), default);
+        } else {
+            self.associate(item, "subnet_ids", &id);
+        }
+        let name = self.schema.inline_block;
+        let blocks = item.values.get(name).and_then(Value::as_array).into_iter().flatten();
+        let mut rows: Rows<Row> = blocks.map(|block| self.row(block, item.is_sensitive(&[name]))).collect();
+        if self.reader.has_unknown_blocks(item, name) {
+            rows.insert(UNKNOWN.to_owned(), None);
+        }
+        // A list repeats the rows that are separate resources, even while the plan deletes them.
+        if !self.reader.declares_blocks(item, name) {
+            for old in self.inbound_rows(&self.reader.document().superseded) {
+                if old.text(self.schema.list_id) == Some(&id) {
+                    rows.remove(&self.separate_row(old).0);
                 }
-                Spec::NetworkAclEntry(entry) => all.entries.entry(entry.acl.to_string()).or_default().push(entry),
-                Spec::RouteTableAssociation(link) => {
-                    all.table_of.insert(link.subnet.to_string(), link.table.to_string());
-                }
-                Spec::NetworkAclAssociation(link) => {
-                    all.acl_of.insert(link.subnet.to_string(), link.acl.to_string());
-                }
-                _ => {}
             }
         }
-        all
+        self.described.insert(id.clone());
+        self.rows.insert(id, rows);
     }
 
-    fn acl_entries(&self, acl: &str) -> Option<Vec<SnapshotAclEntry>> {
-        let entries = self.entries.get(acl).into_iter().flatten().map(|entry| {
-            let (direction, number, allow, ports) = (entry.direction, entry.number, entry.allow, entry.ports);
-            let (protocol, cidr) = (entry.protocol.clone(), entry.cidr.parse().ok()?);
-            Some(SnapshotAclEntry { direction, number, allow, protocol, ports, cidr })
-        });
-        entries.collect()
+    fn add_separate_rows(&mut self) {
+        for item in self.inbound_rows(&self.reader.document().items) {
+            let (key, row) = self.separate_row(item);
+            self.rows.entry(self.named_by(item)).or_default().insert(key, row);
+        }
+    }
+
+    fn inbound_rows(&self, items: &'a [TerraformResource]) -> Vec<&'a TerraformResource> {
+        let is_inbound = |item: &&TerraformResource| item.values.get("egress") != Some(&Value::Bool(true));
+        of_type(items, self.schema.row_type).filter(is_inbound).collect()
+    }
+
+    fn separate_row(&self, item: &TerraformResource) -> (String, Option<Row>) {
+        self.row(&Value::Object(item.values.clone()), item.is_sensitive(&[]))
+    }
+
+    /// A sensitive row counts as unknown, because a witness would reveal it.
+    fn row(&self, values: &Value, is_sensitive: bool) -> (String, Option<Row>) {
+        match (self.schema.read_row)(values, self.reader.document()) {
+            Some((key, row)) if !is_sensitive => (key, Some(row)),
+            _ => (UNKNOWN.to_owned(), None),
+        }
+    }
+
+    /// The list to which a row or an association belongs.
+    fn named_by(&self, item: &'a TerraformResource) -> String {
+        let id = self.reader.single_id(item, self.schema.list_id, &self.schema.types);
+        id.map_or_else(|| UNKNOWN.to_owned(), |id| self.adopted.get(&id).cloned().unwrap_or(id))
+    }
+
+    fn associate(&mut self, item: &'a TerraformResource, attribute: &str, list: &str) {
+        match self.reader.ids(item, attribute, SUBNETS) {
+            Some(subnets) => self.by_subnet.extend(subnets.into_iter().map(|subnet| (subnet, list.to_owned()))),
+            None => self.has_stray_association = true,
+        }
+    }
+
+    fn uses_default(&self, subnet: &str) -> bool {
+        !self.has_stray_association && !self.by_subnet.contains_key(subnet)
+    }
+
+    /// A row whose list is not known may belong to any list.
+    fn has_stray_row(&self) -> bool {
+        self.rows.contains_key(UNKNOWN)
     }
 }
 
-fn allow_all_acl(vpc: &str) -> (String, Vec<SnapshotAclEntry>) {
-    let entry = |(cidr, number): (IpNet, u16)| SnapshotAclEntry {
-        direction: Direction::In,
-        number,
-        allow: true,
-        protocol: "-1".to_owned(),
-        ports: None,
-        cidr,
+impl SubnetLists<'_, '_, RouteTarget> {
+    /// Routes that are not known appear as one with an unreadable destination, which may hold any sender.
+    fn routes(&self, table: &str, starts_empty: bool) -> (String, BTreeMap<String, RouteTarget>) {
+        let unknown = || RouteTarget::Other(UNKNOWN.to_owned());
+        let rows = self.rows.get(table).into_iter().flatten().filter(|_| table != UNKNOWN);
+        let mut routes: BTreeMap<String, RouteTarget> =
+            rows.map(|(destination, target)| (destination.clone(), target.clone().unwrap_or_else(unknown))).collect();
+        if self.has_stray_row() || !(starts_empty || self.described.contains(table)) {
+            routes.insert(UNKNOWN.to_owned(), unknown());
+        }
+        (if starts_empty { format!("the main route table of {table}") } else { table.to_owned() }, routes)
+    }
+}
+
+impl SubnetLists<'_, '_, SnapshotAclEntry> {
+    fn entries(&self, acl: &str, is_default: bool) -> Option<(String, Vec<SnapshotAclEntry>)> {
+        let is_described = self.described.contains(acl);
+        if self.has_stray_row() || !(is_described || is_default) {
+            return None;
+        }
+        let mut rows = self.rows.get(acl).cloned().unwrap_or_default();
+        if !is_described {
+            for (cidr, number) in all_addresses().into_iter().zip(100_u16..) {
+                let protocol = "-1".to_owned();
+                let entry =
+                    SnapshotAclEntry { direction: Direction::In, number, allow: true, protocol, ports: None, cidr };
+                rows.entry(number.to_string()).or_insert(Some(entry));
+            }
+        }
+        Some((acl.to_owned(), rows.into_values().collect::<Option<_>>()?))
+    }
+}
+
+fn first_text<'v>(values: &'v Value, names: &[&str]) -> Option<&'v str> {
+    names.iter().find_map(|name| values[name].as_str().filter(|text| !text.is_empty()))
+}
+
+fn read_route(values: &Value, document: &TerraformJson) -> Option<(String, RouteTarget)> {
+    let destination = first_text(values, &DESTINATION_ATTRIBUTES)?.to_owned();
+    let known = first_text(values, &["gateway_id", "nat_gateway_id"]);
+    let id = known.or_else(|| first_text(values, &OTHER_TARGET_ATTRIBUTES));
+    let reference = Reference::Id(id.unwrap_or(UNKNOWN).to_owned());
+    let is_new_vpn = |item: &TerraformResource| item.kind == "aws_vpn_gateway" && item.text("id").is_none();
+    let target = match id {
+        Some(id) if id.starts_with("igw-") => RouteTarget::InternetGateway(reference),
+        // An egress-only gateway admits no connections either.
+        Some(id) if id.starts_with("nat-") || id.starts_with("eigw-") => RouteTarget::NatGateway(reference),
+        Some(id) => RouteTarget::Other(id.to_owned()),
+        // The attribute that the plan omits says what kind of target it creates.
+        None if values.get("gateway_id").is_none() && !document.items.iter().any(is_new_vpn) => {
+            RouteTarget::InternetGateway(reference)
+        }
+        None if ["nat_gateway_id", "egress_only_gateway_id"].iter().any(|name| values.get(name).is_none()) => {
+            RouteTarget::NatGateway(reference)
+        }
+        None => RouteTarget::Other(UNKNOWN.to_owned()),
     };
-    (format!("the default network ACL of {vpc}"), all_addresses().into_iter().zip(100..).map(entry).collect())
+    Some((destination, target))
+}
+
+fn read_acl_entry(values: &Value, _: &TerraformJson) -> Option<(String, SnapshotAclEntry)> {
+    let number = read_number(values, "rule_no").or_else(|| read_number(values, "rule_number"))?;
+    let protocol = normalize_protocol(first_text(values, &["protocol"])?);
+    let range = |from, to| Some(PortRange { from: read_number(values, from)?, to: read_number(values, to)? });
+    let ports = match protocol.as_str() {
+        "tcp" | "udp" => Some(range("from_port", "to_port")?),
+        "icmp" | "icmpv6" => range("icmp_type", "icmp_code"),
+        _ => None,
+    };
+    let entry = SnapshotAclEntry {
+        direction: Direction::In,
+        number: number.try_into().ok()?,
+        allow: first_text(values, &["action", "rule_action"])?.eq_ignore_ascii_case("allow"),
+        protocol,
+        ports,
+        cidr: first_text(values, &["cidr_block", "ipv6_cidr_block"])?.parse().ok()?,
+    };
+    Some((number.to_string(), entry))
 }

@@ -2,6 +2,8 @@
 //!
 //! kvctl's process tests cover a plan that Terraform itself made.
 
+mod pull_requests;
+
 use std::path::Path;
 
 use serde_json::{Value, json};

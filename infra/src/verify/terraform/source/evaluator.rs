@@ -100,6 +100,34 @@ impl<'a> Evaluator<'a> {
         Some(self.evaluate(&self.instance_scope(&item.modules, block, item.key.as_deref()), expression))
     }
 
+    /// Whether the source has a block, such as `resource.aws_vpc.main` or `module.network`.
+    pub(in crate::verify::terraform) fn defines(&self, path: &[ModuleSegment], key: &str) -> bool {
+        self.source.module(path).is_some_and(|module| module.block(key).is_some())
+    }
+
+    /// The keys of the instances that a resource or module call has, by `count`, `for_each` or OpenTofu's `enabled`.
+    pub(in crate::verify::terraform) fn instance_keys(
+        &self,
+        path: &[ModuleSegment],
+        key: &str,
+    ) -> Option<Vec<Option<String>>> {
+        let body = &self.source.module(path)?.block(key)?.body;
+        let argument =
+            |body: &Body, name: &str| Some(self.evaluate(&EvaluationScope::of(path), expression_of(body, name)?));
+        if let Some(count) = argument(body, "count") {
+            return Some((0..count.parse::<u16>()?).map(|index| Some(index.to_string())).collect());
+        }
+        if let Some(for_each) = argument(body, "for_each") {
+            let keys = match &for_each {
+                List(items, _) => items.to_vec(),
+                other => other.entries()?.0.into_iter().map(|(key, _)| key).collect(),
+            };
+            return keys.iter().map(|key| key.known_text().map(Some)).collect();
+        }
+        let enabled = body.get_blocks("lifecycle").find_map(|block| argument(&block.body, "enabled"));
+        Some(if enabled.map_or(Some(true), |flag| flag.parse())? { vec![None] } else { Vec::new() })
+    }
+
     /// Whether the resource's `ignore_changes` covers an attribute.
     pub(in crate::verify::terraform) fn ignores_changes(&self, item: &TerraformResource, name: &str) -> bool {
         let lifecycle = self.definition(item).and_then(|block| block.body.get_blocks("lifecycle").next());
@@ -412,15 +440,14 @@ impl<'a> Evaluator<'a> {
 
     fn module_instances(&self, path: &[ModuleSegment], name: &str, body: &Body) -> Option<PartialValue> {
         let instance = |key| Module([path, &[ModuleSegment { name: name.to_owned(), key }]].concat());
-        let argument = |name| Some(self.evaluate(&EvaluationScope::of(path), expression_of(body, name)?));
-        if let Some(count) = argument("count") {
-            let instances = (0..count.parse::<u16>()?).map(|at| instance(Some(at.to_string())));
-            return Some(PartialValue::list(instances.collect(), Order::Indexed));
+        let mut keys = self.instance_keys(path, &format!("module.{name}"))?.into_iter();
+        if body.has_attribute("count") {
+            Some(PartialValue::list(keys.map(instance).collect(), Order::Indexed))
+        } else if body.has_attribute("for_each") {
+            keys.map(|key| Some((key.clone()?, instance(key)))).collect::<Option<_>>().map(PartialValue::map)
+        } else {
+            Some(keys.next().map_or(Null, instance))
         }
-        let Some(for_each) = argument("for_each") else { return Some(instance(None)) };
-        let entries =
-            for_each.entries()?.0.into_iter().map(|(key, _)| Some((key.known_text()?, instance(key.known_text()))));
-        entries.collect::<Option<_>>().map(PartialValue::map)
     }
 
     fn resource_instances(&self, path: &[ModuleSegment], key: &str, body: &Body) -> Option<PartialValue> {

@@ -207,6 +207,12 @@ impl TerraformSource {
         self.called(path).filter(|module| module.can_be_evaluated).map(|module| &*module.parsed)
     }
 
+    /// The offset of a resource's attribute in its file.
+    pub(in crate::verify::terraform) fn attribute_offset(&self, item: &TerraformResource, name: &str) -> Option<usize> {
+        let block = self.called(&item.modules)?.parsed.block(&format!("resource.{}.{}", item.kind, item.name))?;
+        Some(block.body.get_attribute(name)?.key.span()?.start)
+    }
+
     /// Locates a resource, or an offset in it. A resource of a downloaded module is located at the module's call.
     pub(in crate::verify::terraform) fn locate(
         &self,

@@ -1,0 +1,217 @@
+//! Everyday pull requests, in the form in which Terraform and OpenTofu write their plans.
+//!
+//! The differential test in `kvctl/tests/differential` checks such edits with the tools themselves.
+
+use serde_json::{Value, json};
+
+use super::{found, plan, read, resource, rule, ssh, with};
+use crate::spec::parse_policy;
+use crate::verify::exposure::{list_changes, verify_changes};
+use crate::verify::finding::{Finding, FindingStatus};
+
+/// The plan between two lists of resources. One that loses its id is replaced.
+fn plan_between(before: &[Value], after: &[Value]) -> Value {
+    let find = |all: &[Value], one: &Value| all.iter().find(|other| other["address"] == one["address"]).cloned();
+    let mut changes = Vec::new();
+    for one in after.iter().chain(before.iter().filter(|old| find(after, old).is_none())) {
+        let [old, new] = [before, after].map(|all| find(all, one).map(|found| found["values"].clone()));
+        let actions = match (&old, &new) {
+            (None, _) => vec!["create"],
+            (_, None) => vec!["delete"],
+            _ if old == new => vec!["no-op"],
+            (_, Some(new)) if new.get("id").is_none() => vec!["delete", "create"],
+            _ => vec!["update"],
+        };
+        changes.push(with(one.clone(), json!({"change": {"actions": actions, "before": old, "after": new}})));
+    }
+    let prior = json!({"values": plan(before)["planned_values"]});
+    let configuration = json!({"root_module": {"resources": after}});
+    with(
+        plan(after),
+        json!({"complete": true, "resource_changes": changes, "prior_state": prior, "configuration": configuration}),
+    )
+}
+
+/// The check and severity of each finding, and then each change.
+fn review(plan: &Value, source: &str, rows: &str) -> String {
+    let inventory = read(plan, &[("", source)]);
+    let (policy, _) = parse_policy(&format!("denied: [{rows}]")).expect("a policy");
+    let finding = |one: &Finding| {
+        let mark = if one.status == FindingStatus::Unknown { "?" } else { " " };
+        format!("{}{mark}{:?}", one.id.trim_start_matches("KV-OPEN-"), one.severity)
+    };
+    let mut lines: Vec<String> = verify_changes(&inventory, &policy.denied).findings.iter().map(finding).collect();
+    for change in list_changes(&inventory) {
+        for (sign, rows) in [("+", change.opens), ("-", change.closes)] {
+            lines.extend(rows.iter().map(|row| format!("{sign}{}{}", if row.certain { "" } else { "?" }, row.summary)));
+        }
+    }
+    lines.join("; ").replace("aws_", "")
+}
+
+fn group(address: &str, id: Option<&str>, name: &str, port: u16, source: &str) -> Value {
+    let ingress = [ssh(json!({"from_port": port, "to_port": port, "cidr_blocks": [source]}))];
+    let values = json!({"name": name, "ingress": ingress, "egress": []});
+    resource(&format!("aws_security_group.{address}"), with(values, id.map_or(Value::Null, |id| json!({"id": id}))))
+}
+
+/// A public subnet as the usual VPC module makes it, a private one, and groups that open HTTPS, SSH and PostgreSQL.
+fn network() -> Vec<Value> {
+    let subnet = |id, is_public| json!({"id": id, "vpc_id": "vpc-1", "cidr_block": "10.0.0.0/24", "map_public_ip_on_launch": is_public, "assign_ipv6_address_on_creation": false});
+    let allow_all = json!({"rule_no": 100, "action": "allow", "protocol": "-1", "cidr_block": "0.0.0.0/0"});
+    let to_gateway = json!({"destination_cidr_block": "0.0.0.0/0", "gateway_id": "igw-1"});
+    vec![
+        resource(
+            "aws_vpc.v",
+            json!({"id": "vpc-1", "main_route_table_id": "rtb-0", "default_network_acl_id": "acl-0"}),
+        ),
+        resource("aws_default_route_table.v", json!({"id": "rtb-0", "default_route_table_id": "rtb-0", "route": []})),
+        resource(
+            "aws_default_network_acl.v",
+            json!({"id": "acl-0", "default_network_acl_id": "acl-0", "ingress": [allow_all]}),
+        ),
+        resource("aws_subnet.public", subnet("subnet-1", true)),
+        resource("aws_subnet.private", subnet("subnet-2", false)),
+        resource("aws_route_table.t", json!({"id": "rtb-1", "route": [to_gateway]})),
+        resource(
+            "aws_route_table_association.t",
+            json!({"id": "a", "subnet_id": "subnet-1", "route_table_id": "rtb-1"}),
+        ),
+        resource("aws_eip.nat", json!({"id": "eipalloc-1", "instance": "", "network_interface": "eni-9"})),
+        resource("aws_db_subnet_group.d", json!({"id": "d", "subnet_ids": ["subnet-1"]})),
+        group("web", Some("sg-1"), "web", 443, "0.0.0.0/0"),
+        group("ssh", Some("sg-2"), "ssh", 22, "0.0.0.0/0"),
+        group("ssh2", Some("sg-3"), "ssh2", 22, "0.0.0.0/0"),
+        group("db", Some("sg-4"), "db", 5432, "0.0.0.0/0"),
+    ]
+}
+
+fn instance(subnet: &str, is_public: bool, group: &str) -> Value {
+    let values = json!({"id": "i-1", "subnet_id": subnet, "associate_public_ip_address": is_public, "ipv6_addresses": [],
+        "vpc_security_group_ids": [group], "primary_network_interface_id": "eni-1"});
+    resource("aws_instance.i", values)
+}
+
+#[test]
+fn newly_exposed_resource_is_an_opening() {
+    let open = "001 High; +tcp/22 from 0.0.0.0/0 to instance.i";
+    let maybe = "007?High; +?tcp/22 from 0.0.0.0/0 to instance.i";
+    let public = |group| instance("subnet-1", true, group);
+    let hidden = |group| instance("subnet-1", false, group);
+    let unrouted = instance("subnet-2", true, "sg-2");
+    let outside = instance("subnet-9", true, "sg-2");
+    let launch = |subnet| resource("aws_instance.i", json!({"subnet_id": subnet, "vpc_security_group_ids": ["sg-2"]}));
+    let address = resource("aws_eip.i", json!({"instance": "i-1"}));
+    let route = resource("aws_route.r", json!({"route_table_id": "rtb-0", "destination_cidr_block": "0.0.0.0/0"}));
+    let attachment = resource(
+        "aws_network_interface_sg_attachment.a",
+        json!({"security_group_id": "sg-2", "network_interface_id": "eni-1"}),
+    );
+    let deny = json!({"id": "n", "network_acl_id": "acl-0", "rule_number": 1, "rule_action": "deny", "protocol": "6", "from_port": 22, "to_port": 22, "cidr_block": "0.0.0.0/0"});
+    let database = |is_public| {
+        resource(
+            "aws_db_instance.d",
+            json!({"id": "db", "db_subnet_group_name": "d", "publicly_accessible": is_public, "vpc_security_group_ids": ["sg-4"]}),
+        )
+    };
+    let service = |is_public| {
+        resource(
+            "aws_ecs_service.s",
+            json!({"id": "s", "network_configuration": [{"assign_public_ip": is_public, "security_groups": ["sg-2"], "subnets": ["subnet-1"]}]}),
+        )
+    };
+    let template = resource("aws_launch_template.t", json!({"id": "lt-1", "vpc_security_group_ids": ["sg-2"]}));
+    let scaling = resource(
+        "aws_autoscaling_group.a",
+        json!({"launch_template": [{"id": "lt-1"}], "vpc_zone_identifier": ["subnet-1"]}),
+    );
+    for (before, after, expected) in [
+        (vec![public("sg-1")], vec![public("sg-2")], open),
+        (vec![public("sg-3")], vec![public("sg-2")], ""),
+        (vec![hidden("sg-1")], vec![hidden("sg-2")], ""),
+        (vec![], vec![launch("subnet-1")], open),
+        (vec![], vec![launch("subnet-2")], ""),
+        (vec![public("sg-2")], vec![launch("subnet-1")], ""),
+        (vec![hidden("sg-2")], vec![hidden("sg-2"), address], open),
+        (vec![unrouted.clone()], vec![unrouted, route], open),
+        (vec![public("sg-1")], vec![public("sg-1"), attachment], open),
+        (vec![public("sg-2"), resource("aws_network_acl_rule.n", deny)], vec![public("sg-2")], open),
+        (vec![instance("subnet-9", true, "sg-1")], vec![outside.clone()], maybe),
+        (vec![outside], vec![launch("subnet-9")], ""),
+        (vec![instance("subnet-9", false, "sg-2")], vec![launch("subnet-9")], ""),
+        (vec![public("sg-9")], vec![launch("subnet-1")], open),
+        (
+            vec![public("sg-9")],
+            vec![with(
+                public("sg-9"),
+                json!({"values": with(launch("subnet-1")["values"].clone(), json!({"vpc_security_group_ids": ["sg-9"]}))}),
+            )],
+            "",
+        ),
+        (vec![public("sg-1")], vec![public("sg-9")], "007?Critical; +?"),
+        (vec![database(false)], vec![database(true)], "002 Critical; +tcp/5432 from 0.0.0.0/0 to db_instance.d"),
+        (vec![service(false)], vec![service(true)], "001 High; +tcp/22 from 0.0.0.0/0 to ecs_service.s"),
+        (vec![template.clone()], vec![template, scaling], "001 High; +tcp/22 from 0.0.0.0/0 to autoscaling_group.a"),
+    ] {
+        let plan = plan_between(&[network(), before.clone()].concat(), &[network(), after.clone()].concat());
+        let result = review(&plan, "", "");
+        assert!(
+            result == expected || (expected.ends_with('?') && result.starts_with(expected)),
+            "{result}: {before:?} to {after:?}"
+        );
+    }
+}
+
+#[test]
+fn prefix_list_with_omitted_entries_is_not_empty() {
+    let list = resource("aws_ec2_managed_prefix_list.l", json!({"id": "pl-1"}));
+    let plan = plan_between(&[], &[list, rule(json!({"cidr_blocks": [], "prefix_list_ids": ["pl-1"]}))]);
+    let dynamic = |all| format!("dynamic \"entry\" {{\n for_each = {all}\n content {{ cidr = entry.value }}\n }}");
+    assert_eq!(found(&plan, &[]), "007?High");
+    for (body, expected) in [
+        (dynamic(r#"distinct(["0.0.0.0/0", file("x")])"#), "001/sg-1/tcp/22 007?High"),
+        (dynamic(r#"jsondecode(file("x"))"#), "007?High"),
+        (String::new(), ""),
+    ] {
+        let source = format!("resource \"aws_ec2_managed_prefix_list\" \"l\" {{\n{body}\n}}\n");
+        assert_eq!(found(&plan, &[("", &source)]), expected, "{body}");
+    }
+}
+
+#[test]
+fn denied_row_follows_a_renamed_group_or_is_unknown() {
+    let before = [group("db", Some("sg-1"), "old", 22, "10.1.0.0/16")];
+    for (after, expected) in [
+        (vec![group("db", None, "new", 22, "10.0.0.0/8")], "006 High; +"),
+        (vec![group("other", None, "new", 22, "10.0.0.0/8")], "006?High; "),
+        (vec![], "-tcp/22"),
+    ] {
+        let result = review(&plan_between(&before, &after), "", "{from: 10.9.0.0/16, to: old, reason: audit}");
+        assert!(result.starts_with(expected), "{result}");
+    }
+}
+
+#[test]
+fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
+    let kept = group("g", Some("sg-1"), "g", 22, "10.0.0.0/8");
+    for (argument, constant, expected) in [
+        ("", json!({}), "008?High"),
+        ("count = var.on ? 1 : 0", json!({"count_expression": {}}), "008?High"),
+        ("count = var.on ? 0 : 1", json!({"count_expression": {}}), ""),
+        ("for_each = toset([\"a\"])", json!({"for_each_expression": {}}), "008?High"),
+        ("lifecycle { enabled = var.on }", json!({}), "008?High"),
+        ("lifecycle { enabled = !var.on }", json!({}), ""),
+    ] {
+        let configuration = json!({"root_module": {"resources": [kept, with(rule(json!({})), constant)]}});
+        let more = json!({"configuration": configuration, "variables": {"on": {"value": true}}});
+        let source = format!(
+            "variable \"on\" {{}}\nresource \"aws_security_group\" \"g\" {{}}\nresource \"aws_security_group_rule\" \"r\" {{\n{argument}\n}}\n"
+        );
+        assert_eq!(found(&with(plan(std::slice::from_ref(&kept)), more), &[("", &source)]), expected, "{argument}");
+    }
+    let counted = with(rule(json!({})), json!({"count_expression": {"constant_value": 1}}));
+    assert_eq!(
+        found(&with(plan(&[kept]), json!({"configuration": {"root_module": {"resources": [counted]}}})), &[]),
+        "008?High"
+    );
+}
