@@ -92,11 +92,16 @@ impl DeclaredRules<'_> {
 }
 
 /// Reads all groups that the document creates or adds rules to.
-pub(super) fn read(reader: &ResourceReader<'_>, source: Option<&TerraformSource>) -> Inventory {
+pub(super) fn read(
+    reader: &ResourceReader<'_>,
+    source: Option<&TerraformSource>,
+    notes: &mut Vec<String>,
+) -> Inventory {
     let (document, leaving) = (reader.document(), reader.document().superseded_state());
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
     let lists = prefix_lists::read(reader, &mut completion);
-    let separate = separate_rules(reader, &mut completion);
+    let mut separate = separate_rules(reader, &mut completion);
+    notes.extend(drop_revoked(reader, &mut completion, &mut separate));
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
     let removed = identities(&separate_rules(&ResourceReader::new(&leaving, String::new()), &mut without_source));
     let before: BTreeMap<&String, _> = leaving.items.iter().map(|item| (&item.address, &item.values)).collect();
@@ -140,6 +145,42 @@ pub(super) fn read(reader: &ResourceReader<'_>, source: Option<&TerraformSource>
         .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
     let (groups, own_addresses) = (groups.into_values().collect(), completion.own_addresses);
     Inventory { groups, prefix_lists: prefix_lists.collect(), own_addresses, locations, ..Inventory::default() }
+}
+
+/// Removes the separate rules that an update of their group revokes, and returns a note for each.
+///
+/// A group with inline rules owns all rules of that direction. The plan revokes the others through the group, while
+/// their own resources show no change.
+fn drop_revoked<'a>(
+    reader: &ResourceReader<'a>,
+    completion: &mut RuleCompletion<'_>,
+    separate: &mut [DeclaredRules<'a>],
+) -> Vec<String> {
+    let document = reader.document();
+    let before: BTreeMap<&String, _> = document.superseded.iter().map(|item| (&item.address, item)).collect();
+    let mut revoked = BTreeSet::new();
+    for item in document.items.iter().filter(|item| GROUP.contains(&item.kind.as_str())) {
+        let Some(&old) = before.get(&item.address).filter(|old| old.text("id") == item.text("id")) else { continue };
+        for (name, direction) in INLINE_BLOCKS.into_iter().filter(|(name, _)| item.values.contains_key(*name)) {
+            let kept = identities(&inline_rules(reader, completion, item, name, direction));
+            let had = identities(&inline_rules(reader, completion, old, name, direction));
+            revoked.extend(had.into_iter().filter(|rule| !kept.contains(rule)));
+        }
+    }
+    let mut notes = Vec::new();
+    let is_untouched = |item: &TerraformResource| item.text("id").is_some() && !before.contains_key(&item.address);
+    for rules in separate.iter_mut().filter(|rules| is_untouched(rules.item)) {
+        let stays = |peer: &&Peer| rules.identity(peer).is_none_or(|rule| !revoked.contains(&rule));
+        let peers: Vec<Peer> = rules.peers.iter().filter(stays).cloned().collect();
+        if peers.len() < rules.peers.len() {
+            let place = rules.place();
+            notes.push(format!(
+                "the apply revokes {place}, because its group has inline rules; use only one of the two styles"
+            ));
+        }
+        rules.peers = peers;
+    }
+    notes
 }
 
 fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {

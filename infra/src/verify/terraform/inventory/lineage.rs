@@ -1,17 +1,45 @@
 //! Relates the groups of a plan to those before it, where their ids do not.
 //!
-//! A group that the plan renames or replaces keeps answering to its former names, so that no `denied` row lapses.
+//! A shifted `count` recreates groups under other addresses, so a recreated group is recognized by its name. A group
+//! that the plan renames or replaces keeps answering to its former names, so that no `denied` row lapses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::verify::exposure::inventory::{Inventory, InventoryGroup};
+
+/// Gives each prior group that the plan deletes the label of the new group with its name, as a `moved` block would.
+pub(super) fn follow_names(planned: &Inventory, prior: &mut Inventory) {
+    let kept: BTreeSet<&String> = planned.groups.iter().map(|group| &group.id).collect();
+    let created = labels_by_unique_name(planned.groups.iter().filter(|group| group.is_new));
+    let deleted = labels_by_unique_name(prior.groups.iter().filter(|group| !kept.contains(&group.id)));
+    let moves: BTreeMap<&String, &String> =
+        deleted.iter().filter_map(|(name, old)| Some((old, created.get(name)?))).collect();
+    let taken: BTreeSet<&String> = moves.values().copied().collect();
+    for group in &mut prior.groups {
+        match moves.get(&group.label) {
+            Some(&label) if *label == group.label => {}
+            Some(&label) => group.aliases.push(std::mem::replace(&mut group.label, label.clone())),
+            None if taken.contains(&group.label) => group.label.push_str(" (deleted)"),
+            None => {}
+        }
+    }
+}
+
+/// A name is unique only within a VPC, so names that several groups have are left out.
+fn labels_by_unique_name<'a>(groups: impl Iterator<Item = &'a InventoryGroup>) -> BTreeMap<String, String> {
+    let mut labels: BTreeMap<&String, Option<&String>> = BTreeMap::new();
+    for group in groups.filter(|group| !group.name.is_empty() && !group.is_foreign) {
+        labels.entry(&group.name).and_modify(|label| *label = None).or_insert(Some(&group.label));
+    }
+    labels.into_iter().filter_map(|(name, label)| Some((name.clone(), label?.clone()))).collect()
+}
 
 /// Gives each group the id and name of its previous version as aliases.
 pub(super) fn keep_former_names(planned: &mut Inventory, prior: &Inventory) {
     let by_label: BTreeMap<&str, &InventoryGroup> = prior.groups.iter().map(|old| (old.label.as_str(), old)).collect();
     for group in &mut planned.groups {
         let Some(old) = by_label.get(group.label.as_str()) else { continue };
-        let former = [&old.id, &old.name].into_iter().filter(|word| !word.is_empty());
+        let former = [&old.id, &old.name].into_iter().chain(&old.aliases).filter(|word| !word.is_empty());
         group.aliases.extend(former.filter(|word| **word != group.id && **word != group.name).cloned());
     }
 }

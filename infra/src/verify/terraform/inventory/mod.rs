@@ -3,13 +3,15 @@
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
 //! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, and `subnets`
 //! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones, and
-//! `omissions` recognizes a targeted plan. A value that is not known before the apply stays unknown.
+//! `omissions` recognizes a targeted plan. `lookups` answers deferred data sources. Any other value
+//! that is not known before the apply stays unknown.
 
 mod addressing;
 mod completion;
 mod groups;
 mod implicit;
 mod lineage;
+mod lookups;
 mod members;
 mod omissions;
 mod prefix_lists;
@@ -62,6 +64,7 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
     let mut document = TerraformJson::from_json(&mut whole)?;
     let before = prior::read_prior_resources(&whole)?;
     let mut gap = prior::complete_document(&whole, &before, &mut document);
+    lookups::resolve_deferred(&mut document);
     let may_be_targeted = document.is_plan && whole.get("complete").is_none();
     drop(whole);
     let source = candidates.iter().find_map(|files| TerraformSource::load(*files, &document));
@@ -79,9 +82,10 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
             )
         }));
     }
-    let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref()) };
+    let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &mut notes) };
     if document.is_plan {
-        let prior = prior_inventory(&document, before);
+        let mut prior = prior_inventory(&document, before);
+        lineage::follow_names(&inventory, &mut prior);
         lineage::keep_former_names(&mut inventory, &prior);
         inventory.prior = Some(Box::new(prior));
     }
@@ -91,9 +95,12 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
 }
 
 /// `has_all_members` stays false, because resources of other configurations may use the groups too.
-fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>) -> Inventory {
-    let mut inventory =
-        Inventory { members: members::read(reader), subnets: subnets::read(reader), ..groups::read(reader, source) };
+fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>, notes: &mut Vec<String>) -> Inventory {
+    let mut inventory = Inventory {
+        members: members::read(reader),
+        subnets: subnets::read(reader),
+        ..groups::read(reader, source, notes)
+    };
     let Some(source) = source else { return inventory };
     let document = reader.document();
     let places: BTreeSet<&String> = inventory.members.iter().map(|member| &member.place).collect();
@@ -108,7 +115,7 @@ fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>)
 
 fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
-    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None);
+    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None, &mut Vec::new());
     // Unread rules count as unchanged only while their resource is.
     let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
     let planned: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();

@@ -45,6 +45,9 @@ pub(super) fn complete_document(
         .filter(|change| change["mode"] == "managed")
         .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
         .collect();
+    // A `removed` block leaves the resource as it is, but Terraform lists it among the planned ones without values.
+    let is_forgotten = |actions: &&Value| actions[0] == "forget" && actions.get(1).is_none();
+    document.items.retain(|item| !actions.get(item.address.as_str()).is_some_and(is_forgotten));
     let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
     let is_removed = |actions: &Value| actions.get(1).is_none() && (actions[0] == "delete" || actions[0] == "forget");
     let mut is_partial = whole["complete"] == false

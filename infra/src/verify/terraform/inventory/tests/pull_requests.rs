@@ -215,3 +215,50 @@ fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
         "008?High"
     );
 }
+
+#[test]
+fn forgotten_rule_stays_and_revoked_rule_closes() {
+    let separate = rule(json!({"id": "sgrule-1"}));
+    let listing = group("g", Some("sg-1"), "g", 22, "0.0.0.0/0");
+    let mut forgetting = plan_between(
+        &[listing.clone(), separate.clone()],
+        &[listing.clone(), resource("aws_security_group_rule.r", Value::Null)],
+    );
+    forgetting["resource_changes"][1]["change"]["actions"] = json!(["forget"]);
+    assert_eq!(review(&forgetting, "", ""), "");
+
+    let revoking =
+        plan_between(&[listing, separate.clone()], &[group("g", Some("sg-1"), "g", 443, "10.0.0.0/8"), separate]);
+    assert_eq!(review(&revoking, "", ""), "+tcp/443 from 10.0.0.0/8; -tcp/22 from 0.0.0.0/0");
+    let notes = super::read_all_groups(&revoking.to_string()).expect("a plan").notes;
+    assert!(notes[0].contains("revokes aws_security_group_rule.r"), "{notes:?}");
+}
+
+#[test]
+fn group_that_is_recreated_at_another_address_opens_nothing() {
+    let before =
+        [group("g0", Some("sg-1"), "web", 443, "0.0.0.0/0"), group("g1", Some("sg-2"), "ssh", 22, "0.0.0.0/0")];
+    let shifted = |name| review(&plan_between(&before, &[group("g0", None, name, 22, "0.0.0.0/0")]), "", "");
+    assert_eq!(shifted("ssh"), "-tcp/443 from 0.0.0.0/0");
+    assert!(shifted("other").starts_with("001 High"));
+}
+
+#[test]
+fn deferred_data_source_is_answered_only_by_a_matching_resource() {
+    let target = group("g", Some("sg-1"), "ssh", 22, "0.0.0.0/0");
+    let before = [target.clone(), rule(json!({"id": "sgrule-1"}))];
+    let source = "data \"aws_security_group\" \"d\" {}\n\
+        resource \"aws_security_group_rule\" \"r\" { security_group_id = data.aws_security_group.d.id }\n";
+    for (arguments, passes) in [
+        (json!({"name": "ssh"}), true),
+        (json!({"filter": [{"name": "group-name", "values": ["ssh"]}]}), true),
+        (json!({"name": "other"}), false),
+        (json!({"name": "ssh", "filter": [{"name": "owner-id", "values": ["1"]}]}), false),
+        (json!({}), false),
+    ] {
+        let lookup = resource("data.aws_security_group.d", arguments.clone());
+        let mut plan = plan_between(&before, &[lookup, target.clone(), rule(json!({"security_group_id": "?"}))]);
+        plan["resource_changes"][0]["change"] = json!({"actions": ["read"], "after_unknown": {"id": true}});
+        assert_eq!(review(&plan, source, "").is_empty(), passes, "{arguments}");
+    }
+}

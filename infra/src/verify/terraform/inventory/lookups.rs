@@ -1,0 +1,70 @@
+//! Answers the data sources that are read only during the apply, if they look up something that the plan knows.
+//!
+//! `depends_on` defers a data source whenever its dependency changes, and every rule that uses it then looks unknown.
+//! These lookups fail unless exactly one resource matches. So if a known resource matches, it is the result.
+
+use serde_json::Value;
+
+use crate::verify::terraform::document::{TerraformJson, TerraformResource, has_mark};
+
+const TYPES: [&str; 5] = ["aws_security_group", "aws_vpc", "aws_subnet", "aws_eip", "aws_ec2_managed_prefix_list"];
+/// The attributes that are both compared as arguments and copied as results.
+const ATTRIBUTES: [&str; 9] = [
+    "id",
+    "name",
+    "vpc_id",
+    "cidr_block",
+    "ipv6_cidr_block",
+    "availability_zone",
+    "public_ip",
+    "private_ip",
+    "map_public_ip_on_launch",
+];
+
+/// Fills in the omitted attributes of deferred data sources.
+pub(super) fn resolve_deferred(document: &mut TerraformJson) {
+    for at in 0..document.data.len() {
+        let lookup = &document.data[at];
+        if !has_mark(&lookup.unknown) || !TYPES.contains(&lookup.kind.as_str()) {
+            continue;
+        }
+        let read = document.data.iter().filter(|one| !has_mark(&one.unknown));
+        let mut found = document.items.iter().chain(read).filter(|one| one.kind == lookup.kind && matches(lookup, one));
+        let Some(target) = found.next() else { continue };
+        if found.any(|other| other.text("id").is_none() || other.text("id") != target.text("id")) {
+            continue;
+        }
+        let shown = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
+        let values: Vec<(&str, Value)> =
+            shown.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
+        let lookup = &mut document.data[at];
+        for (name, value) in values {
+            lookup.values.insert(name.to_owned(), value);
+            if let Some(marks) = lookup.unknown.as_object_mut() {
+                marks.remove(name);
+            }
+        }
+    }
+}
+
+/// Whether a resource meets all known arguments of a lookup, and these include an id, a name or a tag.
+fn matches(lookup: &TerraformResource, resource: &TerraformResource) -> bool {
+    let tag = |key: &str| ["tags_all", "tags"].iter().find_map(|name| resource.values.get(*name)?.get(key));
+    let tags = lookup.values.get("tags").and_then(Value::as_object).cloned().unwrap_or_default();
+    let filters = lookup.values.get("filter").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let meets_filter = |filter: &Value| {
+        let actual = match filter["name"].as_str().unwrap_or_default() {
+            "group-name" | "prefix-list-name" => resource.values.get("name"),
+            "vpc-id" if resource.kind != "aws_vpc" => resource.values.get("vpc_id"),
+            name => name.strip_prefix("tag:").and_then(tag),
+        };
+        actual.zip(filter["values"].as_array()).is_some_and(|(actual, wanted)| wanted.contains(actual))
+    };
+    let is_specific = lookup.text("id").or_else(|| lookup.text("name")).is_some()
+        || !tags.is_empty()
+        || filters.iter().any(|filter| filter["name"] != "vpc-id");
+    is_specific
+        && ATTRIBUTES.iter().all(|name| lookup.text(name).is_none_or(|wanted| resource.text(name) == Some(wanted)))
+        && tags.iter().all(|(key, wanted)| tag(key) == Some(wanted))
+        && filters.iter().all(meets_filter)
+}
