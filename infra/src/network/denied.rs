@@ -3,8 +3,11 @@
 //! Traffic is denied by default, so these rows create no resources. They make validation reject a conflicting rule, and
 //! supply the reason that verification reports.
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
+use packets::PacketSet;
 
+use super::denied_packets::{GroupNames, from_addresses, to_ports};
+use super::policy::{self, DeniedRow, INTERNET};
 use super::rules::{self, ClusterGroup, ProtocolPorts, RulePeer, TrafficRule};
 use super::spec::{DeniedSpec, NetworkSpec};
 use super::{AwsNode, Network};
@@ -16,18 +19,53 @@ use crate::topology::layout::validation_error;
 pub const MAX_DENIED: usize = 50;
 const MAX_REASON_LENGTH: usize = 255;
 
-/// Traffic that no rule may allow.
+/// Traffic to one group that no rule may allow. A row for `*` gives one for each group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeniedTraffic {
+    /// `0.0.0.0/0` for the internet.
     pub from: RulePeer,
     pub to: ClusterGroup,
     pub packets: ProtocolPorts,
     pub reason: String,
+    /// The row as it was written, with its exceptions.
+    row: DeniedRow,
+    /// The row's position in `denied`.
+    index: usize,
+}
+
+impl DeniedTraffic {
+    /// The forbidden packets, given the addresses of each group's members.
+    pub(crate) fn forbidden(&self, members: &dyn Fn(ClusterGroup) -> Vec<IpNet>) -> PacketSet {
+        // Instances are in both the nodes and the monitoring group.
+        let is_balancer = |group| group == ClusterGroup::LoadBalancer;
+        self.row.forbidden(&GroupNames {
+            is_destination: &|name| named_groups(name).into_iter().any(|to| is_balancer(to) == is_balancer(self.to)),
+            members: &|name| named_groups(name).into_iter().flat_map(members).collect(),
+        })
+    }
+}
+
+fn named_groups(name: &str) -> Vec<ClusterGroup> {
+    ClusterGroup::ALL.into_iter().filter(|group| name == "*" || name == group.role()).collect()
 }
 
 /// Parses the `denied` rows, and records an error for each invalid one.
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<DeniedTraffic> {
-    parse_rows(draft, errors, parse_row)
+    let mut all = Vec::new();
+    for (index, row) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
+        let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
+        for to in named_groups(&row.to) {
+            all.push(DeniedTraffic {
+                from,
+                to,
+                packets: row.packets,
+                reason: row.reason.clone(),
+                row: row.clone(),
+                index,
+            });
+        }
+    }
+    all
 }
 
 /// Parses each row of a draft with `row`, which is given the row's path.
@@ -44,20 +82,28 @@ pub(super) fn parse_rows<T>(
     rows.filter_map(|(index, spec)| row(spec, &format!("denied[{index}]"), errors)).collect()
 }
 
-fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedTraffic> {
-    let mut refuse =
-        |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
-    let from = rules::parse_peer(&spec.from);
-    if from.is_none() {
-        let reason = format!("{:?} is neither a security group nor a CIDR block", spec.from);
-        refuse("from", reason, "use nodes, lb, monitoring, or a block without host bits such as 10.1.0.0/16");
+/// A cluster's row may name only the cluster's own groups, and IPv4 blocks.
+fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedRow> {
+    let first_error = errors.len();
+    let exceptions = spec.except.iter().enumerate();
+    let exceptions = exceptions.map(|(index, one)| (format!("{path}.except[{index}]"), &one.from, &one.to));
+    for (place, from, to) in std::iter::once((path.to_owned(), &spec.from, &spec.to)).chain(exceptions) {
+        let is_optional = place != path;
+        if rules::parse_peer(from).is_none() && from != INTERNET && !(is_optional && from.is_empty()) {
+            let reason = format!("{from:?} is neither a security group nor a CIDR block");
+            let fix = "use internet, nodes, lb, monitoring, or a block without host bits such as 10.1.0.0/16";
+            errors.push(validation_error(format!("{place}.from"), reason, fix));
+        }
+        if named_groups(to).is_empty() && !(is_optional && to.is_empty()) {
+            let reason = format!("unknown security group {to:?}");
+            errors.push(validation_error(format!("{place}.to"), reason, "nodes, lb or monitoring"));
+        }
     }
-    let to = ClusterGroup::from_name(&spec.to);
-    if to.is_none() {
-        refuse("to", format!("unknown security group {:?}", spec.to), "nodes, lb or monitoring");
-    }
-    let (packets, reason) = (parse_packets(spec, &mut refuse), parse_reason(spec, &mut refuse));
-    Some(DeniedTraffic { from: from?, to: to?, packets: packets?, reason: reason? })
+    let mut others = Vec::new();
+    let row = policy::parse_row(spec, path, &mut others);
+    others.retain(|other| errors[first_error..].iter().all(|known| known.path != other.path));
+    errors.append(&mut others);
+    if errors.len() == first_error { row } else { None }
 }
 
 pub(super) fn parse_reason(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<String> {
@@ -73,9 +119,13 @@ pub(super) fn parse_reason(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, Strin
     Some(reason.to_owned())
 }
 
-pub(super) fn parse_packets(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<ProtocolPorts> {
-    let make: fn(PortRange) -> ProtocolPorts = match spec.protocol.as_str() {
-        "all" if spec.ports.is_empty() => return Some(ProtocolPorts::All),
+pub(super) fn parse_packets(
+    protocol: &str,
+    text: &str,
+    refuse: &mut dyn FnMut(&str, String, &str),
+) -> Option<ProtocolPorts> {
+    let make: fn(PortRange) -> ProtocolPorts = match protocol {
+        "all" if text.is_empty() => return Some(ProtocolPorts::All),
         "all" => {
             refuse(
                 "ports",
@@ -91,9 +141,9 @@ pub(super) fn parse_packets(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, Stri
             return None;
         }
     };
-    let ports = rules::parse_ports(&spec.ports);
+    let ports = rules::parse_ports(text);
     if ports.is_none() {
-        let reason = format!("{:?} is not a port or a range of ports", spec.ports);
+        let reason = format!("{text:?} is not a port or a range of ports");
         refuse("ports", reason, "for example 22 or 9200-9300");
     }
     ports.map(make)
@@ -101,33 +151,25 @@ pub(super) fn parse_packets(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, Stri
 
 /// Returns an error for each `denied` row that a rule contradicts.
 pub(super) fn find_contradictions(network: &Network) -> Vec<ValidationError> {
-    let rows = network.denied.iter().enumerate();
-    rows.filter_map(|(index, row)| {
-        let rule = network.rules().iter().find(|rule| allows_denied_traffic(network, rule, row))?;
+    let contradiction = |row: &DeniedTraffic| {
+        let forbidden = row.forbidden(&|group| member_addresses(network, group).into_iter().map(IpNet::V4).collect());
+        let rule = network.rules().iter().find(|rule| allows_denied_traffic(network, rule, row.to, &forbidden))?;
         let reason = format!("rule {:?} of group {} allows this traffic", rule.description, rule.group.role());
-        Some(validation_error(format!("denied[{index}]"), reason, "narrow the rule or the denied row"))
-    })
-    .collect()
+        Some(validation_error(format!("denied[{}]", row.index), reason, "narrow the rule or the denied row"))
+    };
+    let mut errors: Vec<ValidationError> = network.denied.iter().filter_map(contradiction).collect();
+    errors.dedup_by(|one, other| one.path == other.path);
+    errors
 }
 
-/// Returns whether `rule` allows any packet that `row` denies. An egress rule alone grants no access.
-fn allows_denied_traffic(network: &Network, rule: &TrafficRule, row: &DeniedTraffic) -> bool {
+/// Returns whether `rule` allows a forbidden packet to the members of `to`. An egress rule alone grants no access.
+fn allows_denied_traffic(network: &Network, rule: &TrafficRule, to: ClusterGroup, forbidden: &PacketSet) -> bool {
+    let senders = from_addresses(peer_addresses(network, rule.other).into_iter().map(IpNet::V4).collect());
     // ICMP "fragmentation needed" grants no access either.
     rule.direction == Direction::In
         && rule.packets != ProtocolPorts::TOO_LARGE
-        && blocks_overlap(&member_addresses(network, rule.group), &member_addresses(network, row.to))
-        && blocks_overlap(&peer_addresses(network, rule.other), &peer_addresses(network, row.from))
-        && packets_overlap(rule.packets, row.packets)
-}
-
-const fn packets_overlap(one: ProtocolPorts, other: ProtocolPorts) -> bool {
-    match (one, other) {
-        (ProtocolPorts::All, _) | (_, ProtocolPorts::All) => true,
-        (ProtocolPorts::Tcp(one), ProtocolPorts::Tcp(other)) | (ProtocolPorts::Udp(one), ProtocolPorts::Udp(other)) => {
-            one.from <= other.to && other.from <= one.to
-        }
-        _ => false,
-    }
+        && blocks_overlap(&member_addresses(network, rule.group), &member_addresses(network, to))
+        && senders.intersection(&to_ports(rule.packets)).overlaps(forbidden)
 }
 
 fn peer_addresses(network: &Network, other: RulePeer) -> Vec<Ipv4Net> {
@@ -159,7 +201,7 @@ mod tests {
 
     fn validation_message(from: &str, to: &str, protocol: &str, ports: &str) -> String {
         let [from, to, protocol, ports] = [from, to, protocol, ports].map(str::to_owned);
-        let denied = vec![DeniedSpec { from, to, protocol, ports, reason: "audit 7".to_owned() }];
+        let denied = vec![DeniedSpec { from, to, protocol, ports, reason: "audit 7".to_owned(), except: Vec::new() }];
         match Network::parse(NetworkSpec { denied, ..NetworkSpec::default() }) {
             Ok(network) => format!("{} kept", network.denied().len()),
             Err(all) => all.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
@@ -173,6 +215,8 @@ mod tests {
             ("203.0.113.0/24", "nodes", "all", "", "1 kept"),
             ("10.1.0.0/16", "monitoring", "tcp", "9090", "1 kept"),
             ("lb", "nodes", "tcp", "7946", "1 kept"),
+            ("internet", "*", "tcp", "8080", "3 kept"),
+            ("internet", "*", "all", "", "denied[0]: rule \"REST from clients\" of group lb allows this traffic"),
             ("10.0.0.99/32", "nodes", "tcp", "7946", "1 kept"),
             (
                 "lb",

@@ -8,12 +8,14 @@ mod acl_entries;
 mod addresses;
 mod check;
 mod denied;
+mod denied_packets;
 mod existing;
 mod existing_vpc;
 mod options;
 pub(crate) mod placement;
 mod platform;
 mod policy;
+mod public_addresses;
 mod routes;
 mod rules;
 mod safeguards;
@@ -32,9 +34,11 @@ pub use acl_entries::{AclProtocol, AclSide, ExtraAclEntry, HIGH_PORTS};
 pub(crate) use addresses::parse_cidr;
 pub(crate) use check::EPHEMERAL;
 pub use denied::{DeniedTraffic, MAX_DENIED};
+pub(crate) use denied_packets::GroupNames;
 pub use existing::{ExistingResources, ExistingZone};
 pub use placement::{SubnetLayout, VpcLayout};
 pub use policy::{DeniedRow, DeniedSource, GroupPolicy};
+pub(crate) use public_addresses::{PRIVATE_CIDRS, non_public_cidrs};
 pub use routes::{ExternalRoute, MAX_ROUTES};
 pub use rules::{
     ClusterGroup, GroupId, MAX_EXTRA_RULES, NODE_EXPORTER_PORT, PROMETHEUS_PORT, ProtocolPorts, RulePeer, TrafficRule,
@@ -44,6 +48,8 @@ pub use spec::{
 };
 pub use tags::MAX_TAGS;
 pub use waivers::{Day, MAX_WAIVERS, Waiver};
+#[doc(hidden)]
+pub use {policy::DeniedException, spec::ExceptionSpec};
 
 use crate::resource::Direction;
 use crate::topology::{ClusterName, MAX_ZONES, NodeName, Ports, ValidationError, ZoneName};

@@ -6,10 +6,15 @@ use std::fmt;
 
 use ipnet::IpNet;
 
-use super::spec::{DeniedSpec, NetworkSpec};
-use super::{ClusterGroup, Network, ProtocolPorts, RulePeer, Waiver, denied, waivers};
+use super::spec::{DeniedSpec, ExceptionSpec, NetworkSpec};
+use super::{ClusterGroup, Network, ProtocolPorts, Waiver, denied, waivers};
+use crate::resource::PortRange;
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
+
+pub(super) const INTERNET: &str = "internet";
+/// Maximum number of exceptions in one row.
+const MAX_EXCEPTIONS: usize = 100;
 
 /// The forbidden traffic and waivers for `kvctl verify sg-rules --all-groups`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +36,20 @@ pub struct DeniedRow {
     pub packets: ProtocolPorts,
     /// The reason for denying the traffic, shown in findings.
     pub reason: String,
+    /// The traffic that stays allowed.
+    #[doc(hidden)]
+    pub except: Vec<DeniedException>,
+}
+
+/// Traffic that a `denied` row does not forbid.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeniedException {
+    /// `None` for every sender.
+    pub from: Option<DeniedSource>,
+    /// `None` for every group of the row.
+    pub to: Option<String>,
+    pub packets: ProtocolPorts,
 }
 
 /// The traffic source that a `denied` row names.
@@ -40,6 +59,9 @@ pub enum DeniedSource {
     Addresses(IpNet),
     /// The members of a security group, named as in [`DeniedRow::to`].
     Group(String),
+    /// Every public address, in both families.
+    #[doc(hidden)]
+    Internet,
 }
 
 impl fmt::Display for DeniedSource {
@@ -47,6 +69,7 @@ impl fmt::Display for DeniedSource {
         match self {
             Self::Addresses(block) => block.fmt(f),
             Self::Group(name) => f.write_str(name),
+            Self::Internet => f.write_str(INTERNET),
         }
     }
 }
@@ -66,36 +89,76 @@ impl GroupPolicy {
     /// The policy in a cluster's specification, with its three groups under their names in AWS.
     #[must_use]
     pub fn of(network: &Network) -> Self {
-        let name = |group: ClusterGroup| network.name(&format!("sg-{}", group.role()));
-        let denied = network.denied().iter().map(|row| {
-            let from = match row.from {
-                RulePeer::Cidr(block) => DeniedSource::Addresses(block.into()),
-                RulePeer::Group(group) => DeniedSource::Group(name(group)),
-                RulePeer::Foreign(id) => DeniedSource::Group(id.to_string()),
-            };
-            DeniedRow { from, to: name(row.to), packets: row.packets, reason: row.reason.clone() }
-        });
-        Self { denied: denied.collect(), waivers: network.waivers().to_vec() }
+        let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row);
+        for row in &mut denied {
+            let mut names = vec![&mut row.to];
+            let mut sources = vec![&mut row.from];
+            for exception in &mut row.except {
+                names.extend(&mut exception.to);
+                sources.extend(&mut exception.from);
+            }
+            names.extend(
+                sources
+                    .into_iter()
+                    .filter_map(|one| if let DeniedSource::Group(name) = one { Some(name) } else { None }),
+            );
+            for name in names.into_iter().filter(|name| ClusterGroup::from_name(name).is_some()) {
+                *name = network.name(&format!("sg-{name}"));
+            }
+        }
+        Self { denied, waivers: network.waivers().to_vec() }
     }
 }
 
-fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedRow> {
+pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedRow> {
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
-    let is_address = |letter: char| letter.is_ascii_hexdigit() || ".:/".contains(letter);
-    let looks_like_block = spec.from.contains(['.', ':']) && spec.from.chars().all(is_address);
-    let from = match spec.from.parse::<IpNet>() {
-        Ok(block) if block.trunc() == block => Some(DeniedSource::Addresses(block)),
-        _ if looks_like_block || spec.from.is_empty() => {
-            let reason = format!("{:?} is neither a CIDR block nor a security group", spec.from);
-            refuse("from", reason, "write a block without host bits, such as 10.1.0.0/16 or ::/0");
-            None
-        }
-        _ => Some(DeniedSource::Group(spec.from.clone())),
-    };
+    let from = parse_source(&spec.from, &mut refuse);
     if spec.to.is_empty() {
         refuse("to", "no security group is given".to_owned(), "write its name, id or Terraform address, or \"*\"");
     }
-    let (packets, reason) = (denied::parse_packets(spec, &mut refuse), denied::parse_reason(spec, &mut refuse));
-    Some(DeniedRow { from: from?, to: spec.to.clone(), packets: packets?, reason: reason? })
+    let packets = denied::parse_packets(&spec.protocol, &spec.ports, &mut refuse);
+    let reason = denied::parse_reason(spec, &mut refuse);
+    if spec.except.len() > MAX_EXCEPTIONS {
+        let reason = format!("found {} exceptions; the limit is {MAX_EXCEPTIONS}", spec.except.len());
+        refuse("except", reason, "merge them into wider port or address ranges");
+    }
+    let parse = |(index, one)| parse_exception(one, &format!("{path}.except[{index}]"), errors);
+    let except: Vec<Option<DeniedException>> = spec.except.iter().enumerate().map(parse).collect();
+    let except = except.into_iter().collect::<Option<_>>()?;
+    Some(DeniedRow { from: from?, to: spec.to.clone(), packets: packets?, reason: reason?, except })
+}
+
+fn parse_exception(spec: &ExceptionSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedException> {
+    if spec.from.is_empty() && spec.to.is_empty() && spec.protocol == "all" && spec.ports.is_empty() {
+        errors.push(validation_error(path, "the exception allows everything", "give it ports, a protocol, from or to"));
+        return None;
+    }
+    let mut refuse =
+        |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
+    let from = if spec.from.is_empty() { Some(None) } else { parse_source(&spec.from, &mut refuse).map(Some) };
+    let packets = match spec.protocol.as_str() {
+        "icmp" if spec.ports.is_empty() => ProtocolPorts::Icmp(PortRange { from: -1, to: -1 }),
+        "icmp" => {
+            refuse("ports", "ICMP has no ports".to_owned(), "remove ports");
+            return None;
+        }
+        protocol => denied::parse_packets(protocol, &spec.ports, &mut refuse)?,
+    };
+    Some(DeniedException { from: from?, to: (!spec.to.is_empty()).then(|| spec.to.clone()), packets })
+}
+
+fn parse_source(text: &str, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<DeniedSource> {
+    let is_address = |letter: char| letter.is_ascii_hexdigit() || ".:/".contains(letter);
+    let looks_like_block = text.contains(['.', ':']) && text.chars().all(is_address);
+    match text.parse::<IpNet>() {
+        Ok(block) if block.trunc() == block => Some(DeniedSource::Addresses(block)),
+        _ if looks_like_block || text.is_empty() => {
+            let reason = format!("{text:?} is neither a CIDR block nor a security group");
+            refuse("from", reason, "write a block without host bits, such as 10.1.0.0/16 or ::/0");
+            None
+        }
+        _ if text == INTERNET => Some(DeniedSource::Internet),
+        _ => Some(DeniedSource::Group(text.to_owned())),
+    }
 }

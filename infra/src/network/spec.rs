@@ -167,18 +167,34 @@ pub struct RouteSpec {
 }
 
 /// An unvalidated `denied` row: traffic that no rule may allow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeniedSpec {
-    /// A CIDR block, or one of the three groups.
+    /// A CIDR block, `internet`, or one of the three groups.
     pub from: String,
-    /// The destination security group: `nodes`, `lb` or `monitoring`.
+    /// The destination security group: `nodes`, `lb`, `monitoring` or `*`.
     pub to: String,
     /// The denied protocol: `tcp`, `udp` or `all`.
     pub protocol: String,
     /// One port or a range; empty for all packets.
     pub ports: String,
     pub reason: String,
+    /// The traffic that stays allowed. It is omitted if empty, so that earlier releases can read a stored row.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<ExceptionSpec>,
+}
+
+/// An unvalidated exception of a `denied` row. An empty `from` or `to` stands for that of the row.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExceptionSpec {
+    pub from: String,
+    pub to: String,
+    /// `tcp`, `udp`, `icmp` or `all`.
+    pub protocol: String,
+    pub ports: String,
 }
 
 /// An unvalidated waiver, which temporarily accepts a verification finding.

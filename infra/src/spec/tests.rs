@@ -234,6 +234,7 @@ denied:
   reason: no remote shell
 - {from: lb, to: monitoring, reason: the balancer serves clients only, protocol: udp, ports: 1-65535}
 - {from: 203.0.113.0/24, to: nodes, reason: a former supplier}
+- {from: internet, to: '*', except: [{to: lb, ports: 443}, {from: 8.8.8.0/24, protocol: icmp}], reason: only HTTPS}
 waivers:
 - check: KV-EC2-005
   resource: instance/a1
@@ -247,6 +248,9 @@ waivers:
     Nodes Tcp(PortRange { from: 22, to: 22 })
     Monitoring Udp(PortRange { from: 1, to: 65535 })
     Nodes All
+    Nodes All
+    LoadBalancer All
+    Monitoring All
     ");
     let until: Vec<String> = network.waivers().iter().map(|one| format!("{} {}", one.check, one.until)).collect();
     assert_eq!(until, ["KV-EC2-005 2026-12-31", "KV-TAG-001 2027-01-31"]);
@@ -277,7 +281,7 @@ waivers:
     line 3     denied[0]         the row has no reason; these keys have no default
     line 5     denied[0].port    unknown key; did you mean ports?
     line 7     denied[1].to      unknown security group "knots"; nodes, lb or monitoring
-    line 9     denied[2]         a number is not a mapping; keys: from, to, protocol, ports, reason
+    line 9     denied[2]         a number is not a mapping; keys: from, to, protocol, ports, except, reason
     line 11    waivers[0].check  "sg-4" is not the id of a check; for example KV-SG-004
     line 12    waivers[0].until  "2026-02-30" is not a date; for example 2026-12-31
     line 15    waivers[1]        the waiver has no resource, no reason, no until; these keys have no default

@@ -9,7 +9,8 @@ use super::{
     read_ports,
 };
 use crate::network::{
-    AwsZoneSpec, DeniedSpec, ExistingResources, ExistingZone, NetworkSpec, RouteSpec, RuleSpec, WaiverSpec,
+    AwsZoneSpec, DeniedSpec, ExceptionSpec, ExistingResources, ExistingZone, NetworkSpec, RouteSpec, RuleSpec,
+    WaiverSpec,
 };
 
 pub(super) const KEYS: [&str; 44] = [
@@ -65,7 +66,8 @@ const RULE_KEYS: [&str; 6] = ["group", "direction", "protocol", "ports", "peer",
 const REQUIRED_RULE_KEYS: [&str; 4] = ["group", "ports", "peer", "description"];
 
 const ROUTE_KEYS: [&str; 2] = ["destination", "target"];
-const DENIED_KEYS: [&str; 5] = ["from", "to", "protocol", "ports", "reason"];
+const DENIED_KEYS: [&str; 6] = ["from", "to", "protocol", "ports", "except", "reason"];
+const EXCEPTION_KEYS: [&str; 4] = ["from", "to", "protocol", "ports"];
 /// Keys of a denied row that have no default; ports are needed unless the protocol is all.
 const REQUIRED_DENIED_KEYS: [&str; 3] = ["from", "to", "reason"];
 const WAIVER_KEYS: [&str; 4] = ["check", "resource", "reason", "until"];
@@ -257,24 +259,33 @@ fn read_denied(reader: &mut YamlReader, root: &YamlSection) -> Vec<DeniedSpec> {
     let mut rows = Vec::new();
     for item in items {
         let Some(section) = reader.item(&item, &DENIED_KEYS) else {
-            let none = String::new;
-            rows.push(DeniedSpec { from: none(), to: none(), protocol: none(), ports: none(), reason: none() });
+            rows.push(DeniedSpec::default());
             continue;
         };
-        let ports = reader.optional_text(&section, "ports").unwrap_or_default();
-        // The protocol defaults to TCP if ports are given, as in a rule.
-        let default = if ports.is_empty() { "all" } else { "tcp" };
-        let protocol = reader.text(&section, "protocol").unwrap_or_else(|| default.to_owned());
+        let ExceptionSpec { from, to, protocol, ports } = read_traffic(reader, &section);
         require_keys(reader, &section, "row", &REQUIRED_DENIED_KEYS);
-        rows.push(DeniedSpec {
-            from: reader.text(&section, "from").unwrap_or_default(),
-            to: reader.text(&section, "to").unwrap_or_default(),
-            protocol,
-            ports,
-            reason: reader.text(&section, "reason").unwrap_or_default(),
-        });
+        let mut except = Vec::new();
+        for item in reader.list(&section, "except", "write a list: [{ports: 80}, {ports: 443}]").unwrap_or_default() {
+            let exception = reader.item(&item, &EXCEPTION_KEYS);
+            except.push(exception.map(|section| read_traffic(reader, &section)).unwrap_or_default());
+        }
+        let reason = reader.text(&section, "reason").unwrap_or_default();
+        rows.push(DeniedSpec { from, to, protocol, ports, reason, except });
     }
     rows
+}
+
+/// Reads the keys that a `denied` row shares with its exceptions.
+fn read_traffic(reader: &mut YamlReader, section: &YamlSection) -> ExceptionSpec {
+    let ports = reader.optional_text(section, "ports").unwrap_or_default();
+    // The protocol defaults to TCP if ports are given, as in a rule.
+    let default = if ports.is_empty() { "all" } else { "tcp" };
+    ExceptionSpec {
+        protocol: reader.text(section, "protocol").unwrap_or_else(|| default.to_owned()),
+        from: reader.text(section, "from").unwrap_or_default(),
+        to: reader.text(section, "to").unwrap_or_default(),
+        ports,
+    }
 }
 
 fn read_waivers(reader: &mut YamlReader, root: &YamlSection) -> Vec<WaiverSpec> {

@@ -214,12 +214,21 @@ fn write_policy(text: &mut YamlWriter, draft: &NetworkSpec) {
 }
 
 fn write_denied(text: &mut YamlWriter, denied: &DeniedSpec) {
-    let DeniedSpec { from, to, protocol, ports, reason } = denied;
+    let DeniedSpec { from, to, protocol, ports, reason, except } = denied;
     text.line(&format!("  - from: {}", quote_yaml(from)), "");
     for (key, value) in [("to", to), ("protocol", protocol), ("ports", ports), ("reason", reason)] {
         if !value.is_empty() {
             text.line(&format!("    {key}: {}", quote_yaml(value)), "");
         }
+    }
+    if !except.is_empty() {
+        text.line("    except:", "");
+    }
+    for one in except {
+        let keys = [("from", &one.from), ("to", &one.to), ("protocol", &one.protocol), ("ports", &one.ports)];
+        let given = keys.into_iter().filter(|(_, value)| !value.is_empty());
+        let pairs: Vec<String> = given.map(|(key, value)| format!("{key}: {}", quote_yaml(value))).collect();
+        text.line(&format!("      - {{{}}}", pairs.join(", ")), "");
     }
 }
 

@@ -4,7 +4,6 @@
 
 use super::{Defect, list_truncated};
 use crate::network::DeniedRow;
-use crate::verify::layers::groups::RuleTraffic;
 
 #[derive(thiserror::Error, Debug)]
 pub(in crate::verify) enum ExposureDefect<'a> {
@@ -20,7 +19,7 @@ pub(in crate::verify) enum ExposureDefect<'a> {
         arrival: &'a str,
     },
     #[error("{group} allows {ports} from {}, which is denied: {}", .row.from, .row.reason)]
-    Denied { group: &'a str, ports: &'a RuleTraffic, row: &'a DeniedRow },
+    Denied { group: &'a str, ports: &'a str, row: &'a DeniedRow },
     #[error("could not be determined: {what}")]
     Unknown { what: &'a str },
     #[error("a row of `denied` names the group {name:?}, which was not found or is being deleted")]

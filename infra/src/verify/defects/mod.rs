@@ -58,7 +58,7 @@ impl Defect for UndeterminedReason<'_> {
 }
 
 /// The first three items, and how many more there are.
-fn list_truncated<T: ToString>(items: &[T]) -> String {
+pub(super) fn list_truncated<T: ToString>(items: &[T]) -> String {
     const NAMED: usize = 3;
     let named = join_with_commas(items.iter().take(NAMED).map(T::to_string));
     match items.len().saturating_sub(NAMED) {

@@ -1,69 +1,124 @@
 //! Applies the `denied` rows of a policy to the rules of any security group.
 //!
 //! A row forbids every sender within its `from`, private addresses included. So `0.0.0.0/0` also forbids rules whose
-//! source is a security group.
+//! source is a security group, and `internet` does not. The row's exceptions are subtracted from each rule first.
 
 use ipnet::IpNet;
-use packets::PacketSet;
+use packets::{PacketSet, all_addresses};
 
 use super::checks::DENIED;
 use super::findings::GroupReview;
 use super::index::InventoryIndex;
 use super::opening::is_public;
 use super::rules::{ParsedRule, RulePeer};
-use super::sets::{clip, from_sources, to_set};
-use crate::network::{DeniedRow, DeniedSource};
-use crate::verify::defects::ExposureDefect;
+use super::sets::{NON_PUBLIC, clip, family, sources_of, to_rows, to_set, with_sources};
+use crate::network::{DeniedRow, DeniedSource, GroupNames};
+use crate::verify::defects::{ExposureDefect, list_truncated};
 use crate::verify::finding::{Finding, FindingSubject, TrafficPart, Witness};
 use crate::verify::layers::groups::RuleTraffic;
 
+/// Rules, and those of their packets that a row forbids.
+#[derive(Default)]
+struct Violations<'a> {
+    rules: Vec<ParsedRule<'a>>,
+    parts: Vec<TrafficPart>,
+}
+
 /// For each row, one finding for the examined rules that violate it, and one for those that may.
 pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Finding> {
-    let (group, mut findings) = (review.group, Vec::new());
+    let group = review.group;
+    let mut findings = Vec::new();
     // A rule whose group is not known before the apply may belong to any group.
     for row in rows.iter().filter(|row| group.is_unidentified || group.matches_name(&row.to)) {
-        // A member is exposed only to the internet.
-        if !review.exposed.is_empty() && !matches!(&row.from, DeniedSource::Addresses(block) if is_public(block)) {
-            continue;
-        }
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
-        let (mut sure, mut possible) = (Vec::new(), Vec::new());
-        for rule in review.examined.iter().filter(|rule| rule.form.overlaps_ports(&ports)) {
-            let clipped = ParsedRule { form: clip(&rule.form, &ports), ..rule.clone() };
-            match allows_denied_source(review.index, rule, row) {
-                Some(false) => {}
-                Some(true) if rule.unknown.is_none() && group.matches_name(&row.to) => sure.push(clipped),
-                _ => possible.push(clipped),
-            }
+        let mut sure = Violations::default();
+        let mut possible = Violations::default();
+        // Certain rules come first: beside them, only an unknown value adds something, which a baseline must not hide.
+        let mut judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, &ports)).collect();
+        judged.sort_by_key(|(_, _, is_certain)| !is_certain);
+        for (rule, packets, is_certain) in judged {
+            let list = match is_certain {
+                true => &mut sure,
+                false if sure.rules.is_empty() || rule.unknown.is_some() => &mut possible,
+                false => continue,
+            };
+            let peer = rule.peer.name().to_owned();
+            list.parts.push(TrafficPart { check: DENIED.id, severity: DENIED.severity, peer, packets });
+            list.rules.push(rule);
         }
         let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
-        if !sure.is_empty() {
-            let defect = ExposureDefect::Denied { group: &group.label, ports: &ports, row };
-            let parts = denied_parts(&sure, row);
-            let witness = witness(&parts, row).filter(|_| !review.redaction.hides_witness(&ports));
+        if !sure.rules.is_empty() {
+            let shown =
+                if row.except.is_empty() { ports.to_string() } else { review.redaction.ports(ports_of(&sure.parts)) };
+            let defect = ExposureDefect::Denied { group: &group.label, ports: &shown, row };
+            let witness = witness(&sure.parts, row).filter(|_| !review.redaction.hides_witness(&ports));
             let finding = Finding { witness, ..DENIED.finding(group.subject(), &item, &defect) };
-            findings.push(review.with_evidence(finding, &sure, parts));
+            findings.push(review.with_evidence(finding, &sure.rules, sure.parts));
         }
-        // Beside a certain violation, only an unknown value adds something: a baseline must not hide it.
-        possible.retain(|rule| sure.is_empty() || rule.unknown.is_some());
-        if let Some(rule) = possible.first() {
+        if let Some(rule) = possible.rules.first() {
             let what = &format!("whether {} allows {ports} from {} to {}", rule.place, row.from, row.to);
             let finding = DENIED.finding(group.subject(), &item, &ExposureDefect::Unknown { what });
-            findings.push(review.with_evidence(finding, &possible, denied_parts(&possible, row)));
+            findings.push(review.with_evidence(finding, &possible.rules, possible.parts));
         }
     }
     findings
 }
 
-fn denied_parts(rules: &[ParsedRule<'_>], row: &DeniedRow) -> Vec<TrafficPart> {
-    let part = |rule: &ParsedRule<'_>| {
-        let mut packets = to_set([&rule.form]);
-        if let (DeniedSource::Addresses(denied), RulePeer::Addresses) = (&row.from, &rule.peer) {
-            packets = packets.intersection(&from_sources(vec![*denied]));
+/// If a rule may violate the row: its part on the row's ports, the forbidden packets, and whether that is certain.
+fn judge<'a>(
+    review: &GroupReview<'_>,
+    rule: &ParsedRule<'a>,
+    row: &DeniedRow,
+    ports: &RuleTraffic,
+) -> Option<(ParsedRule<'a>, PacketSet, bool)> {
+    if !rule.form.overlaps_ports(ports) {
+        return None;
+    }
+    // A source group is excepted by its name, whatever addresses its members have.
+    let is_peer = |name: &str| match &rule.peer {
+        RulePeer::Group { id, .. } => {
+            name == "*" || id == name || review.index.group(id).is_some_and(|peer| peer.matches_name(name))
         }
-        TrafficPart { check: DENIED.id, severity: DENIED.severity, peer: rule.peer.name().to_owned(), packets }
+        _ => false,
     };
-    rules.iter().map(part).collect()
+    let names = GroupNames {
+        is_destination: &|name| review.group.matches_name(name),
+        members: &|name| if is_peer(name) { all_addresses() } else { Vec::new() },
+    };
+    let clipped = ParsedRule { form: clip(&rule.form, ports), ..rule.clone() };
+    let mut packets = to_set([&clipped.form]);
+    packets = match (&row.from, &rule.peer) {
+        (DeniedSource::Addresses(_) | DeniedSource::Internet, RulePeer::Addresses) => {
+            packets.intersection(&row.forbidden(&names))
+        }
+        (_, RulePeer::Own { is_public: true, .. })
+            if packets.difference(&row.excepted(&names)).is_subset_of(&NON_PUBLIC) =>
+        {
+            return None;
+        }
+        _ => packets.difference(&row.excepted(&names)),
+    };
+    // A member is exposed only to the internet.
+    if !review.exposed.is_empty() {
+        packets = packets.difference(&NON_PUBLIC);
+    }
+    if packets.is_empty() || (!review.exposed.is_empty() && matches!(row.from, DeniedSource::Group(_))) {
+        return None;
+    }
+    let remaining = ParsedRule { form: with_sources(&rule.form, sources_of(&packets)), ..rule.clone() };
+    let is_certain = match allows_denied_source(review.index, &remaining, row) {
+        Some(false) => return None,
+        Some(true) => rule.unknown.is_none() && review.group.matches_name(&row.to),
+        None => false,
+    };
+    Some((clipped, packets, is_certain))
+}
+
+/// Lists the ports that no exception covers.
+fn ports_of(parts: &[TrafficPart]) -> String {
+    let rows = parts.iter().flat_map(|part| to_rows(&part.packets));
+    let ports: Vec<RuleTraffic> = rows.map(|row| with_sources(&row, family(true))).collect();
+    list_truncated(&to_rows(&to_set(&ports)).iter().map(RuleTraffic::to_string).collect::<Vec<_>>())
 }
 
 /// Whether the rule admits a sender that the row names; none if that is not known.
@@ -71,6 +126,12 @@ fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: 
     let remotes = &rule.form.remotes;
     let overlaps = |denied: &IpNet| remotes.iter().any(|block| block.contains(denied) || denied.contains(block));
     match (&row.from, &rule.peer) {
+        // Before the word had this meaning, it could only name a group.
+        (DeniedSource::Internet, RulePeer::Group { id, .. }) => {
+            Some(index.group(id).is_some_and(|peer| peer.name == "internet"))
+        }
+        (DeniedSource::Internet, RulePeer::Own { is_public, .. }) => Some(*is_public),
+        (DeniedSource::Internet, _) => Some(true),
         (DeniedSource::Addresses(denied), RulePeer::Addresses | RulePeer::UnreadList(_)) => Some(overlaps(denied)),
         (DeniedSource::Addresses(denied), _) if denied.prefix_len() == 0 && overlaps(denied) => Some(true),
         (DeniedSource::Addresses(denied), RulePeer::Group { id, .. }) => has_member_in_cidrs(index, id, &[*denied]),
@@ -109,7 +170,9 @@ fn any_or_unknown(all: impl Iterator<Item = Option<bool>>) -> Option<bool> {
 }
 
 fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
-    let DeniedSource::Addresses(_) = row.from else { return None };
+    if let DeniedSource::Group(_) = row.from {
+        return None;
+    }
     let from_addresses = parts.iter().filter(|part| part.peer.is_empty()).map(|part| &part.packets);
     Some(Witness::of(PacketSet::union_of(from_addresses).witness()?, true))
 }
@@ -122,7 +185,7 @@ pub(super) fn unmatched_group_findings<'a>(
 ) -> impl Iterator<Item = Finding> + use<'a> {
     let named = rows.iter().flat_map(|row| match &row.from {
         DeniedSource::Group(from) => vec![&row.to, from],
-        DeniedSource::Addresses(_) => vec![&row.to],
+        DeniedSource::Addresses(_) | DeniedSource::Internet => vec![&row.to],
     });
     let is_missing = |name: &&String| {
         *name != "*" && index.named(name).is_empty() && prior.is_none_or(|prior| prior.named(name).is_empty())

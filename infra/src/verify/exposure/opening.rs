@@ -15,10 +15,11 @@ use super::rules::ParsedRule;
 use super::sets::{
     ALL_PORTS, ALL_PROTOCOLS, NON_PUBLIC, all_traffic, family, port_pieces, push_merged, to_set, with_sources,
 };
+use crate::network::non_public_cidrs;
 use crate::verify::explanation::Explanation;
 use crate::verify::finding::{Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::layers::internet::{LARGEST_ALLOCATION, PrefixLengths, exceeds_block, non_public_cidrs};
+use crate::verify::layers::internet::{LARGEST_ALLOCATION, PrefixLengths, exceeds_block};
 
 /// More sources than this are a provider's customers, so a port is as exposed as if it were open to the internet.
 const PROVIDER_BLOCK: PrefixLengths = PrefixLengths { v4: 12, v6: 24 };

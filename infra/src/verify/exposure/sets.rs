@@ -10,9 +10,9 @@ use std::sync::LazyLock;
 use ipnet::IpNet;
 use packets::{PacketBlock, PacketSet, all_addresses};
 
+use crate::network::non_public_cidrs;
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::layers::internet::non_public_cidrs;
 
 pub(super) const ALL_PROTOCOLS: RangeInclusive<u8> = 0..=u8::MAX;
 pub(super) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;

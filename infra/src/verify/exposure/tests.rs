@@ -188,6 +188,37 @@ fn denied_rows_cover_private_addresses_and_groups() {
 }
 
 #[test]
+fn denied_row_with_exceptions_is_an_allow_list() {
+    let public = "from: internet, to: '*', except: [{ports: 443}, {from: 8.8.8.0/24, ports: 22}, {to: ci, ports: 80}, {protocol: icmp}]";
+    let shell = "from: 0.0.0.0/0, to: web, ports: 22, except: [{from: 10.1.0.0/16}, {from: ci}]";
+    for (row, rule, expected) in [
+        (public, "tcp 443 0.0.0.0/0", ""),
+        (public, "tcp 443 pl-other", ""),
+        (public, "icmpv6 all ::/0", ""),
+        (public, "tcp 22 8.8.8.128/25", ""),
+        (public, "-1 all 10.0.0.0/8", ""),
+        (public, "-1 all sg-2", ""),
+        (public, "tcp 22 8.8.8.0/23", "web allows tcp/22 from internet"),
+        (public, "tcp 442-444 ::/0", "web allows tcp/442, tcp/444 from internet"),
+        (public, "tcp 80 0.0.0.0/0", "web allows tcp/80 from internet"),
+        (public, "tcp 22 pl-other", "could not be determined"),
+        (shell, "tcp 22 10.1.2.0/24", ""),
+        (shell, "tcp 22 sg-2", ""),
+        (shell, "tcp 22 sg-1", "web allows tcp/22"),
+        (shell, "tcp 22 10.0.0.0/8", "web allows tcp/22"),
+    ] {
+        let (policy, _) = parse_policy(&format!("denied: [{{{row}, reason: audit}}]")).expect("a policy");
+        let report = verify(&inventory(&[rule]), &policy.denied);
+        let summary = report.findings.iter().find(|one| one.id == "KV-OPEN-006").map_or("", |one| &one.summary);
+        assert!(summary.starts_with(expected) && summary.is_empty() == expected.is_empty(), "{rule}: {summary}");
+    }
+    for exception in ["{}", "{port: 22}", "{from: 10.0.0.1/8}", "{protocol: icmp, ports: 8}", "443"] {
+        let error = parse_policy(&format!("denied: [{{from: internet, to: web, except: [{exception}], reason: a}}]"));
+        assert!(error.expect_err(exception).to_string().contains("denied[0].except[0]"), "{exception}");
+    }
+}
+
+#[test]
 fn mistakes_in_a_policy_are_reported_with_their_lines() {
     let text = "denied:\n- {from: 10.0.0.1/8, to: web, reason: a}\n- {from: 10.0.0.1, to: web, ports: x, reason: a}\nwaiver: []";
     insta::assert_snapshot!(parse_policy(text).expect_err("mistakes"), @r#"

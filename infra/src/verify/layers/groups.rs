@@ -192,15 +192,11 @@ impl<'a> ResolvedGroups<'a> {
         rules.map(|rule| IntendedRule { rule, form: self.intended(rule) }).collect()
     }
 
-    /// Returns the `denied` rows of cluster.yaml for a group, with their traffic.
-    pub(crate) fn denied(&self, group: ClusterGroup) -> Vec<(&'a DeniedTraffic, RuleTraffic)> {
+    /// Returns the `denied` rows of cluster.yaml for a group, with the packets that they forbid.
+    pub(crate) fn denied(&self, group: ClusterGroup) -> Vec<(&'a DeniedTraffic, PacketSet)> {
+        let members = |group| self.id(group).map(|id| self.members_of(id)).unwrap_or_default();
         let rows = self.network.denied().iter().filter(|row| row.to == group);
-        rows.map(|row| {
-            let (packets, other) = (row.packets, row.from);
-            let rule = TrafficRule { group, direction: Direction::In, packets, other, description: String::new() };
-            (row, self.intended(&rule))
-        })
-        .collect()
+        rows.map(|row| (row, row.forbidden(&members))).collect()
     }
 
     fn intended(&self, rule: &TrafficRule) -> RuleTraffic {

@@ -3,9 +3,9 @@
 //! Public addresses are counted. More than any one organisation has are the internet: more than a /8 of IPv4, or a /16
 //! of IPv6.
 
-use std::sync::LazyLock;
-
 use ipnet::IpNet;
+
+use crate::network::PRIVATE_CIDRS;
 
 /// The size of a block in each address family.
 #[derive(Clone, Copy)]
@@ -16,21 +16,6 @@ pub(crate) struct PrefixLengths {
 
 /// The size of the largest IP blocks allocated to one organisation.
 pub(crate) const LARGEST_ALLOCATION: PrefixLengths = PrefixLengths { v4: 8, v6: 16 };
-/// Addresses that the internet does not route.
-static PRIVATE: LazyLock<Vec<IpNet>> =
-    LazyLock::new(|| parse(&["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10"]).collect());
-/// Addresses that no sender on the internet has: reserved ones, and IPv6 outside global unicast.
-const RESERVED: [&str; 7] =
-    ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/3", "4000::/2", "8000::/1"];
-
-fn parse(blocks: &'static [&str]) -> impl Iterator<Item = IpNet> {
-    blocks.iter().map(|block| block.parse().expect("invariant: the constants are CIDR blocks"))
-}
-
-/// All addresses that are not public.
-pub(crate) fn non_public_cidrs() -> Vec<IpNet> {
-    PRIVATE.iter().copied().chain(parse(&RESERVED)).collect()
-}
 
 /// Whether the blocks, without private addresses and those of `except`, are the internet in one address family.
 pub(crate) fn is_internet(blocks: &[IpNet], except: &[IpNet]) -> bool {
@@ -44,7 +29,7 @@ pub(crate) fn exceeds_block(blocks: &[IpNet], except: &[IpNet], size: PrefixLeng
     if blocks.iter().map(cidr_size).fold(0, u128::saturating_add) <= limit_v4 {
         return false;
     }
-    let except = [except, &PRIVATE].concat();
+    let except = [except, &PRIVATE_CIDRS].concat();
     let beyond = |is_v4| count_addresses(blocks.iter().chain(&except), is_v4) - count_addresses(&except, is_v4);
     beyond(true) > limit_v4 || beyond(false) > limit_v6
 }
@@ -62,6 +47,7 @@ fn cidr_size(block: &IpNet) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::non_public_cidrs;
 
     #[test]
     fn public_addresses_are_counted_once() {

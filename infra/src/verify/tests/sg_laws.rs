@@ -298,6 +298,7 @@ fn denied_traffic_is_reported_with_its_reason() {
         protocol: "tcp".to_owned(),
         ports: "7946".to_owned(),
         reason: "public subnets are not trusted".to_owned(),
+        except: Vec::new(),
     };
     for (edit, reported) in [
         ("sg-add nodes in tcp 7946 10.0.0.0/16", true),
@@ -311,5 +312,24 @@ fn denied_traffic_is_reported_with_its_reason() {
         let expected = if reported { Severity::High } else { Severity::Medium };
         assert_eq!((found.len(), found[0].severity), (1, expected), "{edit}: {found:?}");
         assert_eq!(found[0].intended.contains("public subnets are not trusted"), reported, "{edit}: {found:?}");
+    }
+}
+
+#[test]
+fn exceptions_of_a_denied_row_apply_to_a_cluster() {
+    let text = "provider: aws\ndenied:\n\
+        - {from: internet, to: '*', except: [{to: lb, ports: 443}, {from: 8.8.8.0/24, ports: 9000}], reason: allow-list}";
+    let (_, network) = crate::spec::parse_policy(text).expect("valid");
+    let draft = network.expect("a cluster").draft().clone();
+    for (edit, is_denied) in [
+        ("sg-add nodes in tcp 9000 8.8.8.0/24", false),
+        ("sg-add nodes in tcp 9000 10.9.0.0/16", false),
+        ("sg-add nodes in tcp 9000 8.8.0.0/16", true),
+        ("sg-add nodes in tcp 443 8.8.8.0/24", true),
+    ] {
+        let mut fixture = VerifyFixture::of(draft.clone());
+        apply(&mut fixture, edit);
+        let findings = fixture.report().findings;
+        assert_eq!(findings.iter().any(|one| one.intended.contains("allow-list")), is_denied, "{edit}: {findings:?}");
     }
 }

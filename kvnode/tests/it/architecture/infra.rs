@@ -8,7 +8,7 @@ use crate::sources::crate_sources;
 const INFRA: ImportRules = &[
     ("resource", &[]),
     ("topology", &[]),
-    ("network", &["resource", "topology"]),
+    ("network", &["packets", "resource", "topology"]),
     ("hosts", &["network::parse_cidr", "topology"]),
     ("spec", &["hosts", "network", "topology"]),
     ("processes", &["topology"]),

@@ -214,10 +214,8 @@ fn allowed_packets(extra: &ExtraRules<'_>) -> PacketSet {
 
 /// Returns the reason of the `denial_reason` row in cluster.yaml that forbids these packets, if there is one.
 fn denial_reason<'a>(analysis: &GroupAnalysis<'a>, extra: &ExtraRules<'_>, reported: &PacketSet) -> Option<&'a str> {
-    let locals = extra.unit.local_addresses();
     let rows = if extra.direction == Direction::In { analysis.groups.denied(extra.group) } else { Vec::new() };
-    let hit =
-        rows.into_iter().find(|(_, form)| !form.packets(extra.direction, &locals).intersection(reported).is_empty());
+    let hit = rows.into_iter().find(|(_, forbidden)| forbidden.overlaps(reported));
     hit.map(|(row, _)| row.reason.as_str())
 }
 
