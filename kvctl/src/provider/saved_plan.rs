@@ -12,6 +12,7 @@ use super::external_tool::{self, search_location};
 
 /// Terraform starts every provider to read its schema, which takes seconds.
 const TIMEOUT: Duration = Duration::from_secs(300);
+const MAX_LOCK_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The reason why a plan could not be converted.
 #[derive(Debug, thiserror::Error)]
@@ -32,8 +33,29 @@ pub(crate) async fn show_json(
     plan: &Path,
     limit: u64,
 ) -> Result<Vec<u8>, ShowPlanError> {
-    let locate = |name| external_tool::locate(name, named, search_path);
-    let program = locate("terraform").or_else(|_| locate("tofu")).map_err(ShowPlanError::NoProgram)?;
+    // Each tool refuses the other's plans. The lock file shows which of them initialized the directory.
+    let lock = text_file::read(&dir.join(".terraform.lock.hcl"), MAX_LOCK_FILE_BYTES).unwrap_or_default();
+    let names = if lock.contains("registry.opentofu.org") { ["tofu", "terraform"] } else { ["terraform", "tofu"] };
+    let mut programs: Vec<PathBuf> =
+        names.iter().filter_map(|name| external_tool::locate(name, named, search_path).ok()).collect();
+    programs.dedup();
+    let mut reasons = Vec::new();
+    for program in &programs {
+        match show_with(program, dir, plan, limit).await {
+            Err(ShowPlanError::Failed(reason)) if programs.len() > 1 => {
+                reasons.push(format!("{}: {reason}", program.display()))
+            }
+            result => return result,
+        }
+    }
+    Err(if reasons.is_empty() {
+        ShowPlanError::NoProgram(named.map(Path::to_owned))
+    } else {
+        ShowPlanError::Failed(reasons.join("; "))
+    })
+}
+
+async fn show_with(program: &Path, dir: &Path, plan: &Path, limit: u64) -> Result<Vec<u8>, ShowPlanError> {
     let mut command =
         external_tool::build_command(&std::path::absolute(program)?, &["TF_CLI_ARGS", "TF_CLI_ARGS_show", "TF_LOG"]);
     command.current_dir(dir).env("CHECKPOINT_DISABLE", "1");

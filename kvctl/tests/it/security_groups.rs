@@ -149,3 +149,68 @@ fn explicit_threshold_applies_to_unknown_rules_of_a_listing() {
             .contains("--from describe-security-groups")
     );
 }
+
+#[test]
+fn binary_plan_is_shown_by_the_tool_that_can_read_it() {
+    let home = repository();
+    write(&home, "net/tfplan", b"PK\x03\x04\xff");
+    crate::executable::write(&home.path().join("terraform"), "#!/bin/sh\necho another version >&2; exit 1\n");
+    crate::executable::write(&home.path().join("tofu"), "#!/bin/sh\n/bin/cat plan.json\n");
+    let path = home.path().to_string_lossy().into_owned();
+    let output = home.run_with(&format!("{CHANGES} net/tfplan"), &[("PATH", &path)]);
+    assert_eq!(output.to_string(), home.run(&format!("{CHANGES} net/plan.json")).to_string());
+}
+
+#[test]
+fn tofu_file_replaces_its_twin_only_for_opentofu_and_syntax_errors_are_named() {
+    let home = repository();
+    let read = |name: &str| fs::read_to_string(home.path().join(name)).expect("a file");
+    let mut plan: Value =
+        serde_json::from_str(&read("net/plan.json").replace("terraform.io", "opentofu.org")).expect("JSON");
+    plan.as_object_mut().expect("an object").remove("complete");
+    write(&home, "net/tofu.json", plan.to_string());
+    write(&home, "net/main.tofu", read("net/main.tf"));
+    for (plan, used, ignored) in [("plan", "net/main.tf:", "main.tofu"), ("tofu", "net/main.tofu:", "net/main.tf:")] {
+        let output = home.run(&format!("{CHANGES} net/{plan}.json"));
+        assert!(output.stdout.contains(used) && !output.stdout.contains(ignored), "{output}");
+    }
+    write(&home, "net/main.tf", "locals {\n  a = = 1\n}\n");
+    for (flag, exit) in [("", 10), ("--source-dir net", 2)] {
+        let output = home.run(&format!("{CHANGES} net/plan.json {flag}"));
+        assert!(output.exit == exit && output.stderr.contains("net/main.tf:2: cannot be parsed as HCL"), "{output}");
+        assert!(!output.stderr.contains("not found"), "{output}");
+    }
+}
+
+/// The layout is that of Terragrunt 1.0. One unit has a local source, and the other a remote one.
+#[test]
+fn units_of_terragrunt_are_checked_together() {
+    let home = repository();
+    let plan = fs::read_to_string(home.path().join("net/plan.json")).expect("a plan");
+    for (unit, source) in [("a", "../..//net"), ("prod/b", "git::https://example.com/m.git//net")] {
+        let working = format!("live/{unit}/.terragrunt-cache/x/y/net");
+        for dir in [format!("{working}/group"), format!("plans/{unit}")] {
+            fs::create_dir_all(home.path().join(dir)).expect("a directory");
+        }
+        for file in ["main.tf", "group/main.tf", "plan.json"] {
+            fs::copy(home.path().join("net").join(file), home.path().join(&working).join(file)).expect("a copy");
+        }
+        write(&home, &format!("{working}/.terragrunt-module-manifest"), "");
+        write(&home, &format!("live/{unit}/terragrunt.hcl"), format!("terraform {{\n  source = \"{source}\"\n}}\n"));
+        write(&home, &format!("plans/{unit}/tfplan.json"), plan.replace("sg-", &format!("sg-{}", unit.len())));
+    }
+    write(&home, "all.json", format!("{plan}\n{}", plan.replace("sg-", "sg-2")));
+    let redis = |input: &str| {
+        let output = home.run(&format!("{CHANGES} {input} -o json"));
+        let report: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|_| panic!("{output}"));
+        let findings = report["findings"].as_array().into_iter().flatten().filter(|one| one["id"] == "KV-OPEN-002");
+        findings
+            .map(|one| format!("{} {}", one["resource"]["id"], one["location"]["file"]).replace('"', ""))
+            .collect::<Vec<_>>()
+    };
+    let group = "module.cache.aws_security_group.this[0]";
+    assert_eq!(redis("live/a/plan.json"), [format!("{group} net/group/main.tf")]);
+    let by_unit = [format!("a/{group} net/group/main.tf"), format!("prod/b/{group} live/prod/b/terragrunt.hcl")];
+    assert_eq!(redis("plans --source-dir live"), by_unit);
+    assert_eq!(redis("all.json"), ["unit1", "unit2"].map(|unit| format!("{unit}/{group} net/group/main.tf")));
+}

@@ -87,6 +87,8 @@ pub(super) fn has_mark(marks: &Value) -> bool {
 pub(super) struct TerraformJson {
     /// Whether this is a plan, in which omitted attributes are unknown.
     pub(super) is_plan: bool,
+    /// Whether Terraform rather than OpenTofu evidently made the document, so that `.tofu` files played no part.
+    pub(super) is_from_terraform: bool,
     /// Whether planning failed.
     pub(super) is_errored: bool,
     /// Whether the plan says that it is incomplete.
@@ -138,9 +140,11 @@ impl TerraformJson {
             |one: &TerraformResource| Some((one.text("name")?.to_owned(), one.text("insecure_value")?.to_owned()));
         let image_parameters =
             data.iter().filter(|one| one.kind == "aws_ssm_parameter").filter_map(parameter).collect();
+        let is_from_terraform = whole.get("complete").is_some() || names_terraform_registry(&values["root_module"]);
         let configuration = whole.pointer_mut("/configuration/root_module").map(Value::take);
         Ok(Self {
             is_plan,
+            is_from_terraform,
             is_errored: whole["errored"] == true,
             is_partial: whole["complete"] == false,
             timestamp,
@@ -163,6 +167,12 @@ impl TerraformJson {
     pub(super) fn superseded_state(&self) -> Self {
         Self { items: self.superseded.clone(), ..Self::default() }
     }
+}
+
+/// OpenTofu takes the same provider from its own registry.
+fn names_terraform_registry(module: &Value) -> bool {
+    array_items(module, "resources").any(|one| one["provider_name"] == "registry.terraform.io/hashicorp/aws")
+        || array_items(module, "child_modules").any(names_terraform_registry)
 }
 
 /// Adds what a plan's changes mark as sensitive or unknown.

@@ -26,7 +26,10 @@ mod tests;
 pub use details::{ResourceLocation, TerraformDetails, UnknownAttribute};
 pub use inventory::{AllGroups, read_all_groups};
 #[doc(hidden)]
-pub use {inventory::read_all_groups_with_source, source::SourceFiles};
+pub use {
+    inventory::{read_all_groups_with_source, read_unit},
+    source::SourceFiles,
+};
 
 use super::snapshot::{FORMAT, MAX_BYTES, Snapshot, Surroundings};
 use crate::network::Network;

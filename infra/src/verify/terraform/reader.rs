@@ -297,7 +297,10 @@ impl<'a> ResourceReader<'a> {
     pub(super) fn reference_to(&self, text: &str) -> Reference {
         let bare = text.strip_suffix(":*").unwrap_or(text);
         // A group may be written with its account: `123456789012/sg-1`.
-        let bare = bare.split_once("/sg-").map_or(bare, |(account, _)| &bare[account.len() + 1..]);
+        let bare = bare
+            .split_once("/sg-")
+            .filter(|(account, _)| !account.is_empty() && !bare.contains('.'))
+            .map_or(bare, |(account, _)| &bare[account.len() + 1..]);
         Reference::Id(self.aliases.get(bare).cloned().unwrap_or_else(|| bare.to_owned()))
     }
 

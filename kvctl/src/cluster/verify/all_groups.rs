@@ -9,12 +9,13 @@ use infra::spec;
 use infra::verify::check::Topic;
 use infra::verify::exposure::{inventory::Inventory, read_described_groups};
 use infra::verify::snapshot::{self, SnapshotSource};
-use infra::verify::terraform::{AllGroups, SourceFiles, read_all_groups_with_source};
+use infra::verify::terraform::{AllGroups, SourceFiles, read_unit};
 
 use super::files::{now_rfc3339, read};
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::source_dir::SourceDir;
+use super::terragrunt;
 use crate::cluster::aws;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -105,14 +106,34 @@ impl AllGroupsScope {
         path: &Path,
         expected: &SnapshotSource,
     ) -> Result<GroupsObservation, CommandError> {
-        let dirs = input::configuration_dirs(path, self.source_dir.as_deref());
-        let text = input::read_terraform(session, path, &dirs).await?;
-        let dirs: Vec<SourceDir> = dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
-        let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
-        let AllGroups { inventory, source, taken, has_source_files, mut notes } =
-            read_all_groups_with_source(&text, &candidates).map_err(|error| terraform_read_error(path, &error))?;
-        check_source(path, &source, expected)?;
-        if let Some(dir) = self.source_dir.as_ref().filter(|_| !has_source_files) {
+        let mut merged: Option<AllGroups> = None;
+        let mut has_any_source = false;
+        for unit in input::read_units(session, path, self.source_dir.as_deref()).await? {
+            let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
+            let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
+            let groups = read_unit(&unit.text, &unit.name, &candidates)
+                .map_err(|error| terraform_read_error(&unit.path, &error))?;
+            check_source(&unit.path, &groups.source, expected)?;
+            has_any_source |= groups.has_source_files;
+            merged = Some(match merged {
+                Some(all) => all.merge(groups),
+                None => groups,
+            });
+        }
+        let AllGroups { mut inventory, taken, has_source_files, mut notes, unparsed, .. } =
+            merged.expect("invariant: an input has at least one unit");
+        inventory.locations.values_mut().for_each(terragrunt::leave_cache);
+        if let Some(place) = unparsed.first()
+            && self.source_dir.is_some()
+            && !has_any_source
+        {
+            return Err(CommandError::usage(format!("{place}: cannot be parsed as HCL"))
+                .hint("check the file with `terraform validate`; without --source-dir, kvctl goes on without it"));
+        }
+        notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
+        if let Some(dir) = &self.source_dir
+            && !has_any_source
+        {
             return Err(CommandError::usage(format!(
                 "the .tf files in {} define no resource of {}",
                 dir.display(),
@@ -120,7 +141,9 @@ impl AllGroupsScope {
             ))
             .hint("give --source-dir the directory in which Terraform ran"));
         }
-        if !has_source_files && inventory.groups.iter().any(|one| one.is_unidentified || !one.possible_rules.is_empty())
+        if !has_source_files
+            && unparsed.is_empty()
+            && inventory.groups.iter().any(|one| one.is_unidentified || !one.possible_rules.is_empty())
         {
             notes.push("the .tf files were not found; with --source-dir DIR, more rules can be resolved".to_owned());
         }

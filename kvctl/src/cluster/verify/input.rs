@@ -1,4 +1,5 @@
-//! Reads the file of `verify --from`: JSON from a file or standard input, or a binary Terraform plan.
+//! Reads the file of `verify --from`: JSON from a file or standard input, a binary plan, or the plans of several
+//! Terragrunt units.
 //!
 //! Every error names the command that makes a usable file.
 
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 use infra::verify::snapshot::{MAX_BYTES, SnapshotSource};
 use infra::verify::terraform::ReadError;
 
+use super::terragrunt;
 use crate::error::CommandError;
 use crate::provider::saved_plan;
 use crate::session::Session;
@@ -34,10 +36,81 @@ pub(super) fn unusable(path: &Path) -> CommandError {
 /// The directories that may hold the configuration of a plan or state, in the order in which they are tried.
 pub(super) fn configuration_dirs(path: &Path, named: Option<&Path>) -> Vec<PathBuf> {
     let beside = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    named.map_or_else(
-        || beside.into_iter().chain([Path::new(".")]).map(Path::to_owned).collect(),
-        |dir| vec![dir.to_owned()],
-    )
+    let dirs = named.map_or_else(|| beside.into_iter().chain([Path::new(".")]).collect(), |dir| vec![dir]);
+    dirs.into_iter().flat_map(with_working_dirs).collect()
+}
+
+fn with_working_dirs(dir: &Path) -> Vec<PathBuf> {
+    terragrunt::working_dirs(dir).into_iter().chain([dir.to_owned()]).collect()
+}
+
+/// The plan or state of one configuration.
+pub(super) struct UnitInput {
+    /// Empty if the input has only this configuration.
+    pub(super) name: String,
+    pub(super) path: PathBuf,
+    pub(super) text: String,
+    /// The directories that may hold its source.
+    pub(super) dirs: Vec<PathBuf>,
+}
+
+/// Reads one plan or state, several that follow each other in a file, or a directory that Terragrunt filled.
+pub(super) async fn read_units(
+    session: &Session,
+    path: &Path,
+    source_dir: Option<&Path>,
+) -> Result<Vec<UnitInput>, CommandError> {
+    let root = source_dir.unwrap_or(Path::new("."));
+    let mut units = Vec::new();
+    if !is_stdin(path) && path.is_dir() {
+        for plan in terragrunt::plans(path) {
+            let unit = plan.parent().and_then(|dir| dir.strip_prefix(path).ok()).unwrap_or(Path::new(""));
+            let dirs = with_working_dirs(&root.join(unit));
+            let text = read_terraform(session, &plan, &dirs).await?;
+            units.push(UnitInput { name: unit.display().to_string(), path: plan.clone(), text, dirs });
+        }
+        if units.is_empty() {
+            return Err(CommandError::usage(format!("{} is a directory without plans", path.display()))
+                .hint("to fill it: terragrunt run --all --json-out-dir DIR -- plan")
+                .hint(TERRAFORM_HINT));
+        }
+        return Ok(units);
+    }
+    let cached = if is_stdin(path) || path.exists() { None } else { terragrunt::cached_plan(path) };
+    let path = cached.as_deref().unwrap_or(path);
+    let dirs = configuration_dirs(path, source_dir);
+    let text = read_terraform(session, path, &dirs).await?;
+    let documents = split_documents(&text);
+    if documents.len() < 2 {
+        return Ok(vec![UnitInput { name: String::new(), path: path.to_owned(), text, dirs }]);
+    }
+    // `run --all -- show -json` does not say which unit each document is from.
+    let dirs: Vec<PathBuf> =
+        terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(dirs).collect();
+    for (text, number) in documents.into_iter().zip(1..) {
+        units.push(UnitInput {
+            name: format!("unit{number}"),
+            path: path.to_owned(),
+            text: text.to_owned(),
+            dirs: dirs.clone(),
+        });
+    }
+    Ok(units)
+}
+
+/// Splits JSON documents that follow each other. Returns none if any part of the text is not JSON.
+fn split_documents(text: &str) -> Vec<&str> {
+    let mut stream = serde_json::Deserializer::from_str(text).into_iter::<serde::de::IgnoredAny>();
+    let mut documents = Vec::new();
+    let mut start = 0;
+    while let Some(document) = stream.next() {
+        if document.is_err() {
+            return Vec::new();
+        }
+        documents.push(&text[start..stream.byte_offset()]);
+        start = stream.byte_offset();
+    }
+    documents
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, CommandError> {

@@ -2,7 +2,8 @@
 //!
 //! `source` selects the cluster and observes it, with `machine` for a local one and `all_groups` for none. `desired`
 //! lists the expected resources, `acceptance` applies thresholds and waivers, and `output` prints the report. `watch`
-//! repeats this. `input` reads plans and states, and `source_dir` their `.tf` files. Only `fix` changes anything.
+//! repeats this. `input` reads plans and states, and `source_dir` their `.tf` files, which `terragrunt` finds in
+//! its layout. Only `fix` changes anything.
 
 mod acceptance;
 mod all_groups;
@@ -16,6 +17,7 @@ mod options;
 mod output;
 mod source;
 mod source_dir;
+mod terragrunt;
 mod watch;
 
 pub(crate) use options::{FailureThreshold, Input, VerifyOptions};

@@ -3,7 +3,8 @@
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
 //! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, and `subnets`
 //! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones, and
-//! `omissions` recognizes a targeted plan. `lookups` answers deferred data sources. Any other value
+//! `omissions` recognizes a targeted plan. `lookups` answers deferred data sources, and `units` merges
+//! configurations. Any other value
 //! that is not known before the apply stays unknown.
 
 mod addressing;
@@ -19,6 +20,7 @@ mod prior;
 mod subnets;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +46,9 @@ pub struct AllGroups {
     /// One sentence for each part of the input that was not used.
     #[doc(hidden)]
     pub notes: Vec<String>,
+    /// The places at which source files could not be parsed, as `FILE:LINE`.
+    #[doc(hidden)]
+    pub unparsed: Vec<String>,
 }
 
 /// Reads the output of `terraform show -json`, or a state file.
@@ -54,20 +59,34 @@ pub fn read_all_groups(text: &str) -> Result<AllGroups, ReadError> {
     read_all_groups_with_source(text, &[])
 }
 
-/// Like [`read_all_groups`], and also reads the first of `candidates` that defines resources of the document.
+/// Like [`read_all_groups`], and also reads the one of `candidates` that fits the document best.
 ///
 /// # Errors
 /// See [`ReadError`].
 #[doc(hidden)]
 pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) -> Result<AllGroups, ReadError> {
+    read_unit(text, "", candidates)
+}
+
+/// Like [`read_all_groups_with_source`], for one of several configurations. `unit` is put before each address.
+///
+/// # Errors
+/// See [`ReadError`].
+#[doc(hidden)]
+pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Result<AllGroups, ReadError> {
     let mut whole = formats::parse_json(text)?;
     let mut document = TerraformJson::from_json(&mut whole)?;
-    let before = prior::read_prior_resources(&whole)?;
+    let mut before = prior::read_prior_resources(&whole)?;
     let mut gap = prior::complete_document(&whole, &before, &mut document);
     lookups::resolve_deferred(&mut document);
     let may_be_targeted = document.is_plan && whole.get("complete").is_none();
     drop(whole);
-    let source = candidates.iter().find_map(|files| TerraformSource::load(*files, &document));
+    let prefix = if unit.is_empty() { String::new() } else { format!("{unit}/") };
+    for item in document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut before) {
+        item.address.insert_str(0, &prefix);
+    }
+    let mut unparsed = Vec::new();
+    let source = TerraformSource::choose(candidates, &document, &mut unparsed);
     let evaluator = source.as_ref().map(|source| Evaluator::new(&document, source));
     let reader = ResourceReader::new(&document, String::new()).with_evaluator(evaluator.as_ref());
     let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
@@ -89,9 +108,16 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
         lineage::keep_former_names(&mut inventory, &prior);
         inventory.prior = Some(Box::new(prior));
     }
+    if !unit.is_empty() {
+        notes.extend(gap.map(|_| format!("the input for {unit} is not complete")));
+        // A `denied` row may name an address in every unit.
+        for group in &mut inventory.groups {
+            group.aliases.extend(group.label.strip_prefix(&prefix).map(str::to_owned));
+        }
+    }
     notes.extend(source.iter().flat_map(|source| source.notes.clone()));
     let taken = document.timestamp.clone();
-    Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes })
+    Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })
 }
 
 /// `has_all_members` stays false, because resources of other configurations may use the groups too.

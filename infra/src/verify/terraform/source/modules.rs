@@ -23,7 +23,8 @@ const MAX_JOINED_LINES: usize = 64;
 /// Access to the files of one Terraform configuration.
 #[doc(hidden)]
 pub trait SourceFiles {
-    /// Returns the `.tf` and `.tf.json` files of a directory relative to the root module, each with the path to show.
+    /// Returns the `.tf` and `.tofu` files of a directory relative to the root module, with their `.json` forms. Each
+    /// comes with the path to show.
     fn read_module(&self, dir: &Path) -> Vec<(String, String)>;
 
     /// Returns the content of `.terraform/modules/modules.json`.
@@ -47,11 +48,12 @@ pub(super) struct ParsedModule {
 }
 
 impl ParsedModule {
-    fn parse(files: Vec<(String, String)>, notes: &mut Vec<String>) -> Self {
+    fn parse(files: Vec<(String, String)>, unparsed: &mut Vec<String>) -> Self {
         let mut module = Self::default();
         for (path, text) in files {
             let name = path.rsplit('/').next().unwrap_or_default().trim_end_matches(".json");
-            let is_override = name == "override.tf" || name.ends_with("_override.tf");
+            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+            let is_override = stem == "override" || stem.ends_with("_override");
             if path.ends_with(".json") {
                 module.has_overrides |= is_override;
                 continue;
@@ -59,7 +61,7 @@ impl ParsedModule {
             let body = match parse_file(&text) {
                 Ok(body) => body,
                 Err(line) => {
-                    notes.push(format!("{path}:{line}: cannot be parsed, so the file is ignored"));
+                    unparsed.push(format!("{path}:{line}"));
                     module.has_overrides |= is_override;
                     continue;
                 }
@@ -112,6 +114,21 @@ impl ParsedModule {
     }
 }
 
+/// The files that the tool reads. Terraform ignores `main.tofu`, and OpenTofu reads it instead of `main.tf`.
+fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Vec<(String, String)> {
+    let twin = |path: &str| {
+        let (rest, json) = path.strip_suffix(".json").map_or((path, ""), |rest| (rest, ".json"));
+        Some(format!("{}.tf{json}", rest.rsplit('/').next()?.strip_suffix(".tofu")?))
+    };
+    let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| twin(path)).collect();
+    if is_from_terraform && shadowed.len() < files.len() {
+        files.retain(|(path, _)| twin(path).is_none());
+    } else {
+        files.retain(|(path, _)| !shadowed.contains(path.rsplit('/').next().unwrap_or_default()));
+    }
+    files
+}
+
 /// Parses a file, or returns the line of the error.
 ///
 /// hcl-edit refuses a line break beside an operator in `{ for ... }`, which Terraform allows and widely used modules
@@ -151,16 +168,51 @@ pub(in crate::verify::terraform) struct TerraformSource {
     modules: BTreeMap<String, CalledModule>,
     /// One sentence for each part that cannot be used.
     pub(in crate::verify::terraform) notes: Vec<String>,
+    unparsed: Vec<String>,
 }
 
 impl TerraformSource {
-    /// Reads a configuration. Returns `None` if it defines none of the document's resources.
-    pub(in crate::verify::terraform) fn load(files: &dyn SourceFiles, document: &TerraformJson) -> Option<Self> {
+    /// Reads the first configuration that is the plan's own, or else the first that defines one of its resources.
+    ///
+    /// `unparsed` gets the syntax errors of that one. If none fits, it gets those of all, since they may be the reason.
+    pub(in crate::verify::terraform) fn choose(
+        candidates: &[&dyn SourceFiles],
+        document: &TerraformJson,
+        unparsed: &mut Vec<String>,
+    ) -> Option<Self> {
+        let mut chosen = None;
+        for files in candidates {
+            let source = Self::load(*files, document);
+            if !document.items.is_empty() && !document.items.iter().any(|item| source.locate(item, None).is_some()) {
+                unparsed.extend(source.unparsed);
+            } else if source.is_same_as(document) {
+                chosen = Some(source);
+                break;
+            } else {
+                chosen.get_or_insert(source);
+            }
+        }
+        if let Some(source) = &chosen {
+            unparsed.clone_from(&source.unparsed);
+        }
+        unparsed.dedup();
+        chosen
+    }
+
+    /// Whether the root module has exactly the blocks of the plan's configuration. A state cannot tell.
+    fn is_same_as(&self, document: &TerraformJson) -> bool {
+        let Some(root) = &document.configuration else { return true };
+        let blocks = array_items(root, "resources").filter(|one| one["mode"] == "managed").count()
+            + root["module_calls"].as_object().map_or(0, serde_json::Map::len);
+        self.module(&[]).is_some_and(|own| own.blocks_of("resource").chain(own.blocks_of("module")).count() == blocks)
+    }
+
+    fn load(files: &dyn SourceFiles, document: &TerraformJson) -> Self {
         let manifest: Value =
             files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
         let downloaded: BTreeMap<&str, &str> =
             array_items(&manifest, "Modules").filter_map(|one| one["Key"].as_str().zip(one["Dir"].as_str())).collect();
-        let mut source = Self { modules: BTreeMap::new(), notes: Vec::new() };
+        let mut source = Self { modules: BTreeMap::new(), notes: Vec::new(), unparsed: Vec::new() };
         let mut by_dir: BTreeMap<Option<PathBuf>, Rc<ParsedModule>> = BTreeMap::new();
         let mut pending = vec![(String::new(), Some(PathBuf::new()), None, document.configuration.as_ref())];
         while let Some((key, dir, remote_call, configuration)) = pending.pop() {
@@ -168,10 +220,8 @@ impl TerraformSource {
                 break;
             }
             let parsed = Rc::clone(by_dir.entry(dir.clone()).or_insert_with(|| {
-                Rc::new(ParsedModule::parse(
-                    dir.iter().flat_map(|dir| files.read_module(dir)).collect(),
-                    &mut source.notes,
-                ))
+                let found = dir.iter().flat_map(|dir| files.read_module(dir)).collect();
+                Rc::new(ParsedModule::parse(select_files(found, document.is_from_terraform), &mut source.unparsed))
             }));
             for (name, block) in parsed.blocks_of("module") {
                 let child = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
@@ -194,8 +244,7 @@ impl TerraformSource {
             }
             source.modules.insert(key, CalledModule { parsed, can_be_evaluated, remote_call });
         }
-        (document.items.is_empty() || document.items.iter().any(|item| source.locate(item, None).is_some()))
-            .then_some(source)
+        source
     }
 
     fn called(&self, path: &[ModuleSegment]) -> Option<&CalledModule> {
