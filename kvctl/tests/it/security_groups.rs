@@ -36,7 +36,7 @@ fn comment_lists_new_openings_and_all_changes() {
 
     | severity | finding | where | what to do |
     |---|---|---|---|
-    | **high** | the internet (0.0.0.0/0) may reach tcp/23 (Telnet) of aws\_security\_group.widened; whether the packet arrives is not known (KV-OPEN-001) | net/main.tf:51 | limit the rules to your own addresses, or remove them and use Session Manager |
+    | **high** | the internet (0.0.0.0/0) may reach tcp/23 (Telnet) of aws\_security\_group.widened; whether the packet arrives is not known (KV-OPEN-001) | net/main.tf:54 | limit the rules to your own addresses, or remove them and use Session Manager |
     | **high** | the internet (0.0.0.0/0) may reach tcp/6379 (Redis) of module.cache.aws\_security\_group.this\[0\]; whether the packet arrives is not known (KV-OPEN-002) | net/group/main.tf:13 | allow only the security group of the database's clients |
     | **info** | aws\_eip.nat.public\_ip may reach tcp/22 of module.cache.aws\_security\_group.this\[0\]; the plan creates the source (KV-OPEN-005) | net/group/main.tf:13 | nothing, if these addresses are still yours or your partners' |
     | **info** | aws\_eip.nat.public\_ip may reach tcp/5432 of aws\_security\_group.widened; the plan creates the source (KV-OPEN-005) | net/main.tf:57 | nothing, if these addresses are still yours or your partners' |
@@ -213,4 +213,14 @@ fn units_of_terragrunt_are_checked_together() {
     let by_unit = [format!("a/{group} net/group/main.tf"), format!("prod/b/{group} live/prod/b/terragrunt.hcl")];
     assert_eq!(redis("plans --source-dir live"), by_unit);
     assert_eq!(redis("all.json"), ["unit1", "unit2"].map(|unit| format!("{unit}/{group} net/group/main.tf")));
+}
+
+#[test]
+fn github_action_works_against_a_mock_of_the_api() {
+    let tests = crate::documents::repository_root().join(".github/actions/verify-security-groups/test_verify.py");
+    let mut python = std::process::Command::new("python3");
+    let Ok(output) = python.arg("-B").arg(tests).env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).output() else {
+        return testkit::skip("the GitHub action's tests: python3 is missing");
+    };
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -6,6 +6,8 @@
 use super::{VerifyDocument, format_finding_witness, severity_name, subject_line, table, worst_case};
 use crate::verify::finding::{Finding, FindingStatus};
 
+pub(super) const ZERO_WIDTH_SPACE: char = '\u{200b}';
+
 pub(super) fn render_findings(document: &VerifyDocument) -> String {
     let (word, _) = table::verdict_label(document.verdict);
     let (counts, source) = (table::format_counts(document), table::source_summary(document));
@@ -45,17 +47,37 @@ fn row(finding: &Finding) -> String {
     format!("\n| {} |", cells.join(" | "))
 }
 
+/// Inserts zero-width spaces where GitHub would turn plain text into a link, a mention or a reference to an issue.
+pub(super) fn break_links(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for (at, letter) in text.char_indices() {
+        let (before, after) = (&text.as_bytes()[..at], &text[at + letter.len_utf8()..]);
+        let follows =
+            |word: &str| before[before.len().saturating_sub(word.len())..].eq_ignore_ascii_case(word.as_bytes());
+        let precedes_number = after.starts_with(|next: char| next.is_ascii_digit());
+        let is_trigger = match letter {
+            ':' => after.starts_with("//"),
+            '.' => follows("www"),
+            '-' => follows("gh") && precedes_number,
+            _ => false,
+        };
+        safe.extend(is_trigger.then_some(ZERO_WIDTH_SPACE));
+        safe.push(letter);
+        safe.extend((letter == '@' || (letter == '#' && precedes_number)).then_some(ZERO_WIDTH_SPACE));
+    }
+    safe
+}
+
 /// Escapes text for a table cell.
 pub(super) fn escape_cell(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for letter in text.chars() {
+    for letter in break_links(text).chars() {
         match letter {
-            '|' | '\\' | '`' | '*' | '[' | ']' | '_' | '#' | '~' => {
+            '|' | '\\' | '`' | '*' | '[' | ']' | '_' | '#' | '~' | '$' => {
                 safe.push('\\');
                 safe.push(letter);
             }
-            // A zero-width space keeps a name from mentioning a user.
-            '@' => safe.push_str("@&#8203;"),
+            ZERO_WIDTH_SPACE => safe.push_str("&#8203;"),
             '<' => safe.push_str("&lt;"),
             '>' => safe.push_str("&gt;"),
             '&' => safe.push_str("&amp;"),

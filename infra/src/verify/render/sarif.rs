@@ -6,6 +6,8 @@
 
 use serde_json::{Value, json};
 
+use super::markdown::{ZERO_WIDTH_SPACE, break_links};
+use super::table::replace_control_chars;
 use super::{VerifyDocument, acceptance_line, evidence_rows, severity_name};
 use crate::verify::explanation::{Explanation, explanations};
 use crate::verify::finding::{CheckResult, Finding, FindingStatus, Severity};
@@ -16,7 +18,7 @@ const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os
 #[must_use]
 pub fn render_sarif(document: &VerifyDocument) -> String {
     let known = explanations();
-    let rules: Vec<Value> = document.checks.iter().map(|check| rule(check, &known)).collect();
+    let rules: Vec<Value> = document.checks.iter().map(|check| rule(document, check, &known)).collect();
     let results: Vec<Value> = document.findings.iter().map(|finding| result(document, finding)).collect();
     let driver = json!({
         "name": "kvctl verify",
@@ -46,13 +48,19 @@ pub fn render_sarif(document: &VerifyDocument) -> String {
     format!("{log:#}")
 }
 
-fn rule(check: &CheckResult, known: &[Explanation]) -> Value {
+fn rule(document: &VerifyDocument, check: &CheckResult, known: &[Explanation]) -> Value {
     let mut rule = json!({ "id": check.id, "shortDescription": { "text": check.title } });
     if let Some(explanation) = known.iter().find(|one| one.id == check.id) {
         rule["fullDescription"] = json!({ "text": explanation.rationale });
         rule["help"] = json!({ "text": explanation.fix });
         rule["defaultConfiguration"] = json!({ "level": level(explanation.severity) });
-        rule["properties"] = json!({ "tags": ["security", explanation.topic.name()], "security-severity": security_severity_score(explanation.severity) });
+        rule["properties"] = json!({ "tags": ["security", explanation.topic.name()] });
+        // A rule's score overrides the levels of its results, so it is given only if it fits all of them.
+        let mut severities = document.findings_of(check).map(|finding| finding.severity);
+        let severity = severities.next().unwrap_or(explanation.severity);
+        if severities.all(|other| other == severity) {
+            rule["properties"]["security-severity"] = json!(security_severity_score(severity));
+        }
     }
     rule
 }
@@ -96,11 +104,25 @@ fn result(document: &VerifyDocument, finding: &Finding) -> Value {
 }
 
 fn message(finding: &Finding) -> String {
-    let mut text = finding.summary.clone();
+    let mut text = escape_message(&finding.summary);
     for (title, row) in evidence_rows(finding) {
-        text.push_str(&format!("\n{title}: {row}"));
+        text.push_str(&format!("\n{title}: {}", escape_message(&row)));
     }
     text
+}
+
+/// In a message, brackets make a link and braces a placeholder (SARIF 3.11.5 and 3.11.6). Viewers may also render HTML.
+fn escape_message(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for letter in break_links(&replace_control_chars(text)).chars() {
+        match letter {
+            '\\' | '[' | ']' => safe.extend(['\\', letter]),
+            '{' | '}' => safe.extend([letter, letter]),
+            '<' => safe.extend([letter, ZERO_WIDTH_SPACE]),
+            _ => safe.push(letter),
+        }
+    }
+    safe
 }
 
 const fn level(severity: Severity) -> &'static str {

@@ -343,6 +343,40 @@ fn sarif_rule_includes_explanation() {
 }
 
 #[test]
+fn sarif_score_of_a_rule_fits_all_its_results_or_is_absent() {
+    let score = |severities: &[Severity]| {
+        let finding =
+            |severity: &Severity| Finding { id: "KV-OPEN-005".to_owned(), severity: *severity, ..open_port_finding() };
+        let checks = vec![check_result("KV-OPEN-005", CheckOutcome::Fail, severities.len())];
+        let document = VerifyDocument { checks, findings: severities.iter().map(finding).collect(), ..document() };
+        let log: serde_json::Value = serde_json::from_str(&render_sarif(&document)).expect("a document");
+        log["runs"][0]["tool"]["driver"]["rules"][0]["properties"]["security-severity"].clone()
+    };
+    assert_eq!(score(&[Severity::High]), "8.0");
+    assert_eq!(score(&[Severity::Info]), "0.1");
+    assert!(score(&[Severity::High, Severity::Info]).is_null());
+}
+
+#[test]
+fn names_do_not_become_links() {
+    let summary = "[a](https://e.test) WWW.e.test <img> @team #12 GH-12 {0} $x$\nnext".to_owned();
+    let document = VerifyDocument { findings: vec![Finding { summary, ..open_port_finding() }], ..document() };
+    let log: serde_json::Value = serde_json::from_str(&render_sarif(&document)).expect("a document");
+    let message = log["runs"][0]["results"][0]["message"]["text"].as_str().expect("a message").replace('\u{200b}', "^");
+    assert!(
+        message.starts_with(r"\[a\](https^://e.test) WWW^.e.test <^img> @^team #^12 GH^-12 {{0}} $x$ next"),
+        "{message}"
+    );
+    for changes in [None, Some(Vec::new())] {
+        let text = render_markdown(&VerifyDocument { changes, ..document.clone() }).replace("&#8203;", "^");
+        assert!(
+            text.contains(r"\[a\](https^://e.test) WWW^.e.test &lt;img&gt; @^team \#^12 GH^-12 {0} \$x\$ next"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn comment_on_a_large_plan_fits_and_counts_omitted_lines() {
     let findings = vec![open_port_finding(); 2000];
     let text = render_markdown(&VerifyDocument { findings, changes: Some(Vec::new()), ..document() });

@@ -97,7 +97,7 @@ pub(super) struct TerraformJson {
     pub(super) timestamp: String,
     /// The planned resources of a plan, or the current resources of a state.
     pub(super) items: Vec<TerraformResource>,
-    /// The prior values of the resources that a plan deletes or updates.
+    /// The prior values of the resources that a plan deletes or updates, sorted by address.
     pub(super) superseded: Vec<TerraformResource>,
     /// The root module's configuration; a state has none.
     pub(super) configuration: Option<Value>,
@@ -131,7 +131,9 @@ impl TerraformJson {
         let leaves = |one: &&Value| {
             array_items(&one["change"], "actions").any(|action| action == "delete" || action == "update")
         };
-        let leaving = array_items(whole, "resource_changes").filter(leaves).filter_map(resource_before).collect();
+        let mut leaving: Vec<TerraformResource> =
+            array_items(whole, "resource_changes").filter(leaves).filter_map(resource_before).collect();
+        leaving.sort_by(|one, other| one.address.cmp(&other.address));
         let timestamp = whole.get("timestamp").and_then(Value::as_str).unwrap_or_default().to_owned();
         let text = |path: &str| whole.pointer(path).and_then(Value::as_str).map(str::to_owned);
         let account = text("/variables/account/value");
@@ -161,6 +163,12 @@ impl TerraformJson {
 
     pub(super) const fn source(&self) -> SnapshotSource {
         if self.is_plan { SnapshotSource::TerraformPlan } else { SnapshotSource::TerraformState }
+    }
+
+    /// The version of a resource before the plan, if the plan updates or replaces it.
+    pub(super) fn previous(&self, item: &TerraformResource) -> Option<&TerraformResource> {
+        let at = self.superseded.partition_point(|old| old.address < item.address);
+        self.superseded.get(at).filter(|old| old.address == item.address)
     }
 
     /// Returns the prior values of the resources that a plan deletes or updates, as a state document.

@@ -18,8 +18,6 @@ pub(super) const INTERFACE_OWNERS: &[&str] = &["aws_instance", "aws_network_inte
 pub(super) struct PublicAddressing<'r, 'a> {
     reader: &'r ResourceReader<'a>,
     subnets: BTreeMap<String, &'a TerraformResource>,
-    /// The previous versions of the resources that the plan changes, by address.
-    previous: BTreeMap<&'a str, &'a TerraformResource>,
     /// The ids of the instances and interfaces with an Elastic IP.
     with_elastic_ip: BTreeSet<String>,
     /// The Elastic IPs that the plan changes. An instance still shows its own in the plan.
@@ -36,7 +34,6 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         let mut found = Self {
             reader,
             subnets: subnets.map(|item| (reader.id(item), item)).collect(),
-            previous: document.superseded.iter().map(|item| (item.address.as_str(), item)).collect(),
             with_elastic_ip: BTreeSet::new(),
             changed_elastic_ips: changed.filter_map(|item| item.text("public_ip")).collect(),
             has_stray_elastic_ip: false,
@@ -108,7 +105,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
 
     /// The instance that this one replaces in the same subnet. It shows what a subnet outside the document assigns.
     fn predecessor(&self, item: &TerraformResource, subnet: Option<&str>) -> Option<&'a TerraformResource> {
-        let previous = self.previous.get(item.address.as_str()).copied();
+        let previous = self.reader.document().previous(item);
         previous.filter(|previous| subnet.is_some() && previous.text("subnet_id") == subnet)
     }
 }

@@ -47,14 +47,22 @@ impl RuleCompletion<'_> {
         values
     }
 
-    /// Completes an inline rule from the blocks in the source that fit it, and returns the offset of the best one.
+    /// Completes an inline rule from the blocks in the source that fit it, and returns the offset of the best one, or
+    /// of its `changed` attribute.
     ///
     /// A plan lists blocks in another order than the source, and one unknown block may stand for several. If it is not
     /// certain which blocks are meant, the rule stays as it is.
-    pub(super) fn inline_rule(&mut self, planned: &Value, written: &[NestedBlock]) -> (Vec<Value>, Option<usize>) {
+    pub(super) fn inline_rule(
+        &mut self,
+        planned: &Value,
+        written: &[NestedBlock],
+        changed: Option<&str>,
+    ) -> (Vec<Value>, Option<usize>) {
         let candidates: Vec<(&NestedBlock, bool)> =
             written.iter().filter_map(|one| Some((one, fits(planned, one)?))).collect();
-        let offset = candidates.iter().min_by_key(|(_, is_sure)| !is_sure).and_then(|(block, _)| block.offset);
+        let position =
+            |block: &NestedBlock| changed.and_then(|name| block.attribute_offsets.get(name).copied()).or(block.offset);
+        let offset = candidates.iter().min_by_key(|(_, is_sure)| !is_sure).and_then(|(block, _)| position(block));
         if candidates.is_empty() || (candidates.len() > 1 && candidates.iter().any(|(_, is_sure)| !is_sure)) {
             return (vec![planned.clone()], offset);
         }

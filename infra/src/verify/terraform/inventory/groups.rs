@@ -9,13 +9,13 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::completion::{RuleCompletion, is_omitted};
-use super::implicit;
 use super::prefix_lists::{self, PREFIX_LIST, PrefixListEntries};
+use super::{edits, implicit};
 use crate::resource::{Direction, Peer, Reference, SecurityGroupRule};
 use crate::verify::exposure::inventory::{Inventory, InventoryGroup, PossibleRule, unidentified_label};
 use crate::verify::finding::SourceLocation;
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::terraform::document::{TerraformResource, marks_below};
+use crate::verify::terraform::document::{TerraformJson, TerraformResource, marks_below};
 use crate::verify::terraform::filters::{INLINE_BLOCKS, build_rule};
 use crate::verify::terraform::reader::{GROUP, ResourceReader};
 use crate::verify::terraform::source::TerraformSource;
@@ -104,7 +104,6 @@ pub(super) fn read(
     notes.extend(drop_revoked(reader, &mut completion, &mut separate));
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
     let removed = identities(&separate_rules(&ResourceReader::new(&leaving, String::new()), &mut without_source));
-    let before: BTreeMap<&String, _> = leaving.items.iter().map(|item| (&item.address, &item.values)).collect();
     let repeated = identities(&separate);
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
     let (mut groups, mut declared) = (BTreeMap::new(), Vec::new());
@@ -117,7 +116,7 @@ pub(super) fn read(
         groups.insert(group.id.clone(), group);
         for (name, direction) in INLINE_BLOCKS.into_iter().filter(|_| is_group) {
             // Only the configuration can change inline rules, also through dynamic blocks that the plan does not show.
-            let is_edited = before.get(&item.address).is_some_and(|old| old.get(name) != item.values.get(name));
+            let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
             let keeps_removed = removed.is_empty() || is_edited || reader.declares_blocks(item, name);
             for mut block in inline_rules(reader, &mut completion, item, name, direction) {
                 let is_copy = |rule| repeated.contains(&rule) || (!keeps_removed && removed.contains(&rule));
@@ -137,7 +136,7 @@ pub(super) fn read(
         if rules.is_sensitive(&["security_group_id"]) && group.label == group.id && group.id.starts_with("sg-") {
             (group.label, group.has_sensitive_id) = (unidentified_label(&rules.place()), true);
         }
-        locations.extend(source.and_then(|source| Some((rules.place(), source.locate(rules.item, rules.offset)?))));
+        locations.extend(source.and_then(|source| Some((rules.place(), locate(rules, document, source)?))));
         add_rules(group, rules, &lists, &completion);
     }
     let prefix_lists = lists.into_iter().filter(|(_, list)| list.is_read && !list.has_unknown);
@@ -145,6 +144,12 @@ pub(super) fn read(
         .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
     let (groups, own_addresses) = (groups.into_values().collect(), completion.own_addresses);
     Inventory { groups, prefix_lists: prefix_lists.collect(), own_addresses, locations, ..Inventory::default() }
+}
+
+fn locate(rules: &DeclaredRules<'_>, document: &TerraformJson, source: &TerraformSource) -> Option<SourceLocation> {
+    let changed =
+        || source.attribute_offset(rules.item, edits::changed_in_resource(rules.item, document.previous(rules.item)?)?);
+    source.locate(rules.item, if rules.block.is_empty() { changed() } else { rules.offset })
 }
 
 /// Removes the separate rules that an update of their group revokes, and returns a note for each.
@@ -157,10 +162,9 @@ fn drop_revoked<'a>(
     separate: &mut [DeclaredRules<'a>],
 ) -> Vec<String> {
     let document = reader.document();
-    let before: BTreeMap<&String, _> = document.superseded.iter().map(|item| (&item.address, item)).collect();
     let mut revoked = BTreeSet::new();
     for item in document.items.iter().filter(|item| GROUP.contains(&item.kind.as_str())) {
-        let Some(&old) = before.get(&item.address).filter(|old| old.text("id") == item.text("id")) else { continue };
+        let Some(old) = document.previous(item).filter(|old| old.text("id") == item.text("id")) else { continue };
         for (name, direction) in INLINE_BLOCKS.into_iter().filter(|(name, _)| item.values.contains_key(*name)) {
             let kept = identities(&inline_rules(reader, completion, item, name, direction));
             let had = identities(&inline_rules(reader, completion, old, name, direction));
@@ -168,7 +172,7 @@ fn drop_revoked<'a>(
         }
     }
     let mut notes = Vec::new();
-    let is_untouched = |item: &TerraformResource| item.text("id").is_some() && !before.contains_key(&item.address);
+    let is_untouched = |item: &TerraformResource| item.text("id").is_some() && document.previous(item).is_none();
     for rules in separate.iter_mut().filter(|rules| is_untouched(rules.item)) {
         let stays = |peer: &&Peer| rules.identity(peer).is_none_or(|rule| !revoked.contains(&rule));
         let peers: Vec<Peer> = rules.peers.iter().filter(stays).cloned().collect();
@@ -279,11 +283,13 @@ fn inline_rules<'a>(
 ) -> Vec<DeclaredRules<'a>> {
     let Some(blocks) = item.values.get(name).and_then(Value::as_array) else { return Vec::new() };
     let written = reader.evaluator().and_then(|evaluator| evaluator.nested_blocks(item, name)).unwrap_or_default();
+    let old = reader.document().previous(item).and_then(|old| old.values.get(name)?.as_array());
     // The plan lists the references of all blocks together, so they can be followed only if one block has any.
     let is_only = |name: &str| blocks.iter().filter(|block| is_omitted(block, name)).count() == 1;
     let mut all = Vec::new();
     for (number, planned) in blocks.iter().enumerate() {
-        let (completed, offset) = completion.inline_rule(planned, &written);
+        let changed = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
+        let (completed, offset) = completion.inline_rule(planned, &written, changed);
         for values in completed {
             let (block, group, peers, unknown) =
                 (vec![name.to_owned(), number.to_string()], reader.id(item), Vec::new(), Vec::new());

@@ -9,6 +9,7 @@
 
 mod addressing;
 mod completion;
+mod edits;
 mod groups;
 mod implicit;
 mod lineage;
@@ -22,7 +23,7 @@ mod subnets;
 mod tests;
 mod units;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::document::{TerraformJson, TerraformResource};
 use super::reader::ResourceReader;
@@ -130,9 +131,8 @@ fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>,
     let Some(source) = source else { return inventory };
     let document = reader.document();
     let places: BTreeSet<&String> = inventory.members.iter().map(|member| &member.place).collect();
-    let before: BTreeMap<&String, _> = document.superseded.iter().map(|item| (&item.address, item)).collect();
     for item in document.items.iter().filter(|item| places.contains(&item.address)) {
-        let changed = before.get(&item.address).and_then(|old| members::changed_attribute(item, old));
+        let changed = document.previous(item).and_then(|old| members::changed_attribute(item, old));
         let offset = changed.and_then(|name| source.attribute_offset(item, name));
         inventory.locations.extend(source.locate(item, offset).map(|location| (item.address.clone(), location)));
     }

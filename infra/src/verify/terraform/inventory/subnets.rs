@@ -133,11 +133,10 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
             has_stray_association: false,
         };
         let document = reader.document();
-        let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
         let mut items: Vec<&TerraformResource> =
             document.items.iter().filter(|item| lists.schema.types[..2].contains(&item.kind.as_str())).collect();
         // An unchanged ACL still lists a subnet that the plan moves to another one.
-        items.sort_by_key(|item| item.text("id").is_none() || changed.contains(&item.address));
+        items.sort_by_key(|item| item.text("id").is_none() || document.previous(item).is_some());
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
         for link in of_type(&document.superseded, lists.schema.association_type) {

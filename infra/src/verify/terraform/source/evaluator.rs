@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use hcl_edit::expr::{Expression, ForExpr, FuncCall, Object, Traversal, TraversalOperator, UnaryOperator};
-use hcl_edit::structure::{Block, Body};
+use hcl_edit::structure::{Attribute, Block, Body};
 use hcl_edit::template::{Element, StringTemplate};
 use hcl_edit::{Decorated, Span};
 use serde_json::Value;
@@ -52,6 +52,8 @@ pub(in crate::verify::terraform) struct NestedBlock {
     /// The position of the block in its file.
     pub(in crate::verify::terraform) offset: Option<usize>,
     pub(in crate::verify::terraform) attributes: BTreeMap<String, PartialValue>,
+    /// The positions of the attributes of a static block.
+    pub(in crate::verify::terraform) attribute_offsets: BTreeMap<String, usize>,
     /// False for a dynamic block whose collection is unknown, and which may therefore have no instance.
     pub(in crate::verify::terraform) exists: bool,
 }
@@ -149,7 +151,12 @@ impl<'a> Evaluator<'a> {
             let List(items, _) = self.evaluate(&scope, &attribute.value) else { return None };
             let offset = attribute.key.span().map(|span| span.start);
             let block = |one: &PartialValue| match one {
-                Map(all) => Some(NestedBlock { offset, attributes: BTreeMap::clone(all), exists: true }),
+                Map(all) => Some(NestedBlock {
+                    offset,
+                    attributes: BTreeMap::clone(all),
+                    attribute_offsets: BTreeMap::new(),
+                    exists: true,
+                }),
                 _ => None,
             };
             return items.iter().map(block).collect();
@@ -159,7 +166,10 @@ impl<'a> Evaluator<'a> {
             let mut add = |scope: &EvaluationScope<'_>, body: &Body, exists| {
                 let attributes =
                     body.attributes().map(|one| (one.key.as_str().to_owned(), self.evaluate(scope, &one.value)));
+                let own = if block.has_ident(name) { Some(body.attributes()) } else { None };
+                let position = |one: &Attribute| Some((one.key.as_str().to_owned(), one.key.span()?.start));
                 all.push(NestedBlock {
+                    attribute_offsets: own.into_iter().flatten().filter_map(position).collect(),
                     offset: block.ident.span().map(|span| span.start),
                     attributes: attributes.collect(),
                     exists,

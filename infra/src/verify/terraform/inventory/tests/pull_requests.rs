@@ -262,3 +262,18 @@ fn deferred_data_source_is_answered_only_by_a_matching_resource() {
         assert_eq!(review(&plan, source, "").is_empty(), passes, "{arguments}");
     }
 }
+
+#[test]
+fn finding_points_at_the_changed_attribute() {
+    let source = "resource \"aws_security_group_rule\" \"r\" {\n  to_port = 22\n  cidr_blocks = var.all\n}\n\
+        resource \"aws_instance\" \"i\" {\n  ami = 1\n  vpc_security_group_ids = var.groups\n}\n";
+    for (before, after, line) in [
+        (rule(json!({"cidr_blocks": ["10.0.0.0/8"]})), rule(json!({})), 3),
+        (rule(json!({})), rule(json!({"to_port": 23})), 2),
+        (instance("subnet-1", true, "sg-1"), instance("subnet-1", true, "sg-2"), 7),
+    ] {
+        let plan = plan_between(&[network(), vec![before]].concat(), &[network(), vec![after]].concat());
+        let finding = verify_changes(&read(&plan, &[("", source)]), &[]).findings.remove(0);
+        assert_eq!(finding.location.map(|location| location.line), Some(line));
+    }
+}
