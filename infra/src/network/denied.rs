@@ -215,7 +215,7 @@ mod tests {
             ("203.0.113.0/24", "nodes", "all", "", "1 kept"),
             ("10.1.0.0/16", "monitoring", "tcp", "9090", "1 kept"),
             ("lb", "nodes", "tcp", "7946", "1 kept"),
-            ("internet", "*", "tcp", "8080", "3 kept"),
+            ("internet", "*", "tcp", "7946", "3 kept"),
             ("internet", "*", "all", "", "denied[0]: rule \"REST from clients\" of group lb allows this traffic"),
             ("10.0.0.99/32", "nodes", "tcp", "7946", "1 kept"),
             (

@@ -234,7 +234,7 @@ denied:
   reason: no remote shell
 - {from: lb, to: monitoring, reason: the balancer serves clients only, protocol: udp, ports: 1-65535}
 - {from: 203.0.113.0/24, to: nodes, reason: a former supplier}
-- {from: internet, to: '*', except: [{to: lb, ports: 443}, {from: 8.8.8.0/24, protocol: icmp}], reason: only HTTPS}
+- {from: internet, to: '*', except: [{to: lb, ports: 8080}, {from: 8.8.8.0/24, protocol: icmp}], reason: only the API}
 waivers:
 - check: KV-EC2-005
   resource: instance/a1

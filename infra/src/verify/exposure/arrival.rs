@@ -128,7 +128,7 @@ impl<'a> ArrivalTracer<'a> {
         Self { reaching_unassigned: PacketSet::union_of(&reaching), ..tracer }
     }
 
-    /// What reaches any of these members. With `only_public`, a member counts only if its public address is known.
+    /// The packets that reach any of these members. With `only_public`, a public address must be known.
     pub(super) fn reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
         let mut certain = Vec::new();
         let mut possible = Vec::new();

@@ -1,8 +1,8 @@
 //! Finds the resources that a plan newly exposes to the internet through rules that their groups already had.
 //!
-//! A member is exposed by a new group, public address, route or ACL entry, or by being new itself. Its packets after the
-//! plan are those that reach it and that a group admits, and the same set before the plan is subtracted. Packets that a
-//! group newly admits are left out, because they are reported for the group.
+//! A member is exposed by a new group, public address, route or ACL entry, or by being new itself. Its packets after
+//! the plan are those that reach it and that a group admits, and the same set before the plan is subtracted. Packets
+//! that a group newly admits are left out, because they are reported for the group.
 
 use std::collections::BTreeMap;
 

@@ -142,7 +142,9 @@ impl TerraformJson {
             |one: &TerraformResource| Some((one.text("name")?.to_owned(), one.text("insecure_value")?.to_owned()));
         let image_parameters =
             data.iter().filter(|one| one.kind == "aws_ssm_parameter").filter_map(parameter).collect();
-        let is_from_terraform = whole.get("complete").is_some() || names_terraform_registry(&values["root_module"]);
+        let uses = |registry| uses_registry(&values["root_module"], registry);
+        let is_from_terraform =
+            !uses("registry.opentofu.org") && (whole.get("complete").is_some() || uses("registry.terraform.io"));
         let configuration = whole.pointer_mut("/configuration/root_module").map(Value::take);
         Ok(Self {
             is_plan,
@@ -177,10 +179,11 @@ impl TerraformJson {
     }
 }
 
-/// OpenTofu takes the same provider from its own registry.
-fn names_terraform_registry(module: &Value) -> bool {
-    array_items(module, "resources").any(|one| one["provider_name"] == "registry.terraform.io/hashicorp/aws")
-        || array_items(module, "child_modules").any(names_terraform_registry)
+/// Whether the AWS provider comes from this registry. Each tool has its own.
+fn uses_registry(module: &Value, registry: &str) -> bool {
+    let provider = format!("{registry}/hashicorp/aws");
+    array_items(module, "resources").any(|one| one["provider_name"] == provider)
+        || array_items(module, "child_modules").any(|child| uses_registry(child, registry))
 }
 
 /// Adds what a plan's changes mark as sensitive or unknown.

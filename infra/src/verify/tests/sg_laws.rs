@@ -318,14 +318,14 @@ fn denied_traffic_is_reported_with_its_reason() {
 #[test]
 fn exceptions_of_a_denied_row_apply_to_a_cluster() {
     let text = "provider: aws\ndenied:\n\
-        - {from: internet, to: '*', except: [{to: lb, ports: 443}, {from: 8.8.8.0/24, ports: 9000}], reason: allow-list}";
+        - {from: internet, to: '*', except: [{to: lb, ports: 8080}, {from: 8.8.8.0/24, ports: 9000}], reason: allow-list}";
     let (_, network) = crate::spec::parse_policy(text).expect("valid");
     let draft = network.expect("a cluster").draft().clone();
     for (edit, is_denied) in [
         ("sg-add nodes in tcp 9000 8.8.8.0/24", false),
         ("sg-add nodes in tcp 9000 10.9.0.0/16", false),
         ("sg-add nodes in tcp 9000 8.8.0.0/16", true),
-        ("sg-add nodes in tcp 443 8.8.8.0/24", true),
+        ("sg-add nodes in tcp 8080 8.8.8.0/24", true),
     ] {
         let mut fixture = VerifyFixture::of(draft.clone());
         apply(&mut fixture, edit);

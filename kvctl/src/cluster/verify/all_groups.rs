@@ -128,7 +128,7 @@ impl AllGroupsScope {
             && !has_any_source
         {
             return Err(CommandError::usage(format!("{place}: cannot be parsed as HCL"))
-                .hint("check the file with `terraform validate`; without --source-dir, kvctl goes on without it"));
+                .hint("check the file with `terraform validate`; omit --source-dir to continue without it"));
         }
         notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
         if let Some(dir) = &self.source_dir

@@ -204,7 +204,7 @@ fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
             Peer::Cidr(block.to_owned()),
         ),
     };
-    let has_unknown_egress = reader.has_unknown_blocks(item, "egress");
+    let has_unknown_egress = item.unknown["egress"] == true && reader.has_unknown_blocks(item, "egress");
     InventoryGroup {
         id: reader.id(item),
         name: item.text("name").unwrap_or_default().to_owned(),

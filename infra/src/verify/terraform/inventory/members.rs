@@ -1,8 +1,8 @@
 //! Reads the resources that use security groups, with their subnets and whether they have public addresses.
 //!
-//! Instances, interfaces and load balancers have their own readers. Other types are read by the attribute names that the
-//! AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so no
-//! packet is reported as stopped when it might arrive there.
+//! Instances, interfaces and load balancers have their own readers. Other types are read by the attribute names that
+//! the AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so
+//! no packet is reported as stopped when it might arrive there.
 
 use serde_json::Value;
 

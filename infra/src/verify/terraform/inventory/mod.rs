@@ -2,10 +2,9 @@
 //!
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
 //! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, and `subnets`
-//! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones, and
-//! `omissions` recognizes a targeted plan. `lookups` answers deferred data sources, and `units` merges
-//! configurations. Any other value
-//! that is not known before the apply stays unknown.
+//! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones,
+//! and `omissions` recognizes a targeted plan. `lookups` answers deferred data sources, `edits` finds changed
+//! attributes, and `units` merges configurations. Any other value that is not known before the apply stays unknown.
 
 mod addressing;
 mod completion;

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::verify::terraform::document::{MAX_DEPTH, ModuleSegment, TerraformJson, array_items};
 use crate::verify::terraform::source::Evaluator;
 
-/// What a plan leaves out of its configuration.
+/// The blocks of a configuration that its plan leaves out.
 #[derive(Default)]
 pub(super) struct Omissions {
     /// Whether a block lacks an instance that it must have.
@@ -52,7 +52,7 @@ impl OmissionSearch<'_> {
                 Some(_) if !is_filter && self.evaluator.is_none() => {}
                 Some(keys) => self.found.is_certain |= keys.iter().any(|key| !instances.contains(&key.as_deref())),
                 None if is_filter && instances.is_empty() => {
-                    drop(self.found.undecided.insert(format!("{kind}.{name}")))
+                    self.found.undecided.insert(format!("{kind}.{name}"));
                 }
                 None => {}
             }

@@ -199,7 +199,7 @@ impl TerraformSource {
         chosen
     }
 
-    /// Whether the root module has exactly the blocks of the plan's configuration. A state cannot tell.
+    /// Whether the root module has exactly the blocks of the plan's configuration. A state has none.
     fn is_same_as(&self, document: &TerraformJson) -> bool {
         let Some(root) = &document.configuration else { return true };
         let blocks = array_items(root, "resources").filter(|one| one["mode"] == "managed").count()

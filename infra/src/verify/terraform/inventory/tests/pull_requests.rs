@@ -220,12 +220,12 @@ fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
 fn forgotten_rule_stays_and_revoked_rule_closes() {
     let separate = rule(json!({"id": "sgrule-1"}));
     let listing = group("g", Some("sg-1"), "g", 22, "0.0.0.0/0");
-    let mut forgetting = plan_between(
+    let mut removing = plan_between(
         &[listing.clone(), separate.clone()],
         &[listing.clone(), resource("aws_security_group_rule.r", Value::Null)],
     );
-    forgetting["resource_changes"][1]["change"]["actions"] = json!(["forget"]);
-    assert_eq!(review(&forgetting, "", ""), "");
+    removing["resource_changes"][1]["change"]["actions"] = json!(["forget"]);
+    assert_eq!(review(&removing, "", ""), "");
 
     let revoking =
         plan_between(&[listing, separate.clone()], &[group("g", Some("sg-1"), "g", 443, "10.0.0.0/8"), separate]);
