@@ -121,7 +121,9 @@ class ActionTest(unittest.TestCase):
             "GITHUB_STEP_SUMMARY": "summary",
         }
         command = ["bash", "-ec", re.findall(r"run: (.*)", definition)[0]]
-        result = subprocess.run(command, cwd=self.workspace, env=environment, capture_output=True, text=True, timeout=120)
+        result = subprocess.run(
+            command, cwd=self.workspace, env=environment, capture_output=True, text=True, timeout=120
+        )
         self.assertEqual(result.stderr, "")
         return result
 

@@ -96,7 +96,9 @@ def install(directory: Path) -> Path:
         raise ActionError(f"cannot download release {tag} of {repository}: {error}; {advice}") from error
     actual = hashlib.sha256(program).hexdigest()
     if [actual, name] not in (line.split() for line in sums.decode().splitlines()):
-        raise ActionError(f"{name} has the checksum {actual}, which SHA256SUMS of {tag} does not list; run the job again")
+        raise ActionError(
+            f"{name} has the checksum {actual}, which SHA256SUMS of {tag} does not list; run the job again"
+        )
     if setting("sha256").lower() not in ("", actual):
         raise ActionError(f"{name} of {tag} has the checksum {actual}, not that of the input sha256; check both inputs")
     path = directory / "kvctl"
@@ -106,8 +108,20 @@ def install(directory: Path) -> Path:
 
 
 def run_kvctl(kvctl: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [str(kvctl), "verify", "sg-rules", *arguments, "--from", "terraform-plan", os.path.relpath(setting("plan"))]
-    command += [f"--{flag}={setting(name)}" for flag, name in (("source-dir", "source-dir"), ("file", "policy")) if setting(name)]
+    command = [
+        str(kvctl),
+        "verify",
+        "sg-rules",
+        *arguments,
+        "--from",
+        "terraform-plan",
+        os.path.relpath(setting("plan")),
+    ]
+    command += [
+        f"--{flag}={setting(name)}"
+        for flag, name in (("source-dir", "source-dir"), ("file", "policy"))
+        if setting(name)
+    ]
     # For a binary plan, kvctl starts Terraform and its providers, which have no use for the token.
     environment = {name: value for name, value in os.environ.items() if name != "INPUT_TOKEN"}
     return subprocess.run(command, env=environment, capture_output=True, encoding="utf-8", check=False)
