@@ -43,7 +43,7 @@ pub(crate) async fn show_json(
     for program in &programs {
         match show_with(program, dir, plan, limit).await {
             Err(ShowPlanError::Failed(reason)) if programs.len() > 1 => {
-                reasons.push(format!("{}: {reason}", program.display()))
+                reasons.push(format!("{}: {reason}", program.display()));
             }
             result => return result,
         }

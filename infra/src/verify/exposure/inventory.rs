@@ -14,6 +14,9 @@ use crate::verify::snapshot::{SnapshotAclEntry, UnseenQuery};
 /// Replaces a value that Terraform marks as sensitive.
 pub(crate) const SENSITIVE: &str = "(sensitive)";
 
+/// The start of the id of a source group that is known only after the apply.
+pub(crate) const UNKNOWN_GROUP: &str = "(unknown:";
+
 /// The label of a group that is known only through one of its rules.
 pub(crate) fn unidentified_label(rule: &str) -> String {
     format!("the group of {rule}")

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use packets::{PacketSet, all_addresses};
 
 use super::index::InventoryIndex;
-use super::inventory::{InventoryGroup, SENSITIVE};
+use super::inventory::{InventoryGroup, SENSITIVE, UNKNOWN_GROUP};
 use super::sets::{all_traffic, family, to_rows, to_set, with_sources};
 use crate::resource::{Direction, Peer, SecurityGroupRule};
 use crate::verify::layers::groups::RuleTraffic;
@@ -62,7 +62,11 @@ impl ParsedRule<'_> {
 
     /// Whether the rule certainly admits its peer on its ports, even if the peer's addresses are not known.
     pub(super) fn is_certain(&self) -> bool {
-        self.unknown.is_none() || matches!(self.peer, RulePeer::UnreadList(_))
+        match &self.peer {
+            RulePeer::UnreadList(_) => true,
+            RulePeer::Group { id, .. } if id.starts_with(UNKNOWN_GROUP) => false,
+            _ => self.unknown.is_none(),
+        }
     }
 }
 

@@ -135,6 +135,9 @@ fn fits(planned: &Value, block: &NestedBlock) -> Option<bool> {
             Some(PartialValue::List(items, _)) => items.as_slice(),
             Some(one) => std::slice::from_ref(one),
         };
+        if known.is_empty() && written.iter().any(|one| one.as_placeholder().is_some()) {
+            return None;
+        }
         match written.iter().map(|one| one.known_text().map(normalize)).collect::<Option<BTreeSet<String>>>() {
             Some(written) if written != known => return None,
             Some(_) => {}

@@ -12,7 +12,7 @@ use super::completion::{RuleCompletion, is_omitted};
 use super::prefix_lists::{self, PREFIX_LIST, PrefixListEntries};
 use super::{edits, implicit};
 use crate::resource::{Direction, Peer, Reference, SecurityGroupRule};
-use crate::verify::exposure::inventory::{Inventory, InventoryGroup, PossibleRule, unidentified_label};
+use crate::verify::exposure::inventory::{Inventory, InventoryGroup, PossibleRule, UNKNOWN_GROUP, unidentified_label};
 use crate::verify::finding::SourceLocation;
 use crate::verify::layers::groups::RuleTraffic;
 use crate::verify::terraform::document::{TerraformJson, TerraformResource, marks_below};
@@ -350,7 +350,7 @@ fn with_peers<'a>(
     }
     let marks = rules.path("self").iter().fold(&rules.item.unknown, |marks, step| marks_below(marks, step));
     if is_unknown("self") && *marks == true {
-        peers.push(Peer::Group(Reference::Id(format!("(unknown: {}.self)", rules.place()))));
+        peers.push(Peer::Group(Reference::Id(format!("{UNKNOWN_GROUP} {}.self)", rules.place()))));
     }
     // A rule resource cannot have both a source group and these peers, although a plan omits the unset group.
     let may_name_groups = !rules.block.is_empty() || (peers.is_empty() && !is_unknown(v4));
@@ -367,7 +367,7 @@ fn with_peers<'a>(
         if is_unknown(groups) {
             let found = follow(groups, GROUP)
                 .filter(|ids| if rules.block.is_empty() { ids.len() <= 1 } else { !ids.is_empty() });
-            ids.extend(found.unwrap_or_else(|| vec![format!("(unknown: {}.{groups})", rules.place())]));
+            ids.extend(found.unwrap_or_else(|| vec![format!("{UNKNOWN_GROUP} {}.{groups})", rules.place())]));
         }
         peers.extend(
             ids.into_iter()

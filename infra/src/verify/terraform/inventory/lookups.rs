@@ -3,6 +3,8 @@
 //! `depends_on` defers a data source whenever its dependency changes, and every rule that uses it then looks unknown.
 //! These lookups fail unless exactly one resource matches. So if a known resource matches, it is the result.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::verify::terraform::document::{TerraformJson, TerraformResource, has_mark};
@@ -35,8 +37,12 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
             continue;
         }
         let shown = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
-        let values: Vec<(&str, Value)> =
+        let mut values: BTreeMap<&str, Value> =
             shown.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
+        // A resource's address stands in for its id until it exists.
+        if target.text("id").is_none() {
+            values.insert("id", target.address.clone().into());
+        }
         let lookup = &mut document.data[at];
         for (name, value) in values {
             lookup.values.insert(name.to_owned(), value);

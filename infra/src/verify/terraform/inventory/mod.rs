@@ -78,13 +78,13 @@ pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Res
     let mut document = TerraformJson::from_json(&mut whole)?;
     let mut before = prior::read_prior_resources(&whole)?;
     let mut gap = prior::complete_document(&whole, &before, &mut document);
-    lookups::resolve_deferred(&mut document);
     let may_be_targeted = document.is_plan && whole.get("complete").is_none();
     drop(whole);
     let prefix = if unit.is_empty() { String::new() } else { format!("{unit}/") };
     for item in document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut before) {
         item.address.insert_str(0, &prefix);
     }
+    lookups::resolve_deferred(&mut document);
     let mut unparsed = Vec::new();
     let source = TerraformSource::choose(candidates, &document, &mut unparsed);
     let evaluator = source.as_ref().map(|source| Evaluator::new(&document, source));

@@ -90,15 +90,22 @@ fn managed_list<'a>(
     item: &'a TerraformResource,
 ) -> PrefixListEntries {
     let written = completion.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, "entry"));
+    // If a dynamic block of an existing list is unknown, the plan repeats the old entries and changes only the version.
+    let has_old_entries = |old: &TerraformResource| old.values.get("entry") == item.values.get("entry");
+    let is_stale = item.unknown["version"] == true
+        && item.text("id").is_some()
+        && reader.document().previous(item).is_some_and(has_old_entries);
     let mut list = PrefixListEntries {
         known: BTreeSet::new(),
         is_read: true,
-        has_unknown: reader.has_unknown_blocks(item, "entry"),
+        has_unknown: is_stale || reader.has_unknown_blocks(item, "entry"),
         is_sensitive: item.is_sensitive(&["entry"]),
         declares_entries: reader.declares_blocks(item, "entry"),
         may_hide_entries: reader.document().is_plan && !item.values.contains_key("entry") && written.is_none(),
     };
-    array_items(&Value::Object(item.values.clone()), "entry").for_each(|entry| list.add(&entry["cidr"]));
+    if !is_stale {
+        array_items(&Value::Object(item.values.clone()), "entry").for_each(|entry| list.add(&entry["cidr"]));
+    }
     if list.has_unknown
         && let Some(written) = written
     {

@@ -277,3 +277,15 @@ fn finding_points_at_the_changed_attribute() {
         assert_eq!(finding.location.map(|location| location.line), Some(line));
     }
 }
+
+#[test]
+fn existing_prefix_list_does_not_keep_its_old_entries_if_the_new_ones_are_unknown() {
+    let list = |more| {
+        resource("aws_ec2_managed_prefix_list.l", with(json!({"id": "pl-1", "entry": [{"cidr": "10.0.0.0/8"}]}), more))
+    };
+    let by_list = rule(json!({"id": "sgrule-1", "cidr_blocks": [], "prefix_list_ids": ["pl-1"]}));
+    let mut plan = plan_between(&[list(json!({"version": 2})), by_list.clone()], &[list(Value::Null), by_list]);
+    assert_eq!(review(&plan, "", ""), "");
+    plan["resource_changes"][0]["change"]["after_unknown"] = json!({"version": true});
+    assert!(review(&plan, "", "").starts_with("007?High"));
+}
