@@ -15,6 +15,7 @@
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
+#   differential `verify --changes` against what both tools really apply   40 infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
@@ -110,6 +111,10 @@ run() {
         ;;
     terraform) sh .ci/terraform.sh modules real options upgrade ;;
     opentofu) sh .ci/terraform-versions.sh ;;
+    differential)
+        cargo test --workspace --locked --test it --no-run
+        $bounded sh .ci/differential.sh
+        ;;
     sweep) KVSTORE_DEEP=1 tests -E 'binary(aws) & test(sweep::)' ;;
     mixtures) export KVCTL_SEEDS=200 ;;
     machines)
@@ -144,7 +149,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -161,7 +166,7 @@ for part; do
     health) needed="faketime mount nft ip prlimit" ;;
     hosts) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
-    opentofu) needed="terraform micromamba" ;;
+    opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
     dist) needed="buildah jq micromamba" ;;
     page) needed=chromium ;;
