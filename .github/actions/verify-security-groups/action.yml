@@ -43,7 +43,7 @@ runs:
   steps:
     - id: verify
       shell: bash
-      run: python3 -B "$GITHUB_ACTION_PATH/verify.py"
+      run: python3 -B "$GITHUB_ACTION_PATH/verify_plan.py"
       env:
         INPUT_PLAN: ${{ inputs.plan }}
         INPUT_SOURCE_DIR: ${{ inputs.source-dir }}

@@ -64,7 +64,7 @@ class Recording:
     def key(self, label: str) -> str:
         """The key of the group or instance that kvctl calls `label`."""
         address = label.removesuffix(" (deleted)")
-        change = next((one["change"] for one in self.changes if one["address"] == address), {})
+        change: Json = next((one["change"] for one in self.changes if one["address"] == address), {})
         values = change.get("after") if address == label else None
         return str((values or change.get("before") or {}).get("tags", {}).get("Key", label))
 

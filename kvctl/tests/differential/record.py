@@ -14,7 +14,8 @@ import boto3
 from account import Json, describe
 from stacks import edit, new_stack, render, stack_of
 
-LAUNCHER = Path(__file__).parents[1] / "aws/emulator/launcher.py"
+LAUNCHER = Path(__file__).with_name("start_emulator.py")
+EMULATOR = Path(__file__).parents[1] / "aws/emulator"
 STACKS = 8
 TIMEOUT_SECONDS = 900
 RETRIES = 3
@@ -30,7 +31,12 @@ provider "aws" {
 @contextmanager
 def emulator() -> Iterator[str]:
     command = [sys.executable, "-B", str(LAUNCHER), "0", str(os.getpid())]
-    environment = {**os.environ, "STRICT_QUOTA_VPCS": "100", "STRICT_QUOTA_ADDRESSES": "100"}
+    environment = {
+        **os.environ,
+        "PYTHONPATH": str(EMULATOR),
+        "STRICT_QUOTA_VPCS": "100",
+        "STRICT_QUOTA_ADDRESSES": "100",
+    }
     with subprocess.Popen(
         command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
     ) as process:

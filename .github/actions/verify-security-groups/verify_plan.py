@@ -4,6 +4,8 @@ The step's result is kvctl's alone. A comment or an upload that GitHub refuses, 
 without code scanning, is only a warning. Only the standard library is used, so the runner needs nothing installed.
 """
 
+from __future__ import annotations
+
 import base64
 import gzip
 import hashlib
