@@ -26,8 +26,11 @@ pub struct LockArgs {
     /// Give up after this time (exit 12); 0s tries only once (exit 13) [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = units::parse_duration_arg)]
     pub wait: Option<Duration>,
+    /// After the command has exited, hold the lock at most this long for processes that finish its output
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = units::parse_duration_arg)]
+    pub linger: Duration,
     /// Print who holds the lock, and run nothing
-    #[arg(long, conflicts_with_all = ["ttl", "wait", "command"])]
+    #[arg(long, conflicts_with_all = ["ttl", "wait", "linger", "command"])]
     pub show: bool,
     /// The program and its arguments; no shell is involved
     #[arg(last = true, required_unless_present = "show", value_name = "COMMAND")]
@@ -44,11 +47,8 @@ pub(super) async fn run(session: &Session, args: &LockArgs) -> Result<u8, Comman
         return lock::lease::show(session, args.name.as_bytes()).await.map(|()| 0);
     }
     let (program, arguments) = args.command.split_first().ok_or_else(|| CommandError::usage("no command was given"))?;
-    lock::run(
-        session,
-        &LockedCommand { name: args.name.as_bytes(), ttl: args.ttl, wait: args.wait, program, arguments },
-    )
-    .await
+    let LockArgs { ttl, wait, linger, .. } = *args;
+    lock::run(session, &LockedCommand { name: args.name.as_bytes(), ttl, wait, linger, program, arguments }).await
 }
 
 // Names of release 0.3.0.

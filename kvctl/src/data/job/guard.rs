@@ -1,13 +1,13 @@
 //! The guard: the parent process of a user's command, which stops it in time even if kvctl is paused or killed.
 //!
-//! The command stays in kvctl's process group, so the terminal and job control treat it like any other child. The
-//! guard then moves to a session of its own, where signals for that group do not reach it. It is a subreaper, so the
-//! job has no process left exactly when the guard has no child.
+//! The command stays in kvctl's session, and on a terminal in its process group, so job control treats it like any other
+//! child. The guard then moves to a session of its own, where signals for a group do not reach it. It is a subreaper,
+//! so the job has no process left exactly when the guard has no child.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::RawFd;
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -17,10 +17,10 @@ use kvnode_runtime::clock;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::{getpgrp, getsid, setsid};
+use nix::unistd::{Pid, getpgid, getpgrp, getsid, setsid};
 use tokio::signal::unix::{self, SignalKind};
 
-use super::leftovers;
+use super::leftovers::{self, Leftover, LeftoverAction, LeftoverTime};
 use super::messages::{self, GuardReport, GuardRequest, JobOutcome, JobSpec, LeaseDeadlines, MessageReader};
 use super::processes::{self, KILL_TIMEOUT, POLL_INTERVAL, ProcessInfo};
 use super::signals::{FORWARDED_SIGNALS, SignalListeners};
@@ -84,6 +84,9 @@ async fn run_job(
     if let Some(input) = &spec.input {
         command.stdin(pipe_from(STANDARD.decode(input).map_err(io::Error::other)?)?);
     }
+    if let Some(group) = spec.group {
+        command.process_group(group);
+    }
     if lease.is_some_and(LeaseDeadlines::must_terminate) {
         return Ok(JobOutcome::Stopped);
     }
@@ -99,7 +102,9 @@ async fn run_job(
         }
     };
     setsid()?;
-    let mut job = GuardedJob { command, child_exits, group, session, lease, exit_code: None, is_interrupted: false };
+    let linger = spec.linger;
+    let mut job =
+        GuardedJob { command, child_exits, group, session, lease, linger, exit_code: None, is_interrupted: false };
     Ok(job.supervise(requests, reports).await)
 }
 
@@ -117,6 +122,7 @@ struct GuardedJob {
     group: i32,
     session: i32,
     lease: Option<LeaseDeadlines>,
+    linger: Duration,
     exit_code: Option<u8>,
     /// Whether kvctl was asked to exit, and the command has not succeeded since.
     is_interrupted: bool,
@@ -128,6 +134,31 @@ struct LeftoverWait {
     next_check: Instant,
     is_announced: bool,
     terminated_at: Option<Instant>,
+    has_sent_sigkill: bool,
+}
+
+impl LeftoverWait {
+    fn new(began: Instant) -> Self {
+        Self { began, next_check: began, is_announced: false, terminated_at: None, has_sent_sigkill: false }
+    }
+
+    /// Sends SIGTERM, and SIGKILL once that has had its time.
+    fn stop_overdue(&mut self, overdue: &[ProcessInfo], now: Instant, reports: &File) {
+        match self.terminated_at {
+            _ if overdue.is_empty() => (self.terminated_at, self.has_sent_sigkill) = (None, false),
+            Some(at) if now < at + LEFTOVER_GRACE => {}
+            Some(_) => {
+                self.has_sent_sigkill = true;
+                processes::signal_all(overdue, Signal::SIGKILL);
+            }
+            None => {
+                self.terminated_at = Some(now);
+                processes::signal_all(overdue, Signal::SIGTERM);
+                let text = format!("stopping what the command left running: {}", processes::describe(overdue));
+                report(reports, &GuardReport::Warning(text));
+            }
+        }
+    }
 }
 
 impl GuardedJob {
@@ -154,9 +185,7 @@ impl GuardedJob {
             }
             let has_children = self.reap();
             let Some(exit_code) = self.exit_code else { continue };
-            let began = clock::monotonic_now();
-            let first_wait = LeftoverWait { began, next_check: began, is_announced: false, terminated_at: None };
-            let wait = leftover_wait.get_or_insert(first_wait);
+            let wait = leftover_wait.get_or_insert_with(|| LeftoverWait::new(clock::monotonic_now()));
             if !has_children || self.lease.is_none() || !self.check_leftovers(wait, reports) {
                 return JobOutcome::Exited(exit_code);
             }
@@ -200,7 +229,8 @@ impl GuardedJob {
         let mut all = processes::descendants(|_| true);
         if all.is_empty() && self.exit_code.is_none() {
             let (pid, name) = (self.command_pid(), "the command".to_owned());
-            all.push(ProcessInfo { pid, name, group: self.group, session: self.session, ..ProcessInfo::default() });
+            let group = getpgid(Some(Pid::from_raw(pid))).map_or(self.group, Pid::as_raw);
+            all.push(ProcessInfo { pid, name, group, session: self.session, ..ProcessInfo::default() });
         }
         all
     }
@@ -241,19 +271,27 @@ impl GuardedJob {
             let text = format!("the command has exited; holding the lock for {}", processes::describe(&awaited));
             report(reports, &GuardReport::Note(text));
         }
-        let overdue = leftovers::select_overdue(awaited, waited, self.is_interrupted, ProcessInfo::may_read_pipe);
-        match wait.terminated_at {
-            _ if overdue.is_empty() => wait.terminated_at = None,
-            Some(at) if now < at + LEFTOVER_GRACE => {}
-            Some(_) => processes::signal_all(&overdue, Signal::SIGKILL),
-            None => {
-                wait.terminated_at = Some(now);
-                processes::signal_all(&overdue, Signal::SIGTERM);
-                let text = format!("stopping what the command left running: {}", processes::describe(&overdue));
-                report(reports, &GuardReport::Warning(text));
+        if waited >= self.linger.saturating_add(LEFTOVER_GRACE + KILL_TIMEOUT) && wait.has_sent_sigkill {
+            let text = format!("cannot stop {}, which continues without the lock", processes::describe(&awaited));
+            report(reports, &GuardReport::Warning(text));
+            return false;
+        }
+        let inspected: Vec<_> = awaited.iter().map(Leftover::inspect).collect();
+        let daemon_pipes: Vec<_> = daemons.iter().flat_map(ProcessInfo::written_pipes).collect();
+        let time = LeftoverTime { waited, linger: self.linger, is_interrupted: self.is_interrupted };
+        match leftovers::decide(&inspected, &daemon_pipes, time) {
+            LeftoverAction::Stop(overdue) => {
+                wait.stop_overdue(&overdue, now, reports);
+                true
+            }
+            LeftoverAction::LeaveToDaemons => {
+                let left = processes::describe(&[daemons, awaited].concat());
+                let text =
+                    format!("the command's daemons and the readers of their output continue without the lock: {left}");
+                report(reports, &GuardReport::Note(text));
+                false
             }
         }
-        true
     }
 
     /// Sends SIGTERM to every process, and SIGKILL after `grace` or at the lease's deadline, whichever comes first.

@@ -3,6 +3,7 @@
 //! Each of the two processes stops the job if the other one is killed. For that, kvctl is a subreaper too while the job
 //! runs.
 
+use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::process::CommandExt;
@@ -28,7 +29,7 @@ pub(crate) struct JobHandle {
     guard: Child,
     requests: Option<PipeWriter>,
     reports: MessageReader,
-    _watchdog: Option<Watchdog>,
+    watchdog: Option<Watchdog>,
 }
 
 impl JobHandle {
@@ -55,7 +56,7 @@ impl JobHandle {
             .arg("__guard")
             .env(messages::PIPES_VARIABLE, pipes.join(" "))
             .spawn()?;
-        Ok(Self { guard, requests: Some(requests), reports, _watchdog: watchdog })
+        Ok(Self { guard, requests: Some(requests), reports, watchdog })
     }
 
     /// Replaces a guard that was killed while it waited for its job.
@@ -67,6 +68,16 @@ impl JobHandle {
         self.requests = None;
         drop(self);
         Self::spawn_guard()
+    }
+
+    /// Returns a process group for the command, so that its `kill 0` misses kvctl and kvctl's caller. There is none on
+    /// a terminal, whose input and signals only kvctl's group gets.
+    pub(crate) fn separate_group(&self) -> Option<i32> {
+        if File::open("/dev/tty").is_ok() {
+            return None;
+        }
+        // The command should not lead its group: setsid(2) would fail in it, and setsid(1) would fork and exit at once.
+        Some(self.watchdog.as_ref().map_or(0, Watchdog::group))
     }
 
     pub(crate) fn run(&mut self, spec: &JobSpec) {

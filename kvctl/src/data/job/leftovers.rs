@@ -1,54 +1,125 @@
 //! Decides what happens to the processes that are left when a command under a lock has exited.
 //!
-//! The lock is held until they are gone. A reader of a pipe is finishing the command's output and exits at the end of
-//! its input, so it has no time limit. Any other process may be a helper that never exits, so it is stopped.
+//! The lock is held until they are gone, but never longer than the job's linger time. A reader of a pipe is finishing
+//! the command's output, and gets all of that time. Any other process may be a helper that never exits, so it is stopped
+//! early. Readers whose input a daemon keeps open never finish; stopping them would end the daemon with SIGPIPE.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::processes::ProcessInfo;
+use super::processes::{PipeId, ProcessInfo, StandardInput};
 
 /// How long background processes may run after the command has exited.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long any process may run after the command was interrupted.
 const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the processes to stop, `waited` after the command's exit. `processes` must list parents first.
-pub(super) fn select_overdue(
-    mut processes: Vec<ProcessInfo>,
-    waited: Duration,
-    is_interrupted: bool,
-    reads_pipe: impl Fn(&ProcessInfo) -> bool,
-) -> Vec<ProcessInfo> {
-    if is_interrupted && waited >= INTERRUPTED_TIMEOUT {
-        return processes;
+/// A process that outlives the command.
+pub(super) struct Leftover {
+    pub(super) process: ProcessInfo,
+    pub(super) input: StandardInput,
+    pub(super) written_pipes: Vec<PipeId>,
+}
+
+impl Leftover {
+    pub(super) fn inspect(process: &ProcessInfo) -> Self {
+        Self { process: process.clone(), input: process.standard_input(), written_pipes: process.written_pipes() }
     }
-    if waited < BACKGROUND_TIMEOUT {
-        return Vec::new();
+}
+
+/// The time since the command's exit, and what limits it.
+#[derive(Clone, Copy)]
+pub(super) struct LeftoverTime {
+    pub(super) waited: Duration,
+    pub(super) linger: Duration,
+    pub(super) is_interrupted: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum LeftoverAction {
+    /// Stop these processes, if any, and keep waiting.
+    Stop(Vec<ProcessInfo>),
+    /// All that is left passes on the output of daemons, and continues with them.
+    LeaveToDaemons,
+}
+
+/// `awaited` must list parents first. `daemon_pipes` are the pipes that the job's daemons have open for writing.
+pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: LeftoverTime) -> LeftoverAction {
+    let is_over = time.waited >= time.linger || (time.is_interrupted && time.waited >= INTERRUPTED_TIMEOUT);
+    if !is_over && time.waited < BACKGROUND_TIMEOUT {
+        return LeftoverAction::Stop(Vec::new());
     }
     let mut spared = HashSet::new();
-    for process in &processes {
-        if spared.contains(&process.parent) || reads_pipe(process) {
+    for Leftover { process, input, .. } in awaited {
+        if spared.contains(&process.parent) || *input != StandardInput::Other {
             spared.insert(process.pid);
         }
     }
-    processes.retain(|process| !spared.contains(&process.pid));
-    processes
+    if spared.len() == awaited.len() && only_daemons_feed(awaited, daemon_pipes) {
+        return LeftoverAction::LeaveToDaemons;
+    }
+    let overdue = awaited.iter().filter(|left| is_over || !spared.contains(&left.process.pid));
+    LeftoverAction::Stop(overdue.map(|left| left.process.clone()).collect())
+}
+
+/// Whether a daemon writes to one of the readers, and none of them has reached the end of its input.
+fn only_daemons_feed(readers: &[Leftover], daemon_pipes: &[PipeId]) -> bool {
+    let has_writer =
+        |pipe| daemon_pipes.contains(&pipe) || readers.iter().any(|other| other.written_pipes.contains(&pipe));
+    let may_be_finishing = |reader: &Leftover| match reader.input {
+        StandardInput::Pipe(pipe) => !has_writer(pipe),
+        StandardInput::Unknown => true,
+        StandardInput::Other => false,
+    };
+    let reads_daemon = |reader: &Leftover| daemon_pipes.iter().any(|pipe| reader.input == StandardInput::Pipe(*pipe));
+    readers.iter().any(reads_daemon) && !readers.iter().any(may_be_finishing)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const LINGER: Duration = Duration::from_secs(3600);
+
+    fn pipe(inode: u64) -> PipeId {
+        PipeId { device: 0, inode }
+    }
+
+    fn leftover(pid: i32, parent: i32, input: StandardInput, written: &[u64]) -> Leftover {
+        let process = ProcessInfo { pid, parent, ..ProcessInfo::default() };
+        Leftover { process, input, written_pipes: written.iter().copied().map(pipe).collect() }
+    }
+
+    /// Returns the pids to stop, or `None` if the lock is released. A daemon writes to pipe 1.
+    fn overdue(awaited: &[Leftover], seconds: u64, is_interrupted: bool) -> Option<Vec<i32>> {
+        let time = LeftoverTime { waited: Duration::from_secs(seconds), linger: LINGER, is_interrupted };
+        match decide(awaited, &[pipe(1)], time) {
+            LeftoverAction::Stop(processes) => Some(processes.iter().map(|process| process.pid).collect()),
+            LeftoverAction::LeaveToDaemons => None,
+        }
+    }
+
     #[test]
-    fn pipe_readers_and_their_children_are_stopped_only_after_an_interruption() {
-        let overdue = |seconds, is_interrupted| -> Vec<i32> {
-            let all = [(2, 1), (3, 1), (4, 3)].map(|(pid, parent)| ProcessInfo { pid, parent, ..Default::default() });
-            let selected = select_overdue(all.into(), Duration::from_secs(seconds), is_interrupted, |it| it.pid == 3);
-            selected.iter().map(|process| process.pid).collect()
-        };
-        assert!(overdue(9, false).is_empty() && overdue(1, true).is_empty());
-        assert_eq!(overdue(3600, false), [2]);
-        assert_eq!(overdue(2, true), [2, 3, 4]);
+    fn pipe_readers_and_their_children_run_until_the_linger_time_or_an_interruption() {
+        for input in [StandardInput::Pipe(pipe(2)), StandardInput::Unknown] {
+            let other = StandardInput::Other;
+            let all = [leftover(2, 1, other, &[]), leftover(3, 1, input, &[]), leftover(4, 3, other, &[])];
+            assert_eq!(overdue(&all, 9, false), Some(vec![]));
+            assert_eq!(overdue(&all, 1, true), Some(vec![]));
+            assert_eq!(overdue(&all, 3599, false), Some(vec![2]));
+            assert_eq!(overdue(&all, 3600, false), Some(vec![2, 3, 4]));
+            assert_eq!(overdue(&all, 2, true), Some(vec![2, 3, 4]));
+        }
+    }
+
+    #[test]
+    fn readers_of_a_daemon_do_not_hold_the_lock_once_the_others_have_finished() {
+        let reader = |pid, input, written: &[u64]| leftover(pid, 1, StandardInput::Pipe(pipe(input)), written);
+        let mut all = vec![reader(2, 1, &[2]), reader(3, 2, &[]), reader(4, 3, &[])];
+        assert_eq!(overdue(&all, 10, false), Some(vec![]), "process 4 is finishing");
+        all.pop();
+        assert_eq!(overdue(&all, 9, false), Some(vec![]));
+        assert_eq!(overdue(&all, 10, false), None);
+        assert_eq!(overdue(&[reader(2, 2, &[2])], 10, false), Some(vec![]), "no daemon writes to it");
     }
 }

@@ -25,6 +25,10 @@ pub(crate) struct JobSpec {
     pub(crate) input: Option<String>,
     /// Set for a job under a lock, which also includes the processes that outlive the command.
     pub(crate) lease: Option<LeaseDeadlines>,
+    /// How long the lock is held at most for those processes.
+    pub(crate) linger: Duration,
+    /// The process group that the command joins, or 0 for a new one. `None` leaves it in kvctl's.
+    pub(crate) group: Option<i32>,
 }
 
 /// The times since boot at which a job gets SIGTERM and SIGKILL. A pause of kvctl cannot postpone them.

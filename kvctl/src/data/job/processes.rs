@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -29,6 +30,30 @@ pub(super) struct ProcessInfo {
     pub(super) session: i32,
     /// In clock ticks since boot.
     pub(super) started_at: u64,
+}
+
+/// The identity of a pipe, with or without a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct PipeId {
+    pub(super) device: u64,
+    pub(super) inode: u64,
+}
+
+impl PipeId {
+    fn of(descriptor: &Path) -> Option<Self> {
+        let file = fs::metadata(descriptor).ok()?;
+        file.file_type().is_fifo().then(|| Self { device: file.dev(), inode: file.ino() })
+    }
+}
+
+/// What a process has as its standard input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StandardInput {
+    /// A pipe other than this process's own input.
+    Pipe(PipeId),
+    /// Hidden, as for `sudo tee`, or already closed.
+    Unknown,
+    Other,
 }
 
 impl ProcessInfo {
@@ -57,12 +82,21 @@ impl ProcessInfo {
         environment.split(|byte| *byte == 0).any(|one| one == entry.as_bytes())
     }
 
-    /// Whether its standard input is a pipe other than this process's own. True if that input is hidden, as for
-    /// `sudo tee`, or already closed.
-    pub(super) fn may_read_pipe(&self) -> bool {
-        let Ok(input) = fs::metadata(format!("/proc/{}/fd/0", self.pid)) else { return true };
-        let is_same = |own: fs::Metadata| (own.dev(), own.ino()) == (input.dev(), input.ino());
-        input.file_type().is_fifo() && !fs::metadata("/proc/self/fd/0").is_ok_and(is_same)
+    pub(super) fn standard_input(&self) -> StandardInput {
+        let input = format!("/proc/{}/fd/0", self.pid);
+        match PipeId::of(Path::new(&input)) {
+            Some(pipe) if PipeId::of(Path::new("/proc/self/fd/0")) != Some(pipe) => StandardInput::Pipe(pipe),
+            None if fs::metadata(&input).is_err() => StandardInput::Unknown,
+            _ => StandardInput::Other,
+        }
+    }
+
+    /// Returns the pipes that it has open for writing, or none if its descriptors are hidden.
+    pub(super) fn written_pipes(&self) -> Vec<PipeId> {
+        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten().flatten();
+        // The mode of the link shows how the descriptor was opened.
+        let written = descriptors.filter(|link| link.metadata().is_ok_and(|link| link.mode() & 0o200 != 0));
+        written.filter_map(|link| PipeId::of(&link.path())).collect()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Receives kvctl's signals while it supervises a job, and lets kvctl die of one after it has cleaned up.
 //!
-//! The job shares kvctl's process group, so a signal for the group, such as Ctrl-C, must not be forwarded: Terraform
-//! and others abort without cleanup at a second one. A handler cannot see whom a signal was sent to. An idle process
-//! in the group therefore blocks all signals, and those that are pending there were sent to the group.
+//! On a terminal the job shares kvctl's process group, so a signal for the group, such as Ctrl-C, must not be forwarded:
+//! Terraform and others abort without cleanup at a second one. A handler cannot see whom a signal was sent to. An idle
+//! process in the group therefore blocks all signals, and those that are pending there were sent to the group.
 
 use std::io;
 use std::os::unix::process::CommandExt;

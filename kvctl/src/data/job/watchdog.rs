@@ -35,6 +35,11 @@ impl Watchdog {
         Ok(Self { shell: command.spawn()?, input })
     }
 
+    /// Returns the watchdog's process group, which exists until the watchdog is dropped.
+    pub(super) fn group(&self) -> i32 {
+        self.shell.id().cast_signed()
+    }
+
     /// Returns a descriptor for the guard to inherit.
     pub(super) fn clone_input(&self) -> io::Result<PipeWriter> {
         self.input.try_clone()

@@ -6,6 +6,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -96,6 +97,8 @@ async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Res
         environment: environment.map(|(variable, value)| (variable.to_owned(), value)).into(),
         input: Some(change.value.unwrap_or_default()),
         lease: None,
+        linger: Duration::ZERO,
+        group: None,
     });
     match job.wait(&session.ui).await {
         JobOutcome::Exited(0) => Ok(true),

@@ -25,6 +25,8 @@ pub(crate) struct LockedCommand<'a> {
     pub(crate) ttl: Duration,
     /// How long to wait for the lock; none means without limit.
     pub(crate) wait: Option<Duration>,
+    /// How long the lock is held at most after the command has exited.
+    pub(crate) linger: Duration,
     pub(crate) program: &'a OsString,
     pub(crate) arguments: &'a [OsString],
 }
@@ -46,6 +48,8 @@ pub(super) async fn supervise(
         environment: vec![("KVCTL_FENCING_TOKEN".to_owned(), lock.fencing_token().into())],
         input: None,
         lease: Some(deadlines(lock)?),
+        linger: command.linger,
+        group: job.separate_group(),
     });
     let mut is_lost = false;
     let outcome = loop {

@@ -2,8 +2,7 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -11,16 +10,24 @@ use nix::unistd::Pid;
 use super::local::{LocalTestCluster, eventually};
 use super::lock::signal;
 
+const KVCTL: &str = env!("CARGO_BIN_EXE_kvctl");
+
 /// A process that leads its own process group, and is killed on drop.
 struct GroupLeader(Child);
 
 impl GroupLeader {
     /// Runs a bash script under the lock `name`, which is also its `$0`. Standard error goes to `NAME.log`.
     fn lock(local: &LocalTestCluster, name: &str, script: &str) -> Self {
-        let mut command = local.command(&format!("lock {name} --ttl 6s -- bash -c"));
-        command.args([script, name]).env("PATH", "/usr/bin:/bin").process_group(0);
+        Self::without_terminal(local, name, &[KVCTL, "lock", name, "--ttl=6s", "--", "bash", "-c", script, name])
+    }
+
+    /// Runs a program in a new session, as cron does. Standard error goes to `NAME.log`.
+    fn without_terminal(local: &LocalTestCluster, name: &str, program: &[&str]) -> Self {
+        let mut command = Command::new("setsid");
+        command.args(program).env_clear().env("PATH", "/usr/bin:/bin").env("KVCTL_STATE_DIR", local.path("state"));
+        command.current_dir(local.path("")).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(File::create(local.path(&format!("{name}.log"))).expect("created"));
-        Self(command.spawn().expect("kvctl runs"))
+        Self(command.spawn().expect("setsid runs"))
     }
 
     /// Runs a bash script in the foreground of a new terminal, with kvctl as `$0`. Also returns the keyboard.
@@ -28,7 +35,7 @@ impl GroupLeader {
         let terminal = nix::pty::openpty(None, None).expect("a pseudo-terminal");
         let device = || terminal.slave.try_clone().expect("duplicated");
         let mut command = Command::new("env");
-        command.args(["--default-signal", "setsid", "--ctty", "bash", "-c", script, env!("CARGO_BIN_EXE_kvctl")]);
+        command.args(["--default-signal", "setsid", "--ctty", "bash", "-c", script, KVCTL]);
         command.env_clear().env("PATH", "/usr/bin:/bin").env("KVCTL_STATE_DIR", local.path("state"));
         command.current_dir(local.path("")).stdin(device()).stdout(device()).stderr(device());
         (Self(command.spawn().expect("bash runs")), terminal.master.into())
@@ -145,7 +152,7 @@ fn pipe_readers_finish_under_the_lock_while_helpers_are_stopped_and_daemons_stay
 fn a_signal_reaches_the_command_once_whether_sent_to_kvctl_or_to_its_group() {
     let local = LocalTestCluster::started();
     let script = "trap 'echo 1 >> got' USR1; trap 'echo 2 >> got' USR2; echo 0 > got; while :; do sleep 0.1; done";
-    let holder = GroupLeader::lock(&local, "l", script);
+    let (holder, _keyboard) = GroupLeader::on_terminal(&local, &format!(r#"exec "$0" lock l -- bash -c "{script}""#));
     await_lines(&local, "got", 1);
     // The pause keeps a duplicate from merging with the original.
     signal(holder.0.id(), Signal::SIGSTOP);
@@ -156,6 +163,48 @@ fn a_signal_reaches_the_command_once_whether_sent_to_kvctl_or_to_its_group() {
     await_lines(&local, "got", 3);
     signal(holder.0.id(), Signal::SIGUSR1);
     assert_eq!(await_lines(&local, "got", 4), ["0", "1", "2", "1"]);
+}
+
+#[test]
+fn without_a_terminal_the_job_has_its_own_group_and_still_gets_the_signals_of_the_callers() {
+    let local = LocalTestCluster::started();
+    let script = r#""$0" lock l -- bash -c 'trap "trap : TERM; kill 0" EXIT; sleep 60 & exit 3'; echo $? > codes
+        "$0" lock l -- setsid sh -c 'sleep 0.3; exit 4'; echo $? >> codes"#;
+    assert!(GroupLeader::without_terminal(&local, "caller", &["bash", "-c", script, KVCTL]).wait().success());
+    assert_eq!(await_lines(&local, "codes", 2), ["3", "4"]);
+
+    let script = "trap 'echo 1 >> got' USR1; trap 'exit 7' TERM; echo 0 > got; while :; do sleep 0.1; done";
+    let mut holder = GroupLeader::lock(&local, "l", script);
+    await_lines(&local, "got", 1);
+    holder.signal_group(Signal::SIGUSR1);
+    await_lines(&local, "got", 2);
+    holder.signal_group(Signal::SIGTERM);
+    assert_eq!(holder.wait().code(), Some(7));
+    assert_eq!(await_lines(&local, "got", 2), ["0", "1"]);
+}
+
+#[test]
+fn a_finished_job_releases_the_lock_whatever_it_leaves_behind() {
+    let local = LocalTestCluster::started();
+    std::fs::write(local.path("daemon"), "echo $$ > $1.pid; while sleep 0.1; do echo alive; done").expect("written");
+    let logging = [("pipes", "exec > >(cat | tee $0.out)"), ("fifo", "mkfifo fifo; tee $0.out < fifo & exec > fifo")];
+    let deployments = logging.map(|(name, redirect)| {
+        let script = format!("{redirect}; setsid sh daemon $0 & until [ -s $0.pid ]; do sleep 0.1; done; exit 3");
+        (name, GroupLeader::lock(&local, name, &script))
+    });
+
+    let script = "echo | sleep 60 & echo $! > pids; sleep 60 <&- & echo $! >> pids; exit 3";
+    let program = [KVCTL, "lock", "l", "--linger=1s", "--", "bash", "-c", script];
+    assert_eq!(GroupLeader::without_terminal(&local, "l", &program).wait().code(), Some(3));
+    assert!(!await_lines(&local, "pids", 2).iter().any(|pid| is_running(pid)));
+
+    for (name, mut holder) in deployments {
+        local.succeeds(&format!("lock {name} --wait 45s -- /bin/true"));
+        assert_eq!(holder.wait().code(), Some(3));
+        let output = format!("{name}.out");
+        await_lines(&local, &output, await_lines(&local, &output, 1).len() + 2);
+        signal(await_lines(&local, &format!("{name}.pid"), 1)[0].parse().expect("a pid"), Signal::SIGKILL);
+    }
 }
 
 #[test]
