@@ -1,7 +1,7 @@
 //! Protects the file that `kvctl backup FILE` would replace.
 //!
-//! It is replaced only if the ids prove that it is a backup of the same cluster and prefix. If it has more than twice
-//! the keys of the new backup, it also stays under a second name.
+//! It is replaced only if it is a backup of the same cluster and prefix. It also stays under a second name if it has more
+//! than twice the keys of the new backup, or no cluster id, without which it may be that of an earlier cluster.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,6 +14,7 @@ use formats::name::BackupSeries;
 use crate::data::bulk::part_file::{parent_directory, write_error};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::ui::Ui;
 
 /// Opens an existing backup. Returns `None` if the file is missing or empty.
 fn open(path: &Path) -> Result<Option<Result<BackupReader<'static>, backup::Error>>, CommandError> {
@@ -30,7 +31,8 @@ pub(super) fn check_replaceable(path: &Path, head: &BackupHeader) -> Result<(), 
     let what = match reader.map(|reader| reader.head) {
         Ok(old) if old.undo => "an undo file",
         Ok(old) if !BackupSeries::of(&old).is_same(&BackupSeries::of(head)) => "a backup of another cluster or prefix",
-        Ok(old) if !BackupSeries::of(&old).is_certainly_same(&BackupSeries::of(head)) => {
+        // Keeping the old file instead would add one at every run.
+        Ok(_) if BackupSeries::of(head).id.is_none() => {
             "possibly a backup of an earlier cluster with this name (a cluster id is missing)"
         }
         Ok(old) if head.without_quorum && !old.without_quorum => "a backup that was read with a quorum",
@@ -42,17 +44,22 @@ pub(super) fn check_replaceable(path: &Path, head: &BackupHeader) -> Result<(), 
         .hint("nothing was changed; name another file, or a directory, which gets a new file each time"))
 }
 
-/// Gives the file a second name if it has more than twice `new_keys`, and returns that name.
-pub(super) fn keep_if_larger(path: &Path, new_keys: u64) -> Result<Option<PathBuf>, CommandError> {
-    let Some(Ok(mut reader)) = open(path)? else { return Ok(None) };
-    if !(0..=new_keys.saturating_mul(2)).all(|_| matches!(reader.next_key(), Ok(Some(_)))) {
-        return Ok(None);
-    }
+/// Gives the file a second name if it has no cluster id or more than twice `new_keys`, and says so.
+pub(super) fn keep_if_valuable(ui: &Ui, path: &Path, new_keys: u64) -> Result<(), CommandError> {
+    let Some(Ok(mut reader)) = open(path)? else { return Ok(()) };
+    let (label, reason) = if BackupSeries::of(&reader.head).id.is_none() {
+        ("without-id", "it has no cluster id, so it may be the backup of an earlier cluster")
+    } else if (0..=new_keys.saturating_mul(2)).all(|_| matches!(reader.next_key(), Ok(Some(_)))) {
+        ("before-drop", "the new backup has fewer than half of its keys")
+    } else {
+        return Ok(());
+    };
     let mut kept = path.as_os_str().to_owned();
-    kept.push(format!(".before-drop-{}", reader.head.at.replace(|one: char| !one.is_ascii_alphanumeric(), "")));
+    kept.push(format!(".{label}-{}", reader.head.at.replace(|one: char| !one.is_ascii_alphanumeric(), "")));
     let kept = PathBuf::from(kept);
     link_or_copy(path, &kept).map_err(|error| write_error(&kept, &error))?;
-    Ok(Some(kept))
+    ui.warn(format!("warning: the previous file is kept as {}: {reason}", kept.display()));
+    Ok(())
 }
 
 fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {

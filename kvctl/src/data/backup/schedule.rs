@@ -119,7 +119,7 @@ fn replaced_value(unit: &UnitFile, setting: &str) -> Option<String> {
     Some(value(&std::fs::read_to_string(&unit.path).ok()?)).filter(|old| *old != value(&unit.text))
 }
 
-/// Asks before a timer gets another schedule, and reports a changed command.
+/// Reports a changed schedule or command. A person is asked first, but configuration management only gets the warning.
 fn confirm_replacement(
     session: &Session,
     job: &BackupJob,
@@ -130,12 +130,12 @@ fn confirm_replacement(
     let verb = if is_written { "replaces" } else { "would replace" };
     if let Some(old) = replaced_value(&units.timer, "OnCalendar=") {
         let what = format!("{verb} the schedule {old:?} of {}.timer with {:?}", job.name, job.calendar);
-        if is_written {
+        let advice = "to run both schedules, give each its own directory or S3 prefix";
+        if is_written && session.settings.interactive {
             let question = format!("This {what}, and the new --keep applies to its backups");
-            let advice = "to run both schedules, give each its own directory or S3 prefix";
             session.ui.confirm(&question, &job.cluster).map_err(|error| error.hint(advice))?;
         }
-        session.ui.warn(format!("warning: this {what}"));
+        session.ui.warn(format!("warning: this {what}; {advice}"));
     }
     if let Some(old) = replaced_value(&units.service, "ExecStart=") {
         session.ui.warn(format!("warning: this {verb} the scheduled command {old}"));

@@ -58,7 +58,7 @@ fn check_path(text: &str) -> Result<(), CommandError> {
     let host = first.split_once(':').map(|(host, _)| host);
     let (problem, fix) = if text.starts_with("s3//") || host.is_some_and(|host| SCHEMES.contains(&host)) {
         ("is not a valid S3 URL", "write s3://BUCKET/PREFIX")
-    } else if first.ends_with(':') || host.is_some_and(|host| host.contains('@')) {
+    } else if first.ends_with(':') || (host.is_some_and(|host| host.contains('@')) && !has_time_of_day(&first)) {
         ("looks like a path on another host", "use - and a pipe through ssh")
     } else if first == "~" {
         ("starts with a ~ that the shell did not expand", "write $HOME instead")
@@ -66,6 +66,13 @@ fn check_path(text: &str) -> Result<(), CommandError> {
         return Ok(());
     };
     Err(CommandError::usage(format!("{text} {problem}")).hint(format!("{fix}; for a local path, write ./{text}")))
+}
+
+/// Whether the first colon is between two digits, as in `kv@2030-01-31T02:30.jsonl`, and follows no IP address.
+fn has_time_of_day(name: &str) -> bool {
+    let is_digit = |one: char| one.is_ascii_digit();
+    let Some((before, after)) = name.split_once(':') else { return false };
+    before.ends_with(is_digit) && after.starts_with(is_digit) && before.matches('.').count() < 3
 }
 
 pub(super) enum BackupStore {

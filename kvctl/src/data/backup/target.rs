@@ -98,10 +98,7 @@ impl BackupDestination {
         match (&mut self.sink, &mut self.store) {
             (BackupSink::Stdout | BackupSink::Device(..), _) => {}
             (BackupSink::File(part), None) => {
-                if let Some(kept) = replace::keep_if_larger(&part.path, contents.keys)? {
-                    let reason = "the new backup has fewer than half of its keys";
-                    session.ui.warn(format!("warning: the previous file is kept as {}: {reason}", kept.display()));
-                }
+                replace::keep_if_valuable(&session.ui, &part.path, contents.keys)?;
                 part.finish()?;
             }
             (BackupSink::File(part), Some((_, file))) => {

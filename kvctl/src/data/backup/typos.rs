@@ -1,7 +1,8 @@
 //! Refuses backup targets that are valid paths, but almost certainly not what the user meant.
 //!
 //! A mistyped subcommand would put all keys into an unexpected local file, and a wrong extension would promise
-//! compression or encryption that the file lacks. A leading `./` marks a path as intended.
+//! encryption that the file lacks. A leading `./` marks a path as intended. Other odd names only get a warning, because
+//! an unattended job must not lose its backup over them.
 
 use std::path::Path;
 
@@ -12,6 +13,7 @@ use super::store::BackupLocation;
 use super::target;
 use crate::data::bulk::extension::FileExtension;
 use crate::error::CommandError;
+use crate::ui::Ui;
 
 /// Subcommands of other backup tools, with the way to do that in kvctl.
 const SUBCOMMANDS: [(&[&str], &str); 7] = [
@@ -28,7 +30,7 @@ const SUBCOMMANDS: [(&[&str], &str); 7] = [
 pub(crate) fn check_arguments(target: &Path, extra: Option<&Path>) -> Result<(), CommandError> {
     let word = target.to_string_lossy();
     match (SUBCOMMANDS.iter().find(|(words, _)| words.contains(&&*word)), extra) {
-        (Some((_, advice)), _) if extra.is_some() || !target.is_dir() => {
+        (Some((_, advice)), _) if extra.is_some() || !target.exists() => {
             Err(CommandError::usage(format!("there is no backup subcommand \"{word}\""))
                 .hint(*advice)
                 .hint(format!("for a file with this name, write ./{word}")))
@@ -40,27 +42,35 @@ pub(crate) fn check_arguments(target: &Path, extra: Option<&Path>) -> Result<(),
 }
 
 /// Checks the extension of a named file against the flags, and returns whether it asks for compression.
-pub(crate) fn check_extension(options: &BackupOptions) -> Result<bool, CommandError> {
-    let location = BackupLocation::parse(&options.to)?;
+/// `needs_store` means that the flags make a new path a directory.
+pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: bool) -> Result<bool, CommandError> {
+    let FileExtension { is_zstd, is_age, is_foreign, promises_encryption } = FileExtension::of(&options.to);
     let shown = options.to.display();
-    if matches!(location, BackupLocation::Path(path) if target::is_directory(path, false) || (path.exists() && !path.is_file()))
-    {
-        return Ok(false);
+    match BackupLocation::parse(&options.to)? {
+        BackupLocation::Path(path) if target::is_directory(path, needs_store) => return Ok(false),
+        BackupLocation::Path(path) if path.exists() && !path.is_file() => return Ok(false),
+        BackupLocation::S3 { key, .. } if !name::has_backup_extension(key) => {
+            if !key.is_empty() && (is_zstd || is_age || is_foreign) {
+                ui.warn(format!("warning: {shown} is taken as a prefix; an object is named NAME.jsonl[.zst][.age]"));
+            }
+            return Ok(false);
+        }
+        _ => {}
     }
-    let FileExtension { is_zstd, is_age, is_foreign } = FileExtension::of(&options.to);
-    let (problem, fix) = match location {
-        BackupLocation::S3 { key: "", .. } => return Ok(false),
-        _ if is_age && options.encrypt_to.is_empty() => {
-            ("ends in .age, but the backup would not be encrypted", "add --encrypt-to PUBLIC_KEY")
-        }
-        _ if is_foreign => {
-            ("names a format that kvctl does not write", "use .zst, or .age with --encrypt-to, or - and a pipe")
-        }
-        BackupLocation::S3 { key, .. } if (is_zstd || is_age) && !name::has_backup_extension(key) => {
-            ("could be an object or a prefix", "name an object NAME.jsonl[.zst][.age], or end a prefix with /")
-        }
-        _ if is_zstd && options.resume => ("is compressed, so it cannot be resumed", "omit --resume"),
-        _ => return Ok(is_zstd),
-    };
-    Err(CommandError::usage(format!("{shown} {problem}")).hint(fix))
+    if promises_encryption && options.encrypt_to.is_empty() {
+        let message = format!("{shown} is named like an encrypted file, but the backup would not be encrypted");
+        return Err(CommandError::usage(message).hint("add --encrypt-to PUBLIC_KEY, or choose another name"));
+    }
+    if is_zstd && options.resume {
+        return Err(
+            CommandError::usage(format!("{shown} is compressed, so it cannot be resumed")).hint("omit --resume")
+        );
+    }
+    // `.enc` names no particular format.
+    if is_foreign && !options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc")) {
+        ui.warn(format!(
+            "warning: {shown} names a format that kvctl does not write; `kvctl restore` reads the file anyway"
+        ));
+    }
+    Ok(is_zstd)
 }

@@ -6,11 +6,14 @@ use std::path::Path;
 
 /// Extensions of formats that kvctl does not write.
 const FOREIGN_EXTENSIONS: [&str; 11] = ["gz", "tgz", "bz2", "xz", "lz4", "zip", "7z", "tar", "gpg", "pgp", "enc"];
+/// Those of them that stand for encryption.
+const ENCRYPTED_EXTENSIONS: [&str; 3] = ["gpg", "pgp", "enc"];
 
 pub(crate) struct FileExtension {
     pub(crate) is_zstd: bool,
     pub(crate) is_age: bool,
     pub(crate) is_foreign: bool,
+    pub(crate) promises_encryption: bool,
 }
 
 impl FileExtension {
@@ -21,6 +24,7 @@ impl FileExtension {
             is_zstd: matches!(inner, "zst" | "zstd"),
             is_age: text.ends_with(".age"),
             is_foreign: FOREIGN_EXTENSIONS.contains(&inner),
+            promises_encryption: text.ends_with(".age") || ENCRYPTED_EXTENSIONS.contains(&inner),
         }
     }
 }

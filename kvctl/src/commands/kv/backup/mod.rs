@@ -104,7 +104,8 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         keep: backup.keep,
         warn_after: backup.warn_after,
     };
-    if typos::check_extension(&options)? && !options.compress {
+    let needs_store = backup.keep.is_some() || backup.schedule.is_some();
+    if typos::check_extension(&session.ui, &options, needs_store)? && !options.compress {
         session.ui.note("note: compressing with zstd, as the file name implies");
         options.compress = true;
     }

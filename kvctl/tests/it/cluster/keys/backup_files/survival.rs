@@ -52,6 +52,12 @@ fn behind_a_load_balancer_only_backups_with_a_cluster_id_are_replaced() {
     assert_eq!(file_names(&local, "doubt").len(), 2);
     back_up(&local, &format!("unknown {through}"));
     assert!(local.exits(13, &format!("backup unknown {through}")).contains("cluster id is missing"));
+    fs::copy(local.path("unknown"), local.path("job")).unwrap();
+    for keeps_a_copy in [true, false] {
+        assert_eq!(local.exits(0, "backup job").contains("kept as job.without-id-"), keeps_a_copy);
+    }
+    let kept = file_names(&local, "").into_iter().find(|name| name.starts_with("job.")).expect("a copy");
+    assert_eq!(fs::read(local.path(&kept)).unwrap(), fs::read(local.path("unknown")).unwrap());
     rename_backup(&local, "unknown", "unknown", "unknown.part");
     assert!(local.exits(13, &format!("backup unknown --resume {through}")).contains("unknown cluster"));
 }
@@ -114,7 +120,7 @@ fn future_dated_backup_causes_warning_or_refusal() {
 }
 
 #[test]
-fn a_second_schedule_for_a_target_needs_confirmation() {
+fn a_second_schedule_for_a_target_replaces_the_first_with_a_warning() {
     let local = LocalTestCluster::started();
     let timer = || fs::read_to_string(local.path("units").join(&file_names(&local, "units")[1])).unwrap();
     fs::create_dir(local.path("dir")).unwrap();
@@ -125,11 +131,12 @@ fn a_second_schedule_for_a_target_needs_confirmation() {
     }
     let hourly = "--schedule hourly --keep 24 --unit-dir units";
     for target in ["dir", "link/", "units/../dir/"] {
-        assert!(local.exits(13, &format!("backup {target} {hourly}")).contains("its own directory"));
+        let warning = local.exits(0, &format!("backup {target} {hourly}"));
+        assert!(warning.contains("replaces the schedule \"monthly\"") && warning.contains("its own directory"));
+        assert!(timer().contains("OnCalendar=hourly"));
+        local.exits(0, &format!("{monthly} 12 --yes"));
+        assert!(timer().contains("OnCalendar=monthly"));
     }
-    assert!(timer().contains("OnCalendar=monthly"));
-    assert!(local.exits(0, &format!("backup dir/ {hourly} --yes")).contains("replaces the schedule \"monthly\""));
-    assert!(timer().contains("OnCalendar=hourly"));
     local.exits(0, &format!("backup dir/hourly/ {hourly}"));
     assert_eq!(file_names(&local, "units").len(), 4);
 }
