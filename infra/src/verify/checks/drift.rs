@@ -213,6 +213,8 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
     match key.kind {
         // A rule is identified by the traffic that it allows, so its tags do not matter.
         Kind::SecurityGroupRule if tags => Severity::Info,
+        // Every upgrade changes the user data, and leaves the instances. Its ports and ring settings are other fields.
+        Kind::Instance if changes.iter().all(|change| change.field == "user data") => Severity::Info,
         // These tags identify the resource and its cluster.
         _ if changes.iter().any(|change| change.field.starts_with("tag kvstore:")) => Severity::Medium,
         _ => check.severity,

@@ -126,6 +126,7 @@ fn jobs_are_switched_on_and_off_on_instances_of_an_earlier_release() {
     cluster.kvctl(UP_FILE, 0);
     cluster.assert_replaced_one_at_a_time(0);
     assert_eq!((count_timers(&bed), count_alerts(&bed)), ([3, 3], (19, 1)));
+    assert_prints(&cluster.kvctl("verify all", 0), &["KV-EC2-005"]);
     cluster.kvctl("token create app --role read", 0);
 
     cluster.write_spec("backups: off");
