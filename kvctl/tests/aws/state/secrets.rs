@@ -177,3 +177,27 @@ fn cluster_shared_by_0_3_0_is_taken_over_and_migrated() {
     bed.kvctl(DOWN).exits(0);
     assert_eq!((stored(&bed), shared_parameters(&bed)), ((false, 0), String::new()));
 }
+
+#[test]
+fn share_uses_parameter_store_under_the_policy_of_0_3_0() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "share_secrets: false\n");
+    bed.kvctl(UP).exits(0);
+    let mut policy: Value = serde_json::from_str(POLICY_OF_0_3_0).expect("JSON");
+    bed.client().enforce(OPERATOR_ACCESS_KEY, &policy);
+    bed.kvctl("cluster share --yes").exits(15);
+
+    // What `kvctl aws policy --shared` added in 0.3.0.
+    let actions = ["ssm:GetParameter", "ssm:PutParameter", "ssm:DeleteParameter"];
+    let resource = "arn:aws:ssm:us-east-1:123456789012:parameter/kvstore-dev.shared/*";
+    let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": resource });
+    policy["Statement"].as_array_mut().expect("a list").push(statement);
+    bed.client().enforce(OPERATOR_ACCESS_KEY, &policy);
+    for _ in 0..2 {
+        let run = bed.kvctl("cluster share --yes");
+        assert!(run.exits(0).stderr.contains("read-only roles may read them"), "{run}");
+    }
+    bed.kvctl(FETCH).exits(0);
+    let fetched = std::fs::read_to_string(bed.file("second/.aws/kvstore-dev/admin.token")).expect("fetched");
+    assert_eq!(fetched, read_state_file(&bed, "admin.token"));
+}

@@ -131,6 +131,17 @@ impl RemoteState {
         Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await.map(Ok)
     }
 
+    /// Shares the secrets in Parameter Store, or updates them there.
+    pub(super) async fn share_as_parameters(&mut self, kms_key: Option<String>) -> Result<(), CommandError> {
+        if self.local_config()?.is_none() {
+            let message = format!("this machine has no specification of {}", self.target.name);
+            return Err(CommandError::failed(message).hint("run this first: kvctl cluster up"));
+        }
+        let seen = self.parameters.get_or_insert(ParameterRevision { revision: String::new(), key: None });
+        seen.key = kms_key.or(seen.key.take());
+        Box::pin(self.publish()).await
+    }
+
     /// Deletes the shared secrets. Old versions of the record become unreadable with their key.
     pub(super) async fn stop_sharing(&mut self) -> Result<(), CommandError> {
         if self.record.secrets.is_some() {
