@@ -74,18 +74,21 @@ services:
   a1-credentials:
     <<: *container
     command: make-credentials --authority /var/lib/kvnode-authority --name a1 --host a1 --host kvstore --out credentials
+      ${KVSTORE_REPLACE_CA:+--replace-ca}
     network_mode: none
     volumes: ["authority:/var/lib/kvnode-authority", "a1:/var/lib/kvnode"]
 
   b1-credentials:
     <<: *container
     command: make-credentials --authority /var/lib/kvnode-authority --name b1 --host b1 --host kvstore --out credentials
+      ${KVSTORE_REPLACE_CA:+--replace-ca}
     network_mode: none
     volumes: ["authority:/var/lib/kvnode-authority", "b1:/var/lib/kvnode"]
 
   c1-credentials:
     <<: *container
     command: make-credentials --authority /var/lib/kvnode-authority --name c1 --host c1 --host kvstore --out credentials
+      ${KVSTORE_REPLACE_CA:+--replace-ca}
     network_mode: none
     volumes: ["authority:/var/lib/kvnode-authority", "c1:/var/lib/kvnode"]
 

@@ -170,8 +170,15 @@ fn make_credentials(make: &MakeCredentials) -> ExitCode {
             return report_config_errors(&[error]);
         }
     };
-    match credentials::make_for_cluster(&make.authority, &make.out, &name, &make.host) {
+    let creates_ca = !credentials::CredentialPaths::own(&make.authority).credentials.ca_file.exists();
+    let allowed =
+        if make.replace_ca { Ok(()) } else { credentials::ca_change::check_same_ca(&make.authority, &make.out) };
+    match allowed.and_then(|()| credentials::make_for_cluster(&make.authority, &make.out, &name, &make.host)) {
         Ok(files) => {
+            if creates_ca {
+                let authority = make.authority.display();
+                print_stderr(&format!("created a new CA in {authority}; no existing node or client trusts it\n"));
+            }
             let credentials = &files.credentials;
             print_stdout(&format!(
                 "--ca-file {} --cert-file {} --key-file {} --gossip-key-file {} --tokens-file {}\n",
@@ -324,12 +331,28 @@ fn start_log(settings: &LogSettings) -> Result<AsyncLog, String> {
     Ok(log)
 }
 
+/// The log targets of release 0.3.0 whose modules have moved, and their current paths.
+const MOVED_LOG_TARGETS: [(&str, &str); 4] = [
+    ("kvnode::storage::engine_folder", "kvnode::storage::engine::engine_dir"),
+    ("kvnode::storage::index", "kvnode::storage::read::index"),
+    ("kvnode::storage::reclaim", "kvnode::storage::disk::reclaim"),
+    ("kvnode::storage::recovery", "kvnode::storage::integrity::recovery"),
+];
+
 /// Parses a filter such as `info` or `warn,kvnode::node=debug`. Span directives (`[request{key=a}]=debug`) are ignored,
 /// because kvnode has no spans. An empty filter logs only errors.
 fn log_filter(text: &str) -> Result<Targets, ParseError> {
     let directives = text.split(',').map(str::trim).filter(|part| !part.is_empty() && !part.contains(['[', ']']));
     let directives = directives.collect::<Vec<_>>().join(",");
-    if directives.is_empty() { Ok(Targets::new().with_default(LevelFilter::ERROR)) } else { directives.parse() }
+    if directives.is_empty() {
+        return Ok(Targets::new().with_default(LevelFilter::ERROR));
+    }
+    let filter: Targets = directives.parse()?;
+    let moved = filter.iter().filter_map(|(target, level)| {
+        let (_, current) = MOVED_LOG_TARGETS.iter().find(|(released, _)| *released == target)?;
+        Some((*current, level))
+    });
+    Ok(filter.clone().with_targets(moved))
 }
 
 /// Enables audit lines at any log level, unless the filter names their target.
@@ -412,5 +435,7 @@ mod tests {
             assert_eq!(max_level(text, target), expected, "{text} for {target}");
         }
         assert!(log_filter("kvnode=loud").is_err());
+        let released = log_filter("warn,kvnode::storage::recovery=debug").expect("a good filter");
+        assert!(released.would_enable("kvnode::storage::integrity::recovery", &Level::DEBUG));
     }
 }

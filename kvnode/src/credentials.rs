@@ -4,10 +4,12 @@
 //! except the two certificates are readable only by their owner. A private file that others can read is refused, not
 //! fixed, so that the operator learns of the exposure. Secrets leave this module only in memory. `verify` checks that
 //! the files are usable, `expiry` warns before they expire, and `renewal` renews generated ones. `snapshot` reads
-//! the files of a running node, and `api_certificate` chooses the certificate that a client gets.
+//! the files of a running node, `api_certificate` chooses the certificate that a client gets, and `ca_change` recognises
+//! an unrelated CA.
 
 mod add_token;
 pub(crate) mod api_certificate;
+pub(crate) mod ca_change;
 mod expiry;
 pub(crate) mod renewal;
 pub(crate) mod snapshot;
@@ -270,12 +272,24 @@ fn generate_missing_credentials(
     create_private_dir(dir)?;
     let credentials = &files.credentials;
     if !(credentials.cert_file.exists() && credentials.key_file.exists() && credentials.ca_file.exists()) {
-        let authority = CertificateAuthority::create(&format!("kvstore {name}"), DEFAULT_CA_VALIDITY)?;
+        // Deleting the node's certificate asks for a new one, but not for a CA that no client trusts.
+        let authority = match read_generated_ca(dir, files) {
+            Some(existing) => existing,
+            None => CertificateAuthority::create(&format!("kvstore {name}"), DEFAULT_CA_VALIDITY)?,
+        };
         let node = authority.issue(&NodeCertificateRequest::new(name.clone(), hosts.to_vec()))?;
         authority.issued().write(&credentials.ca_file, &dir.join("ca.key"))?;
         node.write(&credentials.cert_file, &credentials.key_file)?;
     }
     make_missing_secrets(files)
+}
+
+/// Returns the CA in a standalone node's directory, if it can still issue certificates.
+fn read_generated_ca(dir: &Path, files: &CredentialPaths) -> Option<CertificateAuthority> {
+    let certificate = read_public("the CA certificate", &files.credentials.ca_file).ok()?;
+    let key = read_public("the CA key", &dir.join("ca.key")).ok()?;
+    let ca = CertificateAuthority::from_pem(&certificate, &key).ok()?;
+    (ca.facts().matches_key(&key) == Some(true) && ca.facts().not_after > now_seconds()).then_some(ca)
 }
 
 fn make_missing_secrets(files: &CredentialPaths) -> Result<(), Error> {
@@ -323,6 +337,23 @@ mod tests {
         check(0o460, 0, true, false);
         check(0o444, 0, true, false);
         assert!(is_own_group(nix::unistd::getegid().as_raw()) && !is_own_group(u32::MAX - 1));
+    }
+
+    #[test]
+    fn a_standalone_node_keeps_its_ca_until_that_is_deleted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let files = CredentialPaths::own(dir.path());
+        let generate = || {
+            generate_missing_credentials(dir.path(), &files, &"n1".parse().expect("a name"), &[]).expect("made");
+            let [ca, node] = ["ca.pem", "node.pem"].map(|file| fs::read(dir.path().join(file)).expect("there"));
+            certificates::check_client(&ca, &node).expect("issued by the CA");
+            ca
+        };
+        let first = generate();
+        for (deleted, keeps_ca) in [("node.pem", true), ("node.key", true), ("ca.pem", false)] {
+            fs::remove_file(dir.path().join(deleted)).expect("deleted");
+            assert_eq!(generate() == first, keeps_ca, "{deleted}");
+        }
     }
 
     #[test]

@@ -118,6 +118,9 @@ pub struct MakeCredentials {
     /// Output directory for the node's files; copy it to the node's host
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
+    /// Replace files of another CA in the output directory; every client then needs the new CA and a new token
+    #[arg(long)]
+    pub replace_ca: bool,
 }
 
 /// The settings as flags.

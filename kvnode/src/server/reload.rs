@@ -3,6 +3,7 @@
 //! The node's certificate with its key and CA, the API certificate, the keyring and the tokens are loaded independently,
 //! so that a bad certificate never keeps a revoked token valid. A refused group is reported, and tried at every poll.
 //! A list that loses its end in place waits longer, because a stalled writer looks just like a deliberate removal.
+//! An unrelated CA needs SIGHUP, and so do the keyring and the tokens that come with it: each would lock everybody out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +22,7 @@ use super::{reload_audit, start};
 use crate::api::auth::AccessPolicy;
 use crate::credentials::api_certificate::ApiIdentity;
 use crate::credentials::snapshot::{CredentialSnapshot, FileGroup, FileIdentity, describe_with_source};
-use crate::credentials::{CredentialPaths, LoadedCredentials, renewal};
+use crate::credentials::{CredentialPaths, LoadedCredentials, ca_change, renewal};
 use crate::gossip::keyring::Keyring;
 use crate::node::gossip::GossipHandle;
 use crate::node::node::Node;
@@ -130,10 +131,13 @@ impl CredentialReloader {
         snapshot.await.ok()
     }
 
-    fn apply(&mut self, snapshot: CredentialSnapshot, is_requested: bool, stable_for: Duration) {
+    fn apply(&mut self, mut snapshot: CredentialSnapshot, is_requested: bool, stable_for: Duration) {
         let [ca_may_grow, keyring_may_grow, tokens_may_grow] = [CERTIFICATE, KEYRING, TOKENS].map(|group| {
             !is_requested && stable_for < REWRITE_GRACE && snapshot.lists.get(group) == self.lists.get(group)
         });
+        if !is_requested {
+            self.refuse_unrelated(&mut snapshot);
+        }
         let outcomes = [
             (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_grow)),
             (API_CERTIFICATE, snapshot.api.map_or(Ok(()), |files| self.load_api_certificate(files))),
@@ -151,6 +155,43 @@ impl CredentialReloader {
         let report = self.report();
         expiry::set_certificate_expiry(report.validities.get(CERTIFICATE).map_or(0, |it| it.not_after));
         self.users.node.set_credentials(report);
+    }
+
+    /// Turns the files of another cluster or CA into errors. A token list that keeps a token in force is not one of them,
+    /// so that a revocation still takes effect.
+    fn refuse_unrelated(&self, snapshot: &mut CredentialSnapshot) {
+        let Ok([ca, certificate, _]) = &snapshot.node else { return };
+        let in_force = &self.node[0];
+        let now = (clock::wall_micros() / 1_000_000).cast_signed();
+        let is_trusted = || certificates::check_client(in_force.as_bytes(), certificate.as_bytes()).is_ok();
+        // An incomplete file gets its own error.
+        if CertificateFacts::first(ca).is_none() || !ca_change::is_unrelated(in_force, ca, now) || is_trusted() {
+            return;
+        }
+        let refusal = |path: &Path, problem: &str| {
+            unusable(
+                path,
+                &format!("{problem}; restore the files, or if that is intended, send SIGHUP or restart the node"),
+            )
+        };
+        let files = &self.paths.credentials;
+        snapshot.node = Err(refusal(&files.ca_file, "it has no CA in common with the one in force"));
+        if let Ok([text]) = &snapshot.keyring
+            && Keyring::parse(text).is_ok_and(|new| !self.shares_key_with(&new))
+        {
+            snapshot.keyring = Err(refusal(&files.gossip_key_file, "it came with an unrelated CA"));
+        }
+        let is_known = |new: &tokens::Entry| self.tokens.entries().iter().any(|old| old.hash == new.hash);
+        if let Some(Ok([text])) = &snapshot.tokens
+            && Tokens::parse(text).is_ok_and(|new| !new.entries().iter().any(is_known))
+        {
+            snapshot.tokens = Some(Err(refusal(&self.paths.tokens, "it came with an unrelated CA")));
+        }
+    }
+
+    fn shares_key_with(&self, keyring: &Keyring) -> bool {
+        let in_force = self.users.trust.keyring();
+        keyring.ids().any(|id| in_force.ids().any(|old| old == id))
     }
 
     fn load_node_certificate(&mut self, files: FileGroup<3>, may_grow: bool) -> Result<(), String> {
@@ -211,7 +252,7 @@ impl CredentialReloader {
         let keyring = Keyring::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
         // Such a file is probably another cluster's. A node that is already cut off has nothing to lose by it.
         let in_force = self.users.trust.keyring();
-        if !keyring.ids().any(|id| in_force.ids().any(|old| old == id)) && self.users.node.has_connected_peer() {
+        if !self.shares_key_with(&keyring) && self.users.node.has_connected_peer() {
             return Err(unusable(
                 path,
                 "it has no key in common with the keyring in force; add the new key first, or restart the node",

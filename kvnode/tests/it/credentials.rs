@@ -11,7 +11,7 @@ use kvnode_api::credentials::{fingerprint, token_fingerprint};
 use nix::sys::signal::Signal;
 
 use super::cluster::{WAIT_TIMEOUT, acquire_test_lock, next_address};
-use super::process::NodeProcess;
+use super::process::{NodeProcess, binary};
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
@@ -28,16 +28,21 @@ fn start(dir: &Path, host: &str, files: &[(&str, &str)]) -> NodeProcess {
     NodeProcess::start(&files.chain(ports).chain(["--bootstrap=n1".to_owned()]).collect::<Vec<_>>(), &dir.join("log"))
 }
 
-/// Polls the metrics until they contain `text`, over new connections with the CA and the admin token in `ca_dir`.
+/// A new client with the CA and the admin token in `ca_dir`.
+fn client(host: &str, ca_dir: &Path) -> Result<Client, String> {
+    let [ca, token] = ["ca.pem", "admin.token"].map(|file| read(&ca_dir.join(file)));
+    let config = Config::new(vec![format!("https://{host}:8080")], ca.into_bytes(), Some(token));
+    Client::new(&config).map_err(|error| error.to_string())
+}
+
+/// Polls the metrics until they contain `text`, over new connections.
 async fn await_metric(host: &str, ca_dir: &Path, text: &str) -> String {
     let deadline = clock::monotonic_now() + WAIT_TIMEOUT;
     loop {
-        let [ca, token] = ["ca.pem", "admin.token"].map(|file| read(&ca_dir.join(file)));
-        let metrics =
-            match Client::new(&Config::new(vec![format!("https://{host}:8080")], ca.into_bytes(), Some(token))) {
-                Ok(client) => client.metrics().await.unwrap_or_else(|error| error.to_string()),
-                Err(error) => error.to_string(),
-            };
+        let metrics = match client(host, ca_dir) {
+            Ok(client) => client.metrics().await.unwrap_or_else(|error| error.to_string()),
+            Err(error) => error,
+        };
         if metrics.contains(text) {
             return metrics;
         }
@@ -69,7 +74,7 @@ async fn files_behind_a_swapped_link_are_loaded_and_bad_ones_are_reported() {
     };
     files.iter().for_each(|(_, file)| link(&format!("..data/{file}"), file));
     link("v1", "..data");
-    let (_node, host) = (start(dir, &hosts[0], &files), &hosts[0]);
+    let (node, host) = (start(dir, &hosts[0], &files), &hosts[0]);
     await_metric(host, &first, "verdict=\"healthy\"} 1").await;
 
     fs::copy(dir.join("v2/node.key"), dir.join("v1/node.key")).expect("copied");
@@ -83,8 +88,38 @@ async fn files_behind_a_swapped_link_are_loaded_and_bad_ones_are_reported() {
     let commented = format!("{}# write shop@shop/ {}\n", read(&dir.join("v2/tokens")), "0".repeat(64));
     fs::write(dir.join("v2/tokens"), commented).expect("written");
     link("v2", "..data");
+    // These files are those of another CA. The old CA and token keep working until the operator asks for the change.
+    let deadline = clock::monotonic_now() + WAIT_TIMEOUT;
+    while !format!("{:?}", client(host, &first).expect("a client").health().await).contains("no CA in common") {
+        assert!(clock::monotonic_now() < deadline, "the CA was not refused");
+        clock::sleep(Duration::from_millis(200)).await;
+    }
+    let metrics = await_metric(host, &first, "kvnode_credentials_refused{file=\"tokens\"}").await;
+    assert!(!metrics.contains(&fingerprint(&read(&dir.join("v2/gossip.key")))), "{metrics}");
+    node.signal(Signal::SIGHUP);
     await_metric(host, &second, &fingerprint(&read(&dir.join("v2/gossip.key")))).await;
     assert!(!await_metric(host, &second, "token_commented_out").await.contains("credentials_refused"));
+}
+
+#[test]
+fn make_credentials_replaces_the_files_of_another_ca_only_if_asked() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let make = |options: &str| {
+        let line = format!("make-credentials --name n1 --out n1 {options}");
+        std::process::Command::new(binary()).args(line.split(' ')).current_dir(&dir).output().expect("kvnode runs")
+    };
+    let files = || ["ca.pem", "node.pem", "gossip.key", "tokens"].map(|file| read(&dir.path().join("n1").join(file)));
+    assert!(String::from_utf8_lossy(&make("--authority ours").stderr).contains("created a new CA"));
+    let renewed = make("--authority ours");
+    assert!(renewed.status.success() && renewed.stderr.is_empty(), "{renewed:?}");
+
+    let before = files();
+    let refused = make("--authority elsewhere");
+    assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--replace-ca"));
+    assert!(files() == before && !dir.path().join("elsewhere").exists());
+    assert!(make("--authority elsewhere --replace-ca").status.success());
+    assert_eq!(files()[0], read(&dir.path().join("elsewhere/ca.pem")));
+    assert!(!make("--authority ours").status.success());
 }
 
 /// Starts a node whose three lists have two entries, cuts off the second ones in place, and waits until the node has
