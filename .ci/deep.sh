@@ -11,7 +11,7 @@
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   upgrade     from release 0.3.0 and back; its kvctl and Python client  12  kvnode, wire and stored formats
+#   upgrade     from 0.4.0 and back; the tests and clients of 0.3.0 and 0.4.0 25  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
@@ -21,7 +21,7 @@
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.3.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
+#   takeover    a cluster that 0.4.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
 #   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
@@ -91,12 +91,14 @@ run() {
         # First, because the previous release reuses the dependencies.
         cargo test --workspace --locked --test it --no-run
         previous=$(sh .ci/previous.sh)
-        [ -n "$previous" ] || return 0
-        KVSTORE_SOURCES=$previous/source KVCTL=$previous/kvctl KVNODE=$PWD/target/debug/kvnode sh .ci/python.sh
-        for kvnode in "$previous/kvnode" "$PWD/target/debug/kvnode"; do
-            KVSTORE_PREVIOUS=$previous KVNODE=$kvnode sh .ci/python.sh tests/test_upgrade.py
+        older=$(sh .ci/previous.sh 0.3.0)
+        [ -n "$previous" ] && [ -n "$older" ] || return 0
+        for release in "$previous" "$older"; do
+            sh .ci/released-tests.sh "${release##*/}"
+            KVSTORE_PREVIOUS=$release sh .ci/python.sh tests/test_upgrade.py
         done
-        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" NEXTEST_TEST_THREADS=1
+        KVSTORE_PREVIOUS=$previous KVNODE=$previous/kvnode sh .ci/python.sh tests/test_upgrade.py
+        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older/kvctl" NEXTEST_TEST_THREADS=1
         ;;
     takeover)
         cargo test --workspace --locked --test machine --no-run

@@ -1,7 +1,7 @@
-"""Release 0.3.0 creates a cluster on the emulator, and today's kvctl takes it over while no request may fail.
+"""The previous release creates a cluster on the emulator, and today's kvctl takes it over while no request may fail.
 
 The test `whole::takeover` runs this program in the operator's directory. Its arguments are the engine, the directory with
-the programs of 0.3.0, and that with today's.
+its programs, and that with today's.
 """
 
 import json
@@ -15,6 +15,8 @@ from pathlib import Path
 
 import scenario
 from scenario import Cluster
+
+POLICY_PARTS = [f"--part {part}" for part in ["read-only", "operate", "secrets", "network", "setup"]]
 
 
 def enforce_policy(cluster: Cluster, *variants: str) -> None:
@@ -32,20 +34,21 @@ def assert_nodes_run(cluster: Cluster, kvnode: Path) -> None:
 
 
 def assert_only_user_data_differs(report: str) -> None:
-    """Each instance was launched with the old daemon, which `verify` reports until the instance is replaced."""
+    """Each instance was launched with the old daemon, which `verify` notes until the instance is replaced."""
     nodes = re.findall(r"KV-EC2-005 +instance \S+-node-(\w+): user data is", report)
-    assert "FAIL  3 findings," in report and sorted(nodes) == ["a1", "b1", "c1"], report
+    assert sorted(nodes) == ["a1", "b1", "c1"], report
 
 
 def create(old: Cluster) -> None:
     (old.directory / "cluster.yaml").write_text(
         f"provider: aws\nproject: {old.project}\ninstance_type: {old.instance_type}\nvolume_gib: 1\n"
+        "share_secrets: false\n"
     )
-    enforce_policy(old, "")
+    enforce_policy(old, *POLICY_PARTS)
     scenario.up(old)
     scenario.put_and_get(old)
     (old.directory / "app.token").write_text(old.run("token", "create", "app"))
-    # One engine starts with its secrets in Parameter Store, and the other with them only in the state directory.
+    # One engine starts with its secrets in AWS, and the other with them only in the state directory.
     if old.engine == "sdk":
         old.run("cluster", "share", "--yes")
 
@@ -54,7 +57,7 @@ def take_over(cluster: Cluster, old_kvnode: Path) -> None:
     before = cluster.instances(), cluster.volumes()
     cluster.run("cluster", "status")
     cluster.manage("up")
-    enforce_policy(cluster, *(f"--part {part}" for part in ["read-only", "operate", "secrets", "network", "setup"]))
+    enforce_policy(cluster, *POLICY_PARTS)
     cluster.run("cluster", "share", "--yes")
     assert (cluster.instances(), cluster.volumes()) == before
 
@@ -82,7 +85,7 @@ def main() -> None:
         take_over(cluster, old.kvnode)
     scenario.data_is_intact(cluster)
     cluster.run("kv", "get", "greeting", "--token-file", "app.token")
-    assert_only_user_data_differs(cluster.run("verify", "all", exits=(10,)))
+    assert_only_user_data_differs(cluster.run("verify", "all"))
     print(f"{engine}: {len(cluster.written)} keys were written and read, and no request failed")
 
 

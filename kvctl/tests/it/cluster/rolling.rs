@@ -18,6 +18,8 @@ use super::local::LocalTestCluster;
 const CLIENTS: usize = 64;
 /// The variable with the path of the previous release's kvnode, next to its kvctl. `.ci/previous.sh` builds both.
 const PREVIOUS_KVNODE_VAR: &str = "KVSTORE_PREVIOUS_KVNODE";
+/// The variable with the path of a kvctl from before the previous release, whose nodes can no longer join today's.
+const OLDER_KVCTL_VAR: &str = "KVSTORE_OLDER_KVCTL";
 
 /// Runs a roll under load and asserts that every node restarted. Returns its start and end times.
 #[track_caller]
@@ -118,7 +120,7 @@ fn rolling_restart_fails_no_request_and_keeps_latency() {
     seen.assert_no_slower(first);
 }
 
-/// Commands that the previous kvctl runs against today's nodes, each with a part of its output.
+/// Commands that a released kvctl runs against today's nodes, each with a part of its output.
 const RELEASED_COMMANDS: [(&str, &str); 17] = [
     ("cluster status", "HEALTHY"),
     ("node list", "c2"),
@@ -139,6 +141,24 @@ const RELEASED_COMMANDS: [(&str, &str); 17] = [
     ("cluster status", "HEALTHY"),
 ];
 
+/// Runs a released kvctl, which must succeed, and returns its standard output.
+#[track_caller]
+fn run_released(local: &LocalTestCluster, kvctl: &Path, line: &str) -> String {
+    let mut command = Command::new(kvctl);
+    command.env_clear().env("KVCTL_STATE_DIR", local.path("state")).current_dir(local.path(""));
+    let output = command.args(line.split(' ')).output().expect("kvctl runs");
+    assert!(output.status.success(), "kvctl {line}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn assert_released_commands_work(local: &LocalTestCluster, kvctl: &Path) {
+    for (line, expected) in RELEASED_COMMANDS {
+        let output = run_released(local, kvctl, line);
+        assert!(output.contains(expected), "kvctl {line}: {output}");
+    }
+    assert_nodes_run(local, &current_binary());
+}
+
 #[test]
 #[ignore = "deep: upgrade"]
 fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
@@ -146,13 +166,8 @@ fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
         return testkit::skip(&format!("the upgrade test needs {PREVIOUS_KVNODE_VAR}"));
     };
     let local = LocalTestCluster::new();
-    let previous_kvctl = |line: &str| {
-        let mut command = Command::new(previous.with_file_name("kvctl"));
-        command.env_clear().env("KVCTL_STATE_DIR", local.path("state")).current_dir(local.path(""));
-        let output = command.args(line.split(' ')).output().expect("kvctl runs");
-        assert!(output.status.success(), "kvctl {line}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    };
+    let kvctl = previous.with_file_name("kvctl");
+    let previous_kvctl = |line: &str| run_released(&local, &kvctl, line);
     previous_kvctl(&format!("{} --nodes-per-zone 2", local.first_up()));
     assert!(running_binaries(&local).values().all(|binary| digest(binary) == digest(&previous)));
     previous_kvctl("kv put app/old stored-before");
@@ -163,9 +178,18 @@ fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
     }
     load.finish().assert_linearizable();
 
-    for (line, expected) in RELEASED_COMMANDS {
-        let output = previous_kvctl(line);
-        assert!(output.contains(expected), "kvctl {line}: {output}");
-    }
-    assert_nodes_run(&local, &current_binary());
+    assert_released_commands_work(&local, &kvctl);
+}
+
+#[test]
+#[ignore = "deep: upgrade"]
+fn kvctl_of_an_older_release_operates_todays_nodes() {
+    let Some(kvctl) = std::env::var_os(OLDER_KVCTL_VAR).map(PathBuf::from) else {
+        return testkit::skip(&format!("the test of an older kvctl needs {OLDER_KVCTL_VAR}"));
+    };
+    let local = LocalTestCluster::new();
+    let up = format!("{} --nodes-per-zone 2 --kvnode {}", local.first_up(), current_binary().display());
+    run_released(&local, &kvctl, &up);
+    run_released(&local, &kvctl, "kv put app/old stored-before");
+    assert_released_commands_work(&local, &kvctl);
 }

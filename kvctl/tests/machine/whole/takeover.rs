@@ -1,4 +1,4 @@
-//! Today's kvctl takes over a cluster that the real programs of release 0.3.0 created, without losing a request.
+//! Today's kvctl takes over a cluster that the real programs of the previous release created, without losing a request.
 //!
 //! `acceptance/takeover.py` has the steps, and `.ci/previous.sh` builds the release.
 
@@ -28,13 +28,13 @@ fn take_over(engine: &str, expected_launches: usize) {
 
 #[test]
 #[ignore = "deep: takeover"]
-fn cluster_of_0_3_0_is_taken_over_with_the_sdk() {
+fn cluster_of_the_previous_release_is_taken_over_with_the_sdk() {
     // The scenario asks for one new instance.
     take_over("sdk", 4);
 }
 
 #[test]
 #[ignore = "deep: takeover"]
-fn cluster_of_0_3_0_is_taken_over_with_terraform() {
+fn cluster_of_the_previous_release_is_taken_over_with_terraform() {
     take_over("terraform", 3);
 }

@@ -1,4 +1,4 @@
-"""Lock holders of the previous release and of this one exclude each other, in kvctl and in Python.
+"""Lock holders of an earlier release and of this one exclude each other, in kvctl and in Python.
 
 KVSTORE_PREVIOUS names the directory that `.ci/previous.sh` prints. The nodes are of either release.
 """
