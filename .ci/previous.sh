@@ -38,6 +38,7 @@ if [ "$(cat "$folder/made" 2>/dev/null || true)" != "$released $folder" ]; then
 futures-util = "0.3"
 getrandom = { version = "0.2", features = ["std"] }
 hyper-rustls = { version = "0.27", default-features = false, features = ["native-tokio"] }
+proc-macro2 = { version = "1", features = ["span-locations"] }
 tracing = "0.1"
 END
         options=--no-default-features
