@@ -1,4 +1,4 @@
-//! Tells the renewal or rotation of a CA from its replacement by an unrelated one, which locks out every client.
+//! Distinguishes the renewal or rotation of a CA from its replacement by an unrelated one, which locks out every client.
 //!
 //! `make-credentials` and a running node refuse such a replacement unless the operator asks for it. A rotation is never
 //! one, because each of its steps keeps a CA of the step before.

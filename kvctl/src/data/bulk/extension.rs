@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// Extensions of formats that kvctl does not write.
 const FOREIGN_EXTENSIONS: [&str; 11] = ["gz", "tgz", "bz2", "xz", "lz4", "zip", "7z", "tar", "gpg", "pgp", "enc"];
-/// Those of them that stand for encryption.
+/// The foreign extensions that stand for encryption.
 const ENCRYPTED_EXTENSIONS: [&str; 3] = ["gpg", "pgp", "enc"];
 
 pub(crate) struct FileExtension {

@@ -46,7 +46,7 @@ impl PipeId {
     }
 }
 
-/// What a process has as its standard input.
+/// The kind of file that a process has as its standard input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StandardInput {
     /// A pipe other than this process's own input.
