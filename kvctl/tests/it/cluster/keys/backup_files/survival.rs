@@ -52,12 +52,17 @@ fn behind_a_load_balancer_only_backups_with_a_cluster_id_are_replaced() {
     assert_eq!(file_names(&local, "doubt").len(), 2);
     back_up(&local, &format!("unknown {through}"));
     assert!(local.exits(13, &format!("backup unknown {through}")).contains("cluster id is missing"));
-    fs::copy(local.path("unknown"), local.path("job")).unwrap();
+    // A backup through an endpoint is named after it. Only the first line of a replaced file is read.
+    let text = fs::read_to_string(local.path("unknown")).unwrap();
+    let header: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+    let without_id = text.replacen(&header["cluster"].to_string(), "\"local\"", 1).into_bytes();
+    fs::write(local.path("job"), &without_id).unwrap();
     for keeps_a_copy in [true, false] {
-        assert_eq!(local.exits(0, "backup job").contains("kept as job.without-id-"), keeps_a_copy);
+        let output = local.exits(0, "backup job");
+        assert_eq!(output.contains("kept as job.without-id-"), keeps_a_copy, "{output}");
     }
     let kept = file_names(&local, "").into_iter().find(|name| name.starts_with("job.")).expect("a copy");
-    assert_eq!(fs::read(local.path(&kept)).unwrap(), fs::read(local.path("unknown")).unwrap());
+    assert_eq!(fs::read(local.path(&kept)).unwrap(), without_id);
     rename_backup(&local, "unknown", "unknown", "unknown.part");
     assert!(local.exits(13, &format!("backup unknown --resume {through}")).contains("unknown cluster"));
 }
