@@ -54,8 +54,9 @@ fn behind_a_load_balancer_only_backups_with_a_cluster_id_are_replaced() {
     assert!(local.exits(13, &format!("backup unknown {through}")).contains("cluster id is missing"));
     // A backup through an endpoint is named after it. Only the first line of a replaced file is read.
     let text = fs::read_to_string(local.path("unknown")).unwrap();
-    let header: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
-    let without_id = text.replacen(&header["cluster"].to_string(), "\"local\"", 1).into_bytes();
+    let (_, rest) = text.split_once(r#""cluster":""#).expect("a header");
+    let (name, _) = rest.split_once('"').expect("a name");
+    let without_id = text.replacen(name, "local", 1).into_bytes();
     fs::write(local.path("job"), &without_id).unwrap();
     for keeps_a_copy in [true, false] {
         let output = local.exits(0, "backup job");
