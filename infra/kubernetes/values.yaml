@@ -17,6 +17,10 @@ nodesPerZone: 1
 # Allows a cluster that the loss of one zone stops. Without any zones, `nodesPerZone` pods run anywhere.
 acceptZoneOutage: false
 
+# After the loss of all volumes, the cluster id that the failed upgrade names. It permits an empty cluster in place of
+# that one only, so it can stay set.
+startEmpty: ""
+
 # These cannot be changed after the installation.
 ring:
   replicas: 3

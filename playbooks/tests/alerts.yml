@@ -22,6 +22,39 @@ tests:
       - {eval_time: 9m, alertname: KvstoreMembersAway, exp_alerts: []}
       - {eval_time: 9m, alertname: KvstoreRingsDiffer, exp_alerts: []}
 
+  - name: a total outage is critical, whether the targets fail or disappear
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kvnode", node="a1"}', values: 1 0 0 0 0 0 0 0 0 stale}
+      - {series: 'up{job="kvnode", node="b1"}', values: 1 1 1 1 0 0 0 1 1 stale}
+      - {series: 'up{job="host", node="a1"}', values: 1x12}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: KvstoreClusterDown, exp_alerts: []}
+      - eval_time: 6m
+        alertname: KvstoreClusterDown
+        exp_alerts: &cluster_down
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: 'no node answers Prometheus: the cluster is down, or it is not monitored'
+              runbook: docs/runbooks/quorum-lost.md
+      - {eval_time: 8m, alertname: KvstoreClusterDown, exp_alerts: []}
+      - {eval_time: 11m, alertname: KvstoreClusterDown, exp_alerts: *cluster_down}
+
+  - name: a spare node has no ring, but some node must
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_ring_epoch{node="a1"}', values: 3x4 0x5}
+      - {series: 'kvnode_ring_epoch{node="a2"}', values: 0x10}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: KvstoreNoRing, exp_alerts: []}
+      - eval_time: 8m
+        alertname: KvstoreNoRing
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: 'no node has a ring, so every request fails: the data is lost, or the cluster was never formed'
+              runbook: docs/runbooks/restore.md
+
   # A node stays down.
   - interval: 1m
     input_series:

@@ -107,6 +107,12 @@ acceptZoneOutage: {{ .Values.acceptZoneOutage | default false }}
 soakSeconds: {{ int .Values.rollout.soakSeconds }}
 progressDeadlineSeconds: {{ int .Values.rollout.progressDeadlineSeconds }}
 record: {{ $name }}-ring
+startEmpty: {{ .Values.startEmpty | default "" | quote }}
+{{- if .Values.backup.enabled }}
+backups:
+  location: {{ .Values.backup.s3 | default (print "the claim " .Values.backup.existingClaim) | quote }}
+  restoreJob: {{ $name }}-restore
+{{- end }}
 hosts: {{ include "kvstore.hosts" . }}
 caSecret: {{ $name }}-ca
 tls:
@@ -118,4 +124,21 @@ gossip:
 tokenFileSecret: {{ $name }}-tokens
 adminSecret: {{ (include "kvstore.tokens" . | fromJson).admin.secret | quote }}
 tokens: {{ include "kvstore.tokens" . }}
+{{- end }}
+
+{{/* The nodes report a backup's age only after the first one, and only the chart knows that there should be one. */}}
+{{- define "kvstore.backupRules" -}}
+{{- $seconds := 0 }}
+{{- range regexFindAll "[0-9]+[dhms]" .Values.backup.warnAfter -1 }}
+{{- $seconds = add $seconds (mul (regexFind "[0-9]+" . | atoi) (get (dict "d" 86400 "h" 3600 "m" 60 "s" 1) (trunc -1 .))) }}
+{{- end -}}
+name: kvstore-backups
+rules:
+  - alert: KvstoreBackupMissing
+    expr: count(kvnode_ring_epoch) unless count(kvnode_last_backup_timestamp_seconds)
+    for: {{ $seconds }}s
+    labels: {severity: warning}
+    annotations:
+      summary: backups are enabled, but none has been completed
+      runbook: docs/operations/containers.md
 {{- end }}

@@ -30,6 +30,9 @@ spec:
 {{- if .Values.monitoring.prometheusRule }}
 {{- /* One Prometheus may watch several clusters, so each selector is limited to this one. */}}
 {{- $rules := .Files.Get "files/kvstore.rules.yml" | fromYaml }}
+{{- if .Values.backup.enabled }}
+{{- $_ := set $rules "groups" (append $rules.groups (include "kvstore.backupRules" . | fromYaml)) }}
+{{- end }}
 {{- $scoped := printf "${1}{kvstore_cluster=%q,${2}}" $cluster }}
 {{- range $rules.groups }}
 {{- range .rules }}

@@ -138,15 +138,35 @@ class ChartTest(unittest.TestCase):
         copy = CHART / "files" / RULES.name
         self.assertTrue(copy.read_text() == RULES.read_text(), f"run: cp {RULES} {copy}")
         scoped, plain = (
-            [rule["expr"] for group in rules["groups"] for rule in group["rules"]]
+            [rule["expr"] for group in rules["groups"] if group["name"] != "kvstore-backups" for rule in group["rules"]]
             for rules in (specs("PrometheusRule", ALL_OPTIONS)["kv"], yaml.safe_load(RULES.read_text()))
         )
         for expression, original in zip(scoped, plain, strict=True):
             self.assertEqual(re.sub('kvstore_cluster="shop/kv",?', "", expression).replace("{}", ""), original)
             self.assertEqual(expression.count("shop/kv"), original.count("node_") + original.count("up{"))
 
+    def test_missing_pods_and_missing_backups_raise_alerts(self) -> None:
+        def alerts(values: str) -> dict[str, Object]:
+            groups = specs("PrometheusRule", "monitoring: {prometheusRule: true}\n" + values)["kv"]["groups"]
+            return {rule["alert"]: rule for group in groups for rule in group["rules"]}
+
+        down = alerts("")["KvstoreClusterDown"]
+        self.assertEqual(down["expr"], 'absent(up{kvstore_cluster="shop/kv",job="kvnode"} == 1)')
+        self.assertEqual(down["labels"], {"severity": "critical", "kvstore_cluster": "shop/kv", "namespace": "shop"})
+        self.assertNotIn("KvstoreBackupMissing", alerts(""))
+        missing = alerts("backup: {enabled: true, s3: s3://bucket/kv, warnAfter: 30m1d}")["KvstoreBackupMissing"]
+        self.assertEqual((missing["for"], missing["expr"].count("shop/kv")), ("88200s", 2))
+
+    def test_rollout_job_knows_the_backups_and_may_start_empty(self) -> None:
+        values = "{startEmpty: '0123', backup: {enabled: true, existingClaim: vault}}"
+        release = json.loads(pod_templates(values)["kv-rollout"]["spec"]["containers"][0]["args"][0])
+        self.assertEqual(release["startEmpty"], "0123")
+        self.assertEqual(release["backups"], {"location": "the claim vault", "restoreJob": "kv-restore"})
+        self.assertIn("kv-restore", specs("CronJob", values))
+
     def test_bad_values_are_named(self) -> None:
         for values, message in {
+            "startEmpty: true": "startEmpty",
             "zones: []": "kubectl get nodes -L topology.kubernetes.io/zone",
             "zones: [a, b]": "one zone would hold 2 of 3 replicas",
             "zones: [a, b, c, A]": "listed twice",

@@ -153,6 +153,10 @@ impl<'a> StepExecutor<'a> {
                 record::save_ring(self.api, &ring).await?;
                 format!("the ring has {} nodes", ring.nodes.len())
             }
+            Step::ForgetRing => {
+                record::forget_ring(self.api).await?;
+                format!("an empty cluster replaces cluster {}", release.start_empty)
+            }
             Step::ChangeRing { add, remove } => {
                 let accept_risk = release.accept_zone_outage;
                 let request = RingChangeRequest { add, remove, accept_risk, ..RingChangeRequest::default() };

@@ -64,3 +64,7 @@ pub(super) async fn save_desired(api: &KubernetesApi<'_>) -> Result<(), CommandE
 pub(super) async fn save_ring(api: &KubernetesApi<'_>, ring: &RecordedRing) -> Result<(), CommandError> {
     api.merge("configmaps", &api.release.record, json!({"data": {"ring": json!(ring).to_string()}})).await
 }
+
+pub(super) async fn forget_ring(api: &KubernetesApi<'_>) -> Result<(), CommandError> {
+    api.merge("configmaps", &api.release.record, json!({"data": {"ring": null}})).await
+}

@@ -27,6 +27,10 @@ pub(crate) struct Release {
     pub(super) progress_deadline_seconds: u64,
     /// The name of the ConfigMap that records the ring.
     pub(super) record: String,
+    /// The id of a lost cluster that an empty one may replace.
+    #[serde(default)]
+    pub(super) start_empty: String,
+    pub(super) backups: Option<Backups>,
     /// The names in the nodes' certificate.
     pub(super) hosts: Vec<String>,
     pub(super) ca_secret: String,
@@ -35,6 +39,15 @@ pub(crate) struct Release {
     pub(super) token_file_secret: String,
     pub(super) admin_secret: String,
     pub(super) tokens: BTreeMap<String, TokenSpec>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Backups {
+    /// Describes where they are. The Jobs have no access to them.
+    pub(super) location: String,
+    /// The CronJob that restores the newest one.
+    pub(super) restore_job: String,
 }
 
 #[derive(Debug, Default, Deserialize)]

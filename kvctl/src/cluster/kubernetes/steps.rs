@@ -9,7 +9,7 @@ use kvnode_api::types::{Condition, ConditionKind, RingDocument};
 
 use super::observe::{ObservedPod, ObservedRelease};
 use super::record::{RecordedRing, ReleaseRecord};
-use super::release::Release;
+use super::release::{Backups, Release};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 
@@ -21,6 +21,8 @@ pub(super) enum Step<'a> {
     AwaitTransfer,
     Bootstrap(&'a ObservedPod),
     Record(RecordedRing),
+    /// Deletes the record of a lost ring, so that a new one is formed.
+    ForgetRing,
     /// Adds and removes nodes, or resumes an aborted rebalance.
     ChangeRing {
         add: Vec<String>,
@@ -179,17 +181,39 @@ fn responding_pod<'a>(observed: &'a ObservedRelease, name: &str) -> Result<&'a O
 
 fn bootstrap_step<'a>(release: &Release, observed: &'a ObservedRelease) -> Result<Step<'a>, CommandError> {
     let pods: Result<Vec<_>, _> = release.nodes.iter().map(|name| responding_pod(observed, name)).collect();
-    match pods {
-        Err(reason) => Ok(Step::Wait(reason)),
-        Ok(_) if observed.record.ring.is_some() => Err(refusal(
-            "this release had a cluster, but all of its volumes are empty or outdated".to_owned(),
-        )
-        .hint(format!(
-            "attach the right volumes; to continue without their data, delete the ConfigMap {} and upgrade again",
-            release.record
-        ))),
-        Ok(pods) => Ok(pods.first().copied().map_or(Step::Done, Step::Bootstrap)),
+    let pods = match pods {
+        Ok(pods) => pods,
+        Err(reason) => return Ok(Step::Wait(reason)),
+    };
+    let Some(recorded) = &observed.record.ring else {
+        return Ok(pods.first().copied().map_or(Step::Done, Step::Bootstrap));
+    };
+    let is_empty = pods.iter().flat_map(|pod| &pod.ring).all(|ring| ring.epoch == 0);
+    match &recorded.cluster {
+        Some(id) if is_empty && *id == release.start_empty => Ok(Step::ForgetRing),
+        Some(id) if is_empty => Err(lost_data_error(release, id)),
+        _ => {
+            Err(refusal("this release had a cluster, but its volumes are empty or outdated".to_owned()).hint(format!(
+                "attach the right volumes; to continue without their data, delete the ConfigMap {} and upgrade again",
+                release.record
+            )))
+        }
     }
+}
+
+fn lost_data_error(release: &Release, cluster: &str) -> CommandError {
+    let restore = match &release.backups {
+        Some(Backups { location, restore_job }) => format!(
+            "then restore the newest backup in {location}: kubectl -n {} create job restore --from=cronjob/{restore_job}",
+            release.namespace
+        ),
+        None => "this release takes no backups; then restore one of your own: kvctl restore SOURCE".to_owned(),
+    };
+    refusal("this release had a cluster, but all of its volumes are empty".to_owned())
+        .hint(format!(
+            "attach the right volumes; to continue without their data, upgrade with --set-string startEmpty={cluster}"
+        ))
+        .hint(restore)
 }
 
 fn record_step(observed: &ObservedRelease, ring: &RingDocument) -> Option<Step<'static>> {

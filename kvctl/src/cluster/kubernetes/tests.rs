@@ -9,7 +9,7 @@ use serde_json::json;
 use super::credentials::token_entry;
 use super::observe::{ObservedPod, ObservedRelease};
 use super::record::ReleaseRecord;
-use super::release::Release;
+use super::release::{Backups, Release};
 use super::steps::{Step, cancels_growth, check_first_installation, next_rollout_step, next_shrink_step};
 use crate::error::CommandError;
 use crate::provider::nodes::forecast::tests::{change, ring};
@@ -106,6 +106,27 @@ fn a_release_bootstraps_only_once() {
     check(next_rollout_step(&release(THREE), &observed), "wait: c0 is not up");
     observed.pods[2].ring = Some(ring(&[THREE]).0);
     check(next_rollout_step(&release(THREE), &observed), "Record");
+}
+
+#[test]
+fn only_the_named_cluster_is_replaced_and_only_if_all_volumes_are_empty() {
+    let backups = Some(Backups { location: "s3://vault/kv".to_owned(), restore_job: "kv-restore".to_owned() });
+    let mut values = Release { start_empty: "beef".to_owned(), backups, ..release(THREE) };
+    let mut observed = cluster(THREE, THREE);
+    edit_rings(&mut observed, |ring| (ring.epoch, ring.cluster) = (5, Some("f00d".to_owned())));
+    observed.record.ring = observed.pods[0].ring.as_ref().map(Into::into);
+    let outdated = observed.pods[0].ring.clone().map(|ring| RingDocument { epoch: 4, ..ring });
+    check(next_rollout_step(&Release { start_empty: "f00d".to_owned(), ..release(THREE) }, &observed), "Done");
+    edit_rings(&mut observed, |ring| (ring.epoch, ring.cluster) = (0, None));
+    let refusal = next_rollout_step(&values, &observed).expect_err("another cluster is named").render();
+    assert!(
+        ["startEmpty=f00d", "s3://vault/kv", "cronjob/kv-restore"].iter().all(|it| refusal.contains(it)),
+        "{refusal}"
+    );
+    values.start_empty = "f00d".to_owned();
+    check(next_rollout_step(&values, &observed), "ForgetRing");
+    observed.pods[0].ring = outdated;
+    check(next_rollout_step(&values, &observed), "refuse: this release had a cluster, but its volumes are empty or");
 }
 
 #[test]

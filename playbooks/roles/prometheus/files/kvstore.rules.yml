@@ -3,6 +3,24 @@
 groups:
   - name: kvstore
     rules:
+      # The rules below need a node that reports. A deleted pod is no target, so it lacks even `up`.
+      - alert: KvstoreClusterDown
+        expr: absent(up{job="kvnode"} == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node answers Prometheus: the cluster is down, or it is not monitored"
+          runbook: docs/runbooks/quorum-lost.md
+
+      # Nodes that all came back empty have no partitions to report as unavailable.
+      - alert: KvstoreNoRing
+        expr: max(kvnode_ring_epoch) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "no node has a ring, so every request fails: the data is lost, or the cluster was never formed"
+          runbook: docs/runbooks/restore.md
+
       - alert: KvstorePartitionsUnavailable
         expr: max(kvnode_partitions{state="unavailable"}) > 0
         for: 30s
