@@ -18,8 +18,10 @@ KVCTL=/usr/local/lib/kvstore/kvctl
 CA=$ETC/credentials/ca.pem
 TOKENS=$ETC/credentials/tokens
 TOKEN_ENTRY="read jobs-of-this-machine"
-# The age of this file is the backup age. Switching backups on, and having no data, count as a backup.
+# The age of this file is the backup age. Having no data counts as a backup.
 BACKED_UP=$ETC/backed-up
+# Its time stands in until the first backup. It is on the data volume, which outlives the instance.
+SWITCHED_ON=/var/lib/kvnode/backups-switched-on
 # A day, less one interval of the timer.
 BACKUP_INTERVAL_SECONDS=$((86400 - 600))
 # After a failure, a node leaves the backup to the others for this long.
@@ -103,6 +105,14 @@ list_objects() {
 
 newest_time() { list_objects "$1" | awk 'BEGIN { time = 0 } { time = $1 } END { print time }'; }
 
+# Takes the backup age from the bucket, so that a new instance continues it.
+update_backup_age() {
+    local newest
+    newest=$(newest_time latest/) || return 1
+    if ! [ -e "$BACKED_UP" ] && ((newest == 0)); then newest=$(stat -c %Y "$SWITCHED_ON" || echo "$EPOCHSECONDS"); fi
+    if ((EPOCHSECONDS - newest < $(file_age "$BACKED_UP"))); then touch -d "@$newest" "$BACKED_UP"; fi
+}
+
 exit_unless_due() {
     local newest
     newest=$(newest_time daily/)
@@ -144,17 +154,19 @@ take_backup() {
 }
 
 back_up_if_due() {
-    local newest
     exec 7>"$RUN/backup-lock"
     flock --nonblock 7 || die "a backup is already running on this instance"
-    newest=$(newest_time latest/)
-    if ((EPOCHSECONDS - newest < $(file_age "$BACKED_UP"))); then touch -d "@$newest" "$BACKED_UP"; fi
+    update_backup_age
     exit_unless_due
     scrape
     case $(metric store_records) in
         '') die "kvnode does not respond; another node will take the backup" ;;
         # An empty backup of a rebuilt cluster would hide the one that is about to be restored.
-        0) touch "$BACKED_UP" && exit 0 ;;
+        0)
+            # A node that is not ready may only be waiting for its data.
+            [ "$(get /readyz)" != 200 ] || touch "$BACKED_UP"
+            exit 0
+            ;;
     esac
     (($(file_age "$RUN/backup-attempt") >= BACKOFF_SECONDS)) || die "the last backup failed less than an hour ago"
     claim_backup
@@ -179,7 +191,7 @@ publish_metrics() {
     [ -z "$value" ] || data+=("MetricName=Available,Value=$((1 - value))")
     value=$(metric '(certificate_end_seconds|credentials_expiry_seconds.*)')
     [ -z "$value" ] || data+=("MetricName=CertificateDaysLeft,Value=$(((value - EPOCHSECONDS) / 86400))")
-    [ -z "$BACKUP_BUCKET" ] || data+=("MetricName=BackupAgeHours,Value=$(($(file_age "$BACKED_UP") / 3600))")
+    ! [ -e "$BACKED_UP" ] || data+=("MetricName=BackupAgeHours,Value=$(($(file_age "$BACKED_UP") / 3600))")
     aws cloudwatch put-metric-data --namespace "kvstore/$CLUSTER" --metric-data "${data[@]}"
 }
 
@@ -219,9 +231,11 @@ install_jobs() {
     flock -w 200 7 || die "another installation of the jobs has not ended"
     if [ -z "$BACKUP_BUCKET" ]; then
         remove_timer backup
-        rm -f "$KVCTL" "$BACKED_UP"
-    elif ! [ -e "$BACKED_UP" ]; then
-        touch "$BACKED_UP"
+        rm -f "$KVCTL" "$BACKED_UP" "$SWITCHED_ON"
+    elif ! [ -e "$SWITCHED_ON" ]; then
+        # Release 0.4.0 kept the time only on the instance. The directory is kvnode's, so root follows no link in it.
+        (set -o noclobber && : >"$SWITCHED_ON") || echo "cannot create $SWITCHED_ON" >&2
+        ! [ -e "$BACKED_UP" ] || touch --no-create --no-dereference --reference "$BACKED_UP" "$SWITCHED_ON" || true
     fi
     replace_file "$JOBS" 0755 <"$0"
     # Metrics come first, so that an alarm reports it if the rest fails.
@@ -229,7 +243,7 @@ install_jobs() {
     [ -n "$BACKUP_BUCKET" ] || return 0
     install_kvctl
     install_timer backup 20h 'OnCalendar=*:0/10' RandomizedDelaySec=9min
-    retry list_objects running/ >/dev/null ||
+    retry update_backup_age ||
         die "cannot list s3://$BACKUP_BUCKET; for the permissions that nodes need, see: kvctl aws policy --role nodes"
 }
 

@@ -54,9 +54,9 @@ export function verdictOf(health, why) {
   return { tone, word, sentence, next: next && `${capital(next)}.`, advice };
 }
 
-/** The conditions, each with its tone and the seconds it has lasted by the cluster's clock. */
+/** The conditions and an overdue backup, each with its tone and the seconds it has lasted by the cluster's clock. */
 export function conditionsOf(health) {
-  return health.conditions.map(({ severity, summary, cause, since, advice }) => ({
+  const conditions = health.conditions.map(({ severity, summary, cause, since, advice }) => ({
     tone: severity === "warning" ? "warn" : "unknown",
     summary,
     cause,
@@ -64,6 +64,22 @@ export function conditionsOf(health) {
     action: capital(advice.action),
     commands: advice.commands,
   }));
+  return [...conditions, ...overdueBackup(health)];
+}
+
+/** Chooses the newest record as `HealthDocument::last_backup` does, which ignores those from a clock that is ahead. */
+function overdueBackup(health) {
+  const now = new Date(health.at) / 1000;
+  const records = health.nodes.flatMap(({ report }) => report?.backup ?? []);
+  const plausible = records.filter((one) => one.started_micros / 1e6 <= now + 60);
+  const [newest] = plausible.sort((left, right) => right.started_micros - left.started_micros);
+  if (!newest) return [];
+  const started = Math.floor(newest.started_micros / 1e6);
+  const seconds = Math.floor(now - started - newest.max_age_seconds);
+  if (seconds < 0) return [];
+  const cause = `the last complete backup started at ${new Date(started * 1000).toISOString().replace(".000", "")}`;
+  const action = "Check the backup timer, and take a backup now";
+  return [{ tone: "warn", summary: "the backup is overdue", cause, seconds, action, commands: ["kvctl backup DIRECTORY"] }];
 }
 
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);

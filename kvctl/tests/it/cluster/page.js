@@ -1,6 +1,6 @@
 // Runs in the dashboard: gives it made-up documents and returns the results that differ from the expected ones.
 (async () => {
-  const { eventsOf, heldOf, lastHour, quantile, requestsOf, verdictOf } = await import("/ui/judge.js");
+  const { conditionsOf, eventsOf, heldOf, lastHour, quantile, requestsOf, verdictOf } = await import("/ui/judge.js");
   const wrong = [];
   const check = (what, found, expected) => {
     if (JSON.stringify(found) !== JSON.stringify(expected)) wrong.push({ what, found, expected });
@@ -16,6 +16,14 @@
     ["09.0", "epoch 3: ", "epoch 2: ", "epoch 1: ", "05.2", "01.5"],
   );
   check("nobody", verdictOf(undefined, "no node could be reached").sentence, "No node could be reached.");
+
+  // Each node knows of a backup that started so many seconds ago, with a limit of 100 s.
+  const overdue = (...ages) => {
+    const backup = (age) => ({ started_micros: (new Date(at("00")) - age * 1000) * 1000, max_age_seconds: 100 });
+    const nodes = [{}, ...ages.map((age) => ({ report: { backup: backup(age) } }))];
+    return conditionsOf({ at: at("00"), conditions: [], nodes }).map(({ seconds }) => seconds);
+  };
+  check("backups", [overdue(), overdue(500, 99), overdue(500, 130), overdue(130, -3600)], [[], [], [30], [30]]);
 
   const batches = 'kvnode_http_requests_total{op="batch",code="200"} 2\n';
   const counted = `${batches}kvnode_batch_operations_total{kind="write",outcome="ok"} 150
