@@ -327,8 +327,9 @@ mod tests {
               --dry-run             Show the plan without changing anything (exit 10: changes pending)
               --keep-context        Do not make this cluster the current context
               --plan <FILE>         Apply a plan saved by `plan --out`, if nothing has changed since (aws)
-              --restore-from <SRC>  Rebuild a lost cluster from a backup file, directory or S3 URL (aws)
+              --restore-from <SRC>  Rebuild a lost cluster from a backup file, directory or S3 URL
               --identity <FILE>     File with the age private key of that backup; may be repeated
+              --start-empty         If the cluster has lost all its data, start it without any
               --accept-outage       Replace instances all at once, and remove nodes even if the ring cannot
                                     be changed (aws)
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)

@@ -33,6 +33,8 @@ pub struct Session {
     tunnel_endpoints: Arc<OnceLock<Vec<String>>>,
     /// Whether `cluster up` may move data to a node that is down or too small.
     pub(crate) accepts_risk: bool,
+    /// Whether `cluster up` may start an empty store in the place of lost data.
+    pub(crate) starts_empty: bool,
     /// The instances and volumes that `cluster up` was asked to replace.
     pub(crate) replacements: infra::plan::ReplacementRequest,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
@@ -50,6 +52,7 @@ impl Session {
             interruption,
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
+            starts_empty: false,
             replacements: infra::plan::ReplacementRequest::default(),
             #[cfg(feature = "aws")]
             aws_access: None,

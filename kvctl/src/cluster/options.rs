@@ -60,6 +60,8 @@ pub(crate) struct UpOptions {
     pub(crate) skip_preflight: bool,
     /// Move data even to a node that is down or too small.
     pub(crate) accept_risk: bool,
+    /// Start an empty store if the cluster has lost all its data.
+    pub(crate) start_empty: bool,
     /// Each provider has its own default.
     pub(crate) timeout: Option<Duration>,
 }

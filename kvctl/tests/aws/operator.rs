@@ -113,7 +113,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
     let assert_output = |run: KvctlRun, exit: i32, words: &[&str]| {
         assert!(words.iter().all(|word| run.exits(exit).stdout.contains(word)), "{words:?}: {run}");
     };
-    assert_output(bed.kvctl("cluster status"), 0, &["HEALTHY", "resources only"]);
+    assert_output(bed.kvctl("cluster status"), 0, &["HEALTHY", "the nodes were not asked"]);
     assert_output(bed.kvctl("doctor"), 0, &["? kvstore-dev: health", "session-manager-plugin"]);
     assert_output(kvctl_with_plugin(&bed, "cluster status"), 0, &["HEALTHY", "every partition has 3 of 3 replicas"]);
 

@@ -255,7 +255,7 @@ impl NodeWait<'_> {
 }
 
 /// The load balancer's targets, each with the id of its instance.
-fn balancer_targets(observed: &ObservedCluster) -> impl Iterator<Item = (&str, &ObservedResource)> {
+pub(super) fn balancer_targets(observed: &ObservedCluster) -> impl Iterator<Item = (&str, &ObservedResource)> {
     observed.of(Kind::TargetRegistration).filter_map(|found| match &found.spec {
         Spec::TargetRegistration(spec) => match &spec.instance {
             Reference::Id(instance) => Some((instance.as_str(), found)),

@@ -39,10 +39,6 @@ fn access_of_context(session: &Session) -> Option<(String, Option<String>)> {
 
 /// Returns the name of the cluster that `up` builds, and a session that uses its profile and its future context.
 pub(crate) fn restore_session(session: &Session, up: &UpOptions) -> Result<(String, Session), CommandError> {
-    if !session.settings.reach.is_empty() {
-        return Err(CommandError::usage("--restore-from cannot be used with another endpoint, CA or token")
-            .hint("nothing was changed; remove those options and their environment variables"));
-    }
     let target = resolve(session, up.name.as_deref(), &up.layout)?;
     let mut session = session.clone();
     session.aws_access = Some((target.network.region().to_owned(), target.network.draft().profile.clone()));

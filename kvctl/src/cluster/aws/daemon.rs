@@ -63,6 +63,9 @@ struct DaemonRecord {
     kvctl_sha256: Option<String>,
     binary_rollout: Rollout,
     settings_rollout: Rollout,
+    /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_first_start: bool,
 }
 
 /// The nodes that have received the latest binary or settings, possibly in several rolls.
@@ -85,6 +88,19 @@ impl Rollout {
 
 fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
     Ok(load_json(&target.dir, DAEMON_FILE)?.unwrap_or_default())
+}
+
+/// Whether the cluster's first `up` is unfinished.
+pub(super) fn is_first_start(target: &AwsTarget) -> Result<bool, CommandError> {
+    Ok(load(target)?.is_first_start)
+}
+
+pub(super) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Result<(), CommandError> {
+    let record = load(target)?;
+    if record.is_first_start == is_first_start {
+        return Ok(());
+    }
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { is_first_start, ..record })
 }
 
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.

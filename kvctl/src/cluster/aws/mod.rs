@@ -6,6 +6,7 @@
 
 mod access;
 mod apply;
+mod backups;
 mod boot;
 mod bucket;
 mod change;
@@ -19,6 +20,7 @@ mod jobs;
 mod journals;
 mod kept_bucket;
 mod list;
+mod lost_data;
 mod maintenance;
 mod observation;
 mod placement;
@@ -32,6 +34,7 @@ mod ring_lock;
 mod roll;
 mod rolling_restart;
 mod safeguards;
+mod service;
 mod sessions;
 mod share;
 mod snapshot;

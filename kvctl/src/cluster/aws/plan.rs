@@ -6,8 +6,8 @@ use std::path::Path;
 
 use certificates::write_private;
 
-use super::observation;
 use super::target::AwsTarget;
+use super::{lost_data, observation};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -30,6 +30,7 @@ pub(super) async fn run(
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
     }
+    lost_data::warn(session, target, &observation.observed)?;
     if let Some(path) = out {
         let text = observation
             .plan

@@ -4,13 +4,15 @@
 
 use std::time::Duration;
 
-use infra::plan::Plan;
+use infra::plan::{Plan, PlanStep, StepAction};
 use infra::provider::aws;
+use infra::resource::Kind;
 use infra::verify::snapshot::Snapshot;
 
 use super::apply::apply_plan;
 use super::failure::{self, CommandStage};
 use super::target::{AwsConnection, AwsTarget};
+use super::{lost_data, observation};
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::state::{ClusterDir, ClusterLock};
@@ -65,6 +67,13 @@ impl<'a> DriftRepairer<'a> {
     /// # Errors
     /// A step failed or was interrupted. A second call resumes.
     pub(crate) async fn apply(&mut self, plan: &Plan) -> Result<(), CommandError> {
+        let creates_node = |step: &PlanStep| {
+            matches!(step.kind(), Kind::Volume | Kind::Instance) && matches!(step.action, StepAction::Create { .. })
+        };
+        if plan.steps.iter().any(creates_node) {
+            let now = Box::pin(observation::observe(self.target, &self.connected, self.stage())).await?;
+            lost_data::require_consent(self.session, self.target, &self.connected, &now.observed).await?;
+        }
         // The lineage needs the CA, which only the machine that created the cluster has. Rules need no lineage.
         let lineage = self.target.lineage().unwrap_or_default();
         let stage = self.stage();

@@ -2,22 +2,23 @@
 //! kind.
 //!
 //! The verdict is the worse of the nodes' own and that on the resources. If the nodes cannot be asked from this
-//! machine, it is about the resources alone and says so. Nothing is changed.
+//! machine, `service` stands in for them, and the report says so. Nothing is changed.
 
 use std::collections::BTreeMap;
 
-use infra::observed::{ObservedResource, ResourceStatus};
+use infra::observed::{ObservedCluster, ResourceStatus};
 use infra::plan::StepAction;
 use infra::resource::{Kind, Spec};
 use kvnode_api::types::Severity;
 use serde::Serialize;
 
 use super::failure::CommandStage;
-use super::health;
 use super::maintenance::{MaintenanceNotice, MaintenanceReport};
 use super::observation::{self, ObservedPlan};
 use super::progress::pluralize_kind;
+use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
 use super::target::AwsTarget;
+use super::{health, lost_data};
 use crate::cluster::health::certificates;
 use crate::cluster::health::status::{self, ClusterAssessment, HealthDetails};
 use crate::cluster::health::verdict::StatusVerdict;
@@ -28,20 +29,17 @@ use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::table::draw_table;
 use crate::ui::{OutputMode, Tone};
 
-/// The verdict if nothing of the cluster exists except possibly its data.
-const ABSENT: &str = "ABSENT";
-
 #[derive(Serialize)]
 struct AwsStatusReport<'a> {
     cluster: &'a str,
     verdict: &'static str,
-    reasons: Vec<String>,
+    reasons: &'a [String],
     kinds: Vec<ResourceKindRow>,
     #[serde(flatten)]
     maintenance: &'a MaintenanceReport,
     read_at: &'a str,
     calls: usize,
-    /// The reason that the nodes could not be queried. The verdict then covers only the resources.
+    /// The reason that the nodes could not be queried. The verdict then rests on what AWS shows.
     #[serde(skip_serializing_if = "Option::is_none")]
     nodes_not_asked: Option<&'a str>,
     #[serde(flatten)]
@@ -60,55 +58,132 @@ struct ResourceKindRow {
     not_ready: Vec<String>,
 }
 
+/// A verdict as it is printed, with its exit code.
+#[derive(Clone, Copy)]
+struct AwsVerdict {
+    word: &'static str,
+    tone: Tone,
+    exit: Exit,
+}
+
+impl AwsVerdict {
+    const HEALTHY: Self = Self { word: "HEALTHY", tone: Tone::Good, exit: Exit::Ok };
+    const DEGRADED: Self = Self { word: "DEGRADED", tone: Tone::Warning, exit: Exit::Findings };
+    const UNAVAILABLE: Self = Self { word: "UNAVAILABLE", tone: Tone::Bad, exit: Exit::Findings };
+    const UNKNOWN: Self = Self { word: "UNKNOWN", tone: Tone::Bad, exit: Exit::Undetermined };
+    /// Nothing of the cluster exists, except possibly its data.
+    const ABSENT: Self = Self { word: "ABSENT", tone: Tone::Bad, exit: Exit::Findings };
+
+    /// Replaces this verdict on the resources by a worse one. Resource problems keep their exit code.
+    fn worsened_to(self, worse: Self) -> Self {
+        if self.exit == Exit::Ok { worse } else { Self { exit: self.exit, ..worse } }
+    }
+
+    fn with_nodes(self, nodes: &ClusterAssessment) -> Self {
+        match nodes.evaluation.verdict {
+            StatusVerdict::Unavailable => {
+                self.worsened_to(Self { exit: status::verdict_exit_code(nodes), ..Self::UNAVAILABLE })
+            }
+            StatusVerdict::Degraded if self.exit == Exit::Ok => Self::DEGRADED,
+            _ => self,
+        }
+    }
+
+    fn with_estimate(self, level: ServiceLevel) -> Self {
+        match level {
+            ServiceLevel::Full => self,
+            ServiceLevel::Reduced => self.worsened_to(Self::DEGRADED),
+            ServiceLevel::Unknown => self.worsened_to(Self::UNKNOWN),
+            ServiceLevel::Down => self.worsened_to(Self::UNAVAILABLE),
+        }
+    }
+}
+
+/// The verdict of a cluster and what it rests on.
+struct AwsStatus {
+    verdict: AwsVerdict,
+    reasons: Vec<String>,
+    nodes: Option<ClusterAssessment>,
+    nodes_not_asked: Option<String>,
+    /// Stands in for `nodes`.
+    estimate: Option<ServiceEstimate>,
+}
+
+impl AwsStatus {
+    /// Adds the nodes' assessment, or else what AWS shows about them, to the verdict on the resources.
+    async fn add_service(&mut self, session: &Session, target: &AwsTarget, observed: &ObservedCluster) {
+        match Box::pin(health::assess(session, target)).await {
+            Ok(nodes) => self.nodes = nodes,
+            Err(error) => self.nodes_not_asked = Some(error.message().to_owned()),
+        }
+        let expiries = unreported_expiries(target, self.nodes.as_ref());
+        if self.verdict.exit == Exit::Ok && !expiries.is_empty() {
+            self.verdict = AwsVerdict::DEGRADED;
+        }
+        self.reasons.extend(expiries);
+        if let Some(nodes) = &self.nodes {
+            self.verdict = self.verdict.with_nodes(nodes);
+            self.reasons.splice(..0, nodes.evaluation.reasons.clone());
+        } else if observed.unseen.is_empty() {
+            let estimate = ServiceEstimate::of(&target.network, observed);
+            self.verdict = self.verdict.with_estimate(estimate.level);
+            if estimate.level != ServiceLevel::Full {
+                self.reasons.insert(0, estimate.evidence.clone());
+            }
+            self.estimate = Some(estimate);
+        }
+    }
+
+    fn headline(&self, session: &Session, target: &AwsTarget) -> String {
+        let summary = self.nodes.as_ref().and_then(ClusterAssessment::health).map(|health| &health.summary);
+        let why = match summary.or(self.estimate.as_ref().map(|estimate| &estimate.evidence)) {
+            Some(summary) if self.reasons.is_empty() => format!("{summary}; everything is as desired"),
+            _ => self.reasons.join("; "),
+        };
+        let caveat = if self.nodes_not_asked.is_some() { " (the nodes were not asked)" } else { "" };
+        format!("{}  {}: {why}{caveat}", session.ui.paint(self.verdict.tone, self.verdict.word), target.name)
+    }
+}
+
 pub(super) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, CommandError> {
     let mut connected = target.connect_without_binary(session).await?;
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
     let observation = observation::observe_as_current_manager(target, &connected, CommandStage::Untouched).await?;
+    let observed = &observation.observed;
     let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
     for resource in &connected.desired {
         *desired.entry(resource.key.kind).or_default() += 1;
     }
     let rows = resource_kind_rows(&desired, &observation);
-    let maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, &observation.observed).await;
-    let resource_verdict = evaluate_resources(&rows, &observation, &maintenance);
-    let assessed =
-        if resource_verdict.0 == ABSENT { Ok(None) } else { Box::pin(health::assess(session, target)).await };
-    let nodes = assessed.as_ref().ok().and_then(Option::as_ref);
-    let nodes_not_asked = assessed.as_ref().err().map(CommandError::message);
-    let expiries = if resource_verdict.0 == ABSENT { Vec::new() } else { unreported_expiries(target, nodes) };
-    let is_expiring = resource_verdict.2 == Exit::Ok && !expiries.is_empty();
-    let resource_verdict = if is_expiring { ("DEGRADED", Tone::Warning, Exit::Findings) } else { resource_verdict };
-    let (verdict, tone, exit) = nodes.map_or(resource_verdict, |nodes| worse_verdict(resource_verdict, nodes));
-    let mut reasons = describe_resource_problems(&rows, &observation);
+    let maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
+    let mut reasons = describe_resource_problems(&rows, observed, lost_data::is_lost(target, observed)?);
     reasons.extend(maintenance.notices.iter().filter(|one| one.is_failure()).map(|one| one.message.clone()));
-    reasons.splice(..0, nodes.iter().flat_map(|nodes| nodes.evaluation.reasons.clone()));
-    reasons.extend(expiries);
+    let verdict = evaluate_resources(&rows, &observation, &maintenance);
+    let mut status = AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None };
+    if !is_absent(observed) {
+        status.add_service(session, target, observed).await;
+    }
+    let nodes = status.nodes.as_ref();
     if session.settings.output == OutputMode::Table {
-        let why = match nodes.and_then(ClusterAssessment::health) {
-            _ if !reasons.is_empty() => reasons.join("; "),
-            Some(health) => format!("{}; everything is as desired", health.summary),
-            None => "everything is as desired".to_owned(),
-        };
-        let caveat = if nodes_not_asked.is_some() { " (resources only: the nodes were not asked)" } else { "" };
-        session.ui.advise(format!("{}  {}: {why}{caveat}", session.ui.paint(tone, verdict), target.name))?;
+        session.ui.advise(status.headline(session, target))?;
         maintenance.notices.iter().try_for_each(|notice| session.ui.advise(notice.to_string()))?;
         print_status(session, nodes, &rows)?;
         maintenance.unread.iter().for_each(|why| session.ui.note(why));
-        if let Some(why) = nodes_not_asked {
+        if let Some(why) = &status.nodes_not_asked {
             session.ui.note(format!("the nodes were not asked: {why}"));
         }
-        return Ok(exit);
+        return Ok(status.verdict.exit);
     }
     let document = AwsStatusReport {
         cluster: target.name.as_str(),
-        verdict,
-        reasons,
+        verdict: status.verdict.word,
+        reasons: &status.reasons,
         kinds: rows,
         maintenance: &maintenance,
         read_at: &observation.at,
         calls: observation.calls,
-        nodes_not_asked,
+        nodes_not_asked: status.nodes_not_asked.as_deref(),
         details: nodes.and_then(ClusterAssessment::details),
         nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
     };
@@ -116,7 +191,7 @@ pub(super) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         OutputMode::Jsonl => session.ui.json_line(&document)?,
         _ => session.ui.json(&document)?,
     }
-    Ok(exit)
+    Ok(status.verdict.exit)
 }
 
 /// Describes expiring certificates with their advice, if no node's health document does.
@@ -150,21 +225,6 @@ fn print_status(
     session.ui.advise(draw_table(["kind", "there", "differs", "not ready"], &cells))
 }
 
-/// Returns the worse of the two verdicts. Resource problems keep their exit code even if no node responds.
-fn worse_verdict(
-    resource_verdict: (&'static str, Tone, Exit),
-    nodes: &ClusterAssessment,
-) -> (&'static str, Tone, Exit) {
-    let (word, exit) = (nodes.evaluation.verdict.label(), resource_verdict.2);
-    match nodes.evaluation.verdict {
-        StatusVerdict::Unavailable => {
-            (word, Tone::Bad, if exit == Exit::Ok { status::verdict_exit_code(nodes) } else { exit })
-        }
-        StatusVerdict::Degraded if exit == Exit::Ok => (word, Tone::Warning, Exit::Findings),
-        _ => resource_verdict,
-    }
-}
-
 fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPlan) -> Vec<ResourceKindRow> {
     let row = |(kind, desired): (&Kind, &usize)| {
         let steps = || observation.plan.steps.iter().filter(|step| step.kind() == *kind);
@@ -189,15 +249,13 @@ fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPla
     desired.iter().map(row).collect()
 }
 
-fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPlan) -> Vec<String> {
-    let mut reasons: Vec<String> = observation
-        .observed
-        .unseen
-        .iter()
-        .map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason))
-        .collect();
-    let kept = existing_kinds(observation).filter(|kind| holds_data(*kind)).count();
-    if kept > 0 && kept == existing_kinds(observation).count() {
+fn describe_resource_problems(rows: &[ResourceKindRow], observed: &ObservedCluster, is_lost: bool) -> Vec<String> {
+    let mut reasons: Vec<String> =
+        observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
+    let kept = existing_kinds(observed).count();
+    if is_lost {
+        reasons.push(format!("its data is lost: {}", lost_data::EVIDENCE));
+    } else if kept > 0 && is_absent(observed) {
         let kept = crate::ui::pluralize(kept, "resource");
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
@@ -212,30 +270,19 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPl
     reasons
 }
 
-/// Yields the kind of each existing resource that belongs to the cluster.
-fn existing_kinds(observation: &ObservedPlan) -> impl Iterator<Item = Kind> + '_ {
-    let ours = |found: &&ObservedResource| found.cluster() == Some(observation.observed.cluster.as_str());
-    observation.observed.found.iter().filter(ours).map(ObservedResource::kind)
-}
-
-/// Whether `down` may keep resources of this kind.
-const fn holds_data(kind: Kind) -> bool {
-    matches!(kind, Kind::Volume | Kind::Parameter | Kind::Bucket)
-}
-
 fn evaluate_resources(
     rows: &[ResourceKindRow],
     observation: &ObservedPlan,
     maintenance: &MaintenanceReport,
-) -> (&'static str, Tone, Exit) {
+) -> AwsVerdict {
     if !observation.observed.unseen.is_empty() {
-        return ("UNKNOWN", Tone::Bad, Exit::Undetermined);
+        return AwsVerdict::UNKNOWN;
     }
-    if !existing_kinds(observation).any(|kind| !holds_data(kind)) {
-        return (ABSENT, Tone::Bad, Exit::Findings);
+    if is_absent(&observation.observed) {
+        return AwsVerdict::ABSENT;
     }
     let healthy = observation.plan.is_empty()
         && rows.iter().all(|row| row.not_ready.is_empty())
         && !maintenance.notices.iter().any(MaintenanceNotice::is_failure);
-    if healthy { ("HEALTHY", Tone::Good, Exit::Ok) } else { ("DEGRADED", Tone::Warning, Exit::Findings) }
+    if healthy { AwsVerdict::HEALTHY } else { AwsVerdict::DEGRADED }
 }

@@ -17,13 +17,11 @@ use super::apply::apply_plan_with_wait_flag;
 use super::boot::BootMonitor;
 use super::change::sdk::SdkEngine;
 use super::change::{StageScope, StagesOutcome};
-use super::delivery;
 use super::failure::{self, CommandStage};
-use super::jobs;
 use super::observation::{self, ObservedPlan, PlanVerdict};
 use super::safeguards::SafeguardReport;
-use super::share;
 use super::target::{AwsConnection, AwsTarget};
+use super::{daemon, delivery, jobs, lost_data, share};
 use crate::cluster::lifecycle::save_context;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
@@ -99,6 +97,7 @@ pub(super) async fn run(
         delivery::renew_due(session, target, &connected).await?;
     }
     let (mut observation, mut change) = observation::observe_with_node_change(session, target, &connected).await?;
+    lost_data::require_consent(session, target, &connected, &observation.observed).await?;
     if let Some(path) = options.saved_plan {
         observation.plan = load_saved_plan(path, &observation)?;
     }
@@ -121,16 +120,12 @@ pub(super) async fn run(
     session.ui.note(observation.render(session, preflight.as_ref(), &observation::estimate_cost(target, &connected)));
     observation.refuse_blocked(preflight.as_ref(), CommandStage::Untouched)?;
     if !session.settings.yes {
-        let what = format!("This changes account {}", connected.caller.account);
-        session.ui.confirm(&what, target.name.as_str())?;
-        observation
-            .plan
-            .check(&observation::observe(target, &connected, CommandStage::Untouched).await?.observed)
-            .map_err(|stale| stale_plan_error(&stale))?;
+        run.confirm(&observation.plan).await?;
     }
     let exists = observation.observed.of(Kind::Parameter).next().is_some();
     target.ensure_secrets(exists)?;
     share::lock().await?;
+    lost_data::mark_if_new(target, &observation.observed)?;
     change.begin()?;
     target.save_state_before_change(session, &connected.caller, AwsEngine::Sdk)?;
     share::record_up(&connected, observation.state.shares_secrets).await?;
@@ -177,6 +172,14 @@ fn stale_plan_error(stale: &infra::plan::StalePlan) -> CommandError {
 }
 
 impl AwsUpRun<'_> {
+    /// Asks the operator, and fails if the resources have changed meanwhile.
+    async fn confirm(&self, plan: &Plan) -> Result<(), CommandError> {
+        let what = format!("This changes account {}", self.connected.caller.account);
+        self.session.ui.confirm(&what, self.target.name.as_str())?;
+        let now = observation::observe(self.target, self.connected, CommandStage::Untouched).await?;
+        plan.check(&now.observed).map_err(|stale| stale_plan_error(&stale))
+    }
+
     /// Plans and applies repeatedly until the plan is empty.
     async fn converge(&mut self, mut observation: ObservedPlan) -> Result<ObservedPlan, CommandError> {
         for round in 1..=MAX_ROUNDS {
@@ -211,7 +214,11 @@ impl AwsUpRun<'_> {
         let outcome = self.boots.monitor_during(work, |_| waits.load(Ordering::Relaxed)).await?;
         self.steps += outcome.done.len();
         match failure::from_outcome(&outcome, "kvctl cluster up", &self.target.network) {
-            Some(error) if waits.into_inner() => Err(error.hint("to see why a node is not serving: kvctl logs")),
+            Some(error) if waits.into_inner() => {
+                // The nodes may begin to serve without another `up`.
+                daemon::record_first_start(self.target, false)?;
+                Err(error.hint("to see why a node is not serving: kvctl logs"))
+            }
             Some(error) => Err(error),
             None => Ok(()),
         }
@@ -241,6 +248,7 @@ impl AwsUpRun<'_> {
 
     async fn report(&self, observation: &ObservedPlan, changed: bool) -> Result<Exit, CommandError> {
         let (session, target) = (self.session, self.target);
+        daemon::record_first_start(target, false)?;
         // With a load balancer, the plan itself waits for healthy targets.
         if !target.network.has_load_balancer() {
             self.boots.await_nodes(self.time_left()).await?;

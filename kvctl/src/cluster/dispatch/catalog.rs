@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
-use crate::cluster::health::{machine_checks, remote, token_expiry};
+use crate::cluster::health::machine_checks::{self, MachineUse};
+use crate::cluster::health::{remote, token_expiry};
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::cluster::lifecycle::save_context;
@@ -71,9 +72,18 @@ pub(crate) async fn run_doctor_checks(
     let (state, caller) = (&session.settings.state_dir, &session.ui.caller);
     let (dirs, on_hosts, remotes) =
         (ClusterDir::all(state)?, cluster_state::list_clusters(state)?, remote_contexts(session)?);
-    // A machine that only queries remote clusters runs no nodes.
-    let runs_nodes = !dirs.is_empty() || !on_hosts.is_empty() || remotes.is_empty();
-    let mut checks = machine_checks::check_machine(session, runs_nodes, dirs.is_empty());
+    let in_aws = aws::clusters(session)?;
+    let usage = if !dirs.is_empty() {
+        let has_own_binary = |dir: &ClusterDir| {
+            dir.load().ok().flatten().and_then(|saved| saved.program).is_some_and(|program| program.is_file())
+        };
+        MachineUse::LocalNodes { searches_binary: !dirs.iter().all(has_own_binary) }
+    } else if on_hosts.is_empty() && in_aws.is_empty() && remotes.is_empty() {
+        MachineUse::FirstCluster
+    } else {
+        MachineUse::Operator
+    };
+    let mut checks = machine_checks::check_machine(session, usage);
     let mut add = |cluster: &str, found: Vec<DoctorCheck>| {
         checks.extend(found.into_iter().map(|one| one.for_cluster(caller, cluster)));
     };
@@ -84,7 +94,7 @@ pub(crate) async fn run_doctor_checks(
     for name in on_hosts {
         add(name.as_str(), check_hosts(session, name.as_str(), check_data).await);
     }
-    for listed in aws::clusters(session)? {
+    for listed in in_aws {
         add(&listed.name, Box::pin(aws::checks(session, &listed.name, check_data)).await);
     }
     for (name, context) in remotes {

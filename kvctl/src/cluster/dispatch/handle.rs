@@ -21,6 +21,7 @@ use crate::provider::local::observe::NodeClients;
 use crate::provider::nodes::credentials::{NodeMetrics, fetch_metrics};
 use crate::session::Session;
 use crate::state::ClusterDir;
+use crate::state::backup_note::BackupNote;
 use crate::state::certificate_plan::CertificatePlan;
 
 type ResolveNetwork = fn(&Session, Option<&str>, &LayoutOptions) -> Result<aws_target::AwsTarget, CommandError>;
@@ -128,6 +129,15 @@ impl ClusterHandle {
             Self::Hosts(target) => inventory::from_hosts(&target.dir, &target.hosts, &target.state),
             Self::Aws(target) => target.inventory(),
         }
+    }
+
+    /// Notes a complete backup, so that `up` can name it after a loss. `taken` is in seconds since 1970.
+    pub(crate) fn note_backup(&self, file_or_url: &str, taken: u64) {
+        let location = match std::fs::canonicalize(file_or_url) {
+            Ok(path) => path.display().to_string(),
+            Err(_) => file_or_url.to_owned(),
+        };
+        BackupNote { location, taken }.save(self.dir());
     }
 
     /// Returns the directory that holds the cluster's secrets.

@@ -37,6 +37,7 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
     let mut session = session.clone();
     session.settings.keep_context = options.keep_context;
     session.accepts_risk = options.accept_risk;
+    session.starts_empty = options.start_empty;
     session.replacements.clone_from(&options.replacements);
     let provider = detect_provider(&session, options.name.as_deref(), &options.layout)?;
     warn_of_unused_settings(&session, options.name.as_deref(), &options.layout);
@@ -63,11 +64,19 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
 
 /// Returns the name of the cluster that [`up`] builds, and a session for restoring a backup into it.
 pub(crate) fn restore_session(session: &Session, options: &UpOptions) -> Result<(String, Session), CommandError> {
-    match detect_provider(session, options.name.as_deref(), &options.layout)? {
-        Provider::Aws => aws::restore_session(session, options),
-        _ => Err(CommandError::usage("--restore-from is for clusters in AWS")
-            .hint("leave it out, and afterwards run: kvctl restore SOURCE")),
+    if !session.settings.reach.is_empty() {
+        return Err(CommandError::usage("--restore-from cannot be used with another endpoint, CA or token")
+            .hint("nothing was changed; remove those options and their environment variables"));
     }
+    let named = options.name.as_deref();
+    let name = match detect_provider(session, named, &options.layout)? {
+        Provider::Local => local::cluster_name(session, named, &options.layout)?,
+        Provider::Hosts => hosts::resolve(session, named, &options.layout)?.name().to_string(),
+        Provider::Aws => return aws::restore_session(session, options),
+    };
+    let mut session = session.clone();
+    session.settings.context = Some(name.clone());
+    Ok((name, session))
 }
 
 /// Stops a cluster, and deletes its data if asked to.

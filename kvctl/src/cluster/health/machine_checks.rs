@@ -17,14 +17,26 @@ use crate::session::Session;
 use crate::state::check_private;
 use crate::ui::table::format_bytes;
 
-/// Open files a node needs at full load: its default 4096 client connections, peers, store and some room.
-const REQUIRED_OPEN_FILES: u64 = 8192;
+/// Open files a node needs at full load: its default 4096 client connections, and its reserve for peers and store.
+const REQUIRED_OPEN_FILES: u64 = 4096 + 2304;
 
 /// A clock set before this is wrong: 2026-01-01 in seconds since 1970.
 const EARLIEST_PLAUSIBLE_TIME: u64 = 1_767_225_600;
 
-/// Checks this machine. `runs_nodes` adds what a daemon needs, and `first_cluster` the default ports.
-pub(crate) fn check_machine(session: &Session, runs_nodes: bool, first_cluster: bool) -> Vec<DoctorCheck> {
+/// What this machine is used for, which decides what it needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MachineUse {
+    /// It knows no cluster yet, so the next step is probably a local one on the default ports.
+    FirstCluster,
+    /// It runs nodes. `searches_binary` is false if every cluster has recorded its own kvnode.
+    LocalNodes { searches_binary: bool },
+    /// All its clusters run elsewhere.
+    Operator,
+}
+
+/// Checks this machine.
+pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorCheck> {
+    let runs_nodes = usage != MachineUse::Operator;
     let state = &session.settings.state_dir;
     let mut state_check = check_state_dir(state);
     if state_check.grade == CheckGrade::Fail && !runs_nodes && !state.exists() {
@@ -32,8 +44,13 @@ pub(crate) fn check_machine(session: &Session, runs_nodes: bool, first_cluster: 
     }
     let mut checks = vec![check_kernel(), state_check, check_clock()];
     if runs_nodes && platform::IS_LINUX {
-        checks.extend([check_open_files(), check_disk(state), check_memory(), check_daemon(session)]);
-        checks.extend(first_cluster.then(check_default_ports));
+        checks.extend([check_open_files(), check_disk(state), check_memory()]);
+        if usage != (MachineUse::LocalNodes { searches_binary: false }) {
+            checks.push(check_daemon(session));
+        }
+        if usage == MachineUse::FirstCluster {
+            checks.push(check_default_ports());
+        }
     }
     for check in &mut checks {
         check.fix = check.fix.as_deref().map(|fix| session.ui.caller.complete_for(None, fix));
@@ -56,17 +73,20 @@ fn check_kernel() -> DoctorCheck {
     }
 }
 
+/// Checks the hard limit, because a node raises its own soft limit.
 fn check_open_files() -> DoctorCheck {
     match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((soft, _)) if soft >= REQUIRED_OPEN_FILES => {
-            DoctorCheck::new("open files", CheckGrade::Ok, format!("the limit is {soft}"))
+        Ok((_, hard)) if hard >= REQUIRED_OPEN_FILES => {
+            DoctorCheck::new("open files", CheckGrade::Ok, format!("the hard limit is {hard}"))
         }
-        Ok((soft, hard)) => DoctorCheck::new(
+        Ok((_, hard)) => DoctorCheck::new(
             "open files",
             CheckGrade::Warning,
-            format!("the limit is {soft} (hard limit {hard}); full load needs {REQUIRED_OPEN_FILES}"),
+            format!(
+                "the hard limit is {hard}, so nodes accept fewer connections; full load needs {REQUIRED_OPEN_FILES}"
+            ),
         )
-        .with_fix(format!("ulimit -n {}", hard.clamp(soft, REQUIRED_OPEN_FILES))),
+        .with_fix("raise nofile in /etc/security/limits.conf, and log in again"),
         Err(error) => DoctorCheck::new("open files", CheckGrade::Unknown, error.to_string()),
     }
 }
@@ -123,11 +143,16 @@ fn check_clock() -> DoctorCheck {
         return DoctorCheck::new("clock", CheckGrade::Fail, "is set to a date before 2026")
             .with_fix("set the clock, or certificates will not be valid");
     }
-    if Path::new("/run/systemd/timesync/synchronized").exists() {
+    if Path::new("/run/systemd/timesync/synchronized").exists() || is_chrony_synchronised() {
         return DoctorCheck::new("clock", CheckGrade::Ok, "is synchronised");
     }
     DoctorCheck::new("clock", CheckGrade::Unknown, "looks right, but its synchronisation status is unknown")
         .with_fix("the clock affects only expiry and displayed times, not consistency; run chrony or systemd-timesyncd")
+}
+
+fn is_chrony_synchronised() -> bool {
+    let Ok(output) = Program::new("chronyc").args(["-n", "tracking"]).output() else { return false };
+    String::from_utf8_lossy(&output.stdout).lines().any(|it| it.starts_with("Leap status") && it.ends_with(": Normal"))
 }
 
 fn check_daemon(session: &Session) -> DoctorCheck {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use kvnode_api::health::CredentialTopic;
 use kvnode_runtime::clock;
 
 use super::health_checks;
@@ -64,14 +65,18 @@ pub(crate) async fn doctor_checks(
     let expiries = nodes.filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.certificate_end_seconds?)));
     let first = expiries.min_by_key(|(_, end)| *end);
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
-    checks.extend(first.map(|(node, end)| check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY))));
+    // Only the nodes know a certificate's lifetime, and so whether a short-lived one is renewed on time.
+    let mut conditions = assessment.health().into_iter().flat_map(|health| &health.conditions);
+    let is_on_time = conditions.all(|it| CredentialTopic::of(it) != Some(CredentialTopic::NODE_EXPIRY));
+    checks
+        .extend(first.map(|(node, end)| check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time)));
     checks
 }
 
-fn check_certificate(node: &str, days: i64) -> DoctorCheck {
+fn check_certificate(node: &str, days: i64, is_on_time: bool) -> DoctorCheck {
     let grade = match days {
         ..0 => CheckGrade::Fail,
-        0..WARN_DAYS => CheckGrade::Warning,
+        0..WARN_DAYS if !is_on_time => CheckGrade::Warning,
         _ => CheckGrade::Ok,
     };
     DoctorCheck::new("certificates", grade, format!("the certificate of {node} expires first, in {days} days"))
@@ -84,7 +89,8 @@ mod tests {
 
     #[test]
     fn certificate_expiry_is_graded() {
-        let grades = [-1, 3, 300].map(|days| check_certificate("a1", days).grade);
+        let grades = [-1, 3, 300].map(|days| check_certificate("a1", days, false).grade);
         assert_eq!(grades, [CheckGrade::Fail, CheckGrade::Warning, CheckGrade::Ok]);
+        assert_eq!([-1, 3].map(|days| check_certificate("a1", days, true).grade), [CheckGrade::Fail, CheckGrade::Ok]);
     }
 }

@@ -11,11 +11,12 @@ use sha2::{Digest, Sha256};
 
 use super::failure;
 use super::target::HostsTarget;
+use crate::cluster::lifecycle::lost_data::LostData;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::binary_check;
 use crate::provider::digest::sha256;
-use crate::provider::hosts::facts::{self, HostFacts};
+use crate::provider::hosts::facts::{self, HostFacts, SystemdService};
 use crate::provider::hosts::ssh::{Error, Ssh};
 use crate::session::Session;
 use crate::state::{ClusterDir, rotation, secrets};
@@ -76,6 +77,14 @@ pub(super) fn refuse_unmanaged<'a>(
         known.push((host, facts));
     }
     Ok(known)
+}
+
+/// Returns the loss, if the cluster has served and no host has a store. A running node may still hold the data, so
+/// `lifecycle::startup` asks it.
+pub(super) fn find_lost_data(target: &HostsTarget, seen: &[HostObservation<'_>]) -> Option<LostData> {
+    let is_empty = |facts: &HostFacts| facts.lacks_store && !facts.service.as_ref().is_some_and(SystemdService::runs);
+    let is_lost = target.state.formed && seen.iter().all(|one| one.facts.as_ref().is_ok_and(is_empty));
+    is_lost.then(|| LostData::new(&target.dir, "no host has a store in /var/lib/kvnode, or its volume is not mounted"))
 }
 
 /// Refuses a binary that one of the observed hosts cannot run.

@@ -60,7 +60,11 @@ pub(super) async fn run(
 ) -> Result<Exit, CommandError> {
     partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, target)?;
-    let (change, staying) = HostChange::begin(target, observation::observe(&ssh, &target.hosts).await)?;
+    let all = observation::observe(&ssh, &target.hosts).await;
+    if let Some(lost) = observation::find_lost_data(target, &all) {
+        lost.warn(session);
+    }
+    let (change, staying) = HostChange::begin(target, all)?;
     let seen = observation::refuse_unmanaged(target, staying)?;
     observation::check_binary_compatible(
         &select_binary(session, target, binary)?,

@@ -91,7 +91,11 @@ async fn observe_all(
 ) -> Result<HostChange, CommandError> {
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
-    let (change, staying) = HostChange::begin(target, observation::observe(ssh, &target.hosts).await)?;
+    let all = observation::observe(ssh, &target.hosts).await;
+    if let Some(lost) = observation::find_lost_data(target, &all) {
+        lost.require_consent(session).inspect_err(|_| task.failed(""))?;
+    }
+    let (change, staying) = HostChange::begin(target, all)?;
     let seen = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
     task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len()));
     let binary = select_binary(session, target, options.binary)?;
@@ -230,22 +234,22 @@ impl HostsUpRun<'_> {
         task.done("all respond");
         access::require_peers(self.session, self.ssh, desired, &clients, &self.inspections).await?;
         let formed = memory.formed;
-        let mut began = self.began;
+        let staying = NodeClients::new(dir, desired.topology())?;
+        let mut startup = ClusterStartup { topology: desired.topology(), clients: &staying, ..serve };
         if formed {
             let task = progress.task("members");
             serve.wait(&mut [], &task).all_see_all(&clients).await.inspect_err(|_| task.failed(""))?;
             drop(task);
+            startup.replace_lost_ring(self.session, dir, &clients).await?;
             reshaping.converge().await?;
             // Without `--timeout` the rebalance has no deadline, so the following steps get a fresh one.
-            began = self.timeout.map_or_else(clock::monotonic_now, |_| began);
+            startup.began = self.timeout.map_or_else(clock::monotonic_now, |_| self.began);
         }
-        let clients = NodeClients::new(dir, desired.topology())?;
-        let serve = ClusterStartup { progress, topology: desired.topology(), clients: &clients, began, limit };
         let remember = || -> Result<(), CommandError> {
             memory.formed = true;
             Ok(memory.save(dir, hosts)?)
         };
-        serve.run(&mut [], formed, remember).await?;
+        startup.run(&mut [], formed, remember).await?;
         self.session.ui.note("");
         Ok(())
     }

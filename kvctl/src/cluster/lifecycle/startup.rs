@@ -5,12 +5,16 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use infra::topology::Topology;
 
+use super::lost_data::LostData;
 use crate::error::CommandError;
 use crate::provider::local::bootstrap::{BootstrapWait, WaitProgress};
 use crate::provider::local::launch::StartedNode;
 use crate::provider::local::observe::NodeClients;
+use crate::session::Session;
+use crate::state::ClusterDir;
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
 
 /// Brings a cluster's running nodes into service.
@@ -41,11 +45,8 @@ impl ClusterStartup<'_> {
         self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("each node sees all others");
         if !formed {
-            let task = self.progress.task("ring");
-            let formed = self.wait(started, &task).form_ring(self.topology, clients).await;
-            let formed = formed.inspect_err(|_| task.failed("was not formed"))?;
+            self.form_ring(started).await?;
             on_formed()?;
-            task.done(&ring_line(formed.epoch, self.topology));
         }
         let task = self.progress.task("ready");
         self.wait(started, &task).all_ready(clients).await.inspect_err(|_| task.failed(""))?;
@@ -53,6 +54,32 @@ impl ClusterStartup<'_> {
         let task = self.progress.task("probe");
         self.wait(started, &task).probe(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("a quorum write and read through each node");
+        Ok(())
+    }
+
+    /// Forms the ring of a cluster again if all of `nodes` have lost it, and the operator has asked for that.
+    ///
+    /// A node that was started without its data has a new store, so only its response shows the loss.
+    pub(crate) async fn replace_lost_ring(
+        &self,
+        session: &Session,
+        dir: &ClusterDir,
+        nodes: &NodeClients,
+    ) -> Result<(), CommandError> {
+        let views = join_all(nodes.all().map(|(_, client)| client.cluster())).await;
+        if !views.iter().all(|view| view.as_ref().is_ok_and(|view| view.epoch == 0)) {
+            return Ok(());
+        }
+        LostData::new(dir, "every node is running with an empty store, and refuses requests")
+            .require_consent(session)?;
+        self.form_ring(&mut []).await
+    }
+
+    async fn form_ring(&self, started: &mut [StartedNode]) -> Result<(), CommandError> {
+        let task = self.progress.task("ring");
+        let formed = self.wait(started, &task).form_ring(self.topology, self.clients).await;
+        let formed = formed.inspect_err(|_| task.failed("was not formed"))?;
+        task.done(&ring_line(formed.epoch, self.topology));
         Ok(())
     }
 }

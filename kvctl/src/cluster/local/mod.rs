@@ -6,12 +6,14 @@ mod checks;
 mod disruptions;
 mod down;
 mod logs;
+mod lost_data;
 mod plan;
 mod report;
 mod target;
 mod up;
 
 use super::health::status::verdict_exit_code;
+use super::layout::LayoutOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -23,6 +25,15 @@ pub(super) use logs::run as logs;
 pub(super) use plan::run as plan;
 pub(super) use target::{ansible_inventory, count_nodes, desired_layout, load_existing, process_records};
 pub(super) use up::run as up;
+
+/// Returns the name of the cluster that `up` builds.
+pub(super) fn cluster_name(
+    session: &Session,
+    named: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<String, CommandError> {
+    Ok(target::resolve(session, named, layout)?.dir.cluster().to_string())
+}
 
 /// Runs `cluster status` for a local cluster.
 pub(super) async fn status(session: &Session, named: Option<&str>) -> Result<Exit, CommandError> {

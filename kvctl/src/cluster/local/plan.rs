@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use infra::processes::{LocalObservation, ProcessAction, ProcessPlan as Decided};
 use serde::Serialize;
 
+use super::lost_data;
 use super::target::{self, LocalTarget};
 use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::options::PlanOptions;
@@ -44,8 +45,16 @@ struct LocalPlanStep<'a> {
 pub(crate) async fn run(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
     let target = target::resolve(session, plan.name.as_deref(), &plan.layout)?;
     partitions::warn_for_topology(session, &target.desired);
-    let process_plan = make_plan(&target).await;
-    show(session, &target, &process_plan, &target.preview_resize().await)
+    preview(session, &target).await
+}
+
+/// Prints what `up` would do.
+pub(super) async fn preview(session: &Session, target: &LocalTarget) -> Result<Exit, CommandError> {
+    if let Some(lost) = lost_data::find(target).await? {
+        lost.warn(session);
+    }
+    let process_plan = make_plan(target).await;
+    show(session, target, &process_plan, &target.preview_resize().await)
 }
 
 /// Observes the cluster's processes and plans the changes.
@@ -65,7 +74,7 @@ fn unstarted_cluster_observation(target: &LocalTarget) -> LocalObservation {
 }
 
 /// Prints a plan. The exit code shows whether it has changes.
-pub(super) fn show(
+fn show(
     session: &Session,
     target: &LocalTarget,
     process_plan: &Decided,

@@ -16,7 +16,7 @@ use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
 use super::target::{self, LocalTarget};
-use super::{down, plan, report};
+use super::{down, lost_data, plan, report};
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
@@ -54,13 +54,15 @@ pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, Comma
         check_private(Path::new(&api.key_file), 0o600)?;
     }
     if up.dry_run {
-        let process_plan = plan::make_plan(&target).await;
-        return plan::show(session, &target, &process_plan, &target.preview_resize().await);
+        return plan::preview(session, &target).await;
     }
     save_context::check_writable(session, target.dir.cluster().as_str())?;
     let lock = target.dir.prepare()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     target = target::resolve(session, up.name.as_deref(), &up.layout)?;
+    if let Some(lost) = lost_data::find(&target).await? {
+        lost.require_consent(session)?;
+    }
     let is_renewed = renew_certificates(session, &target).await?;
     let process_plan = plan::make_plan(&target).await;
     refuse_blocked(&process_plan)?;
@@ -217,6 +219,8 @@ impl LocalUpRun<'_> {
         let task = self.progress.task("members");
         self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         drop(task);
+        let staying = NodeClients::new(dir, desired)?;
+        self.startup(&staying).replace_lost_ring(self.session, dir, clients).await?;
         let leaving = self.target.leaving();
         let shapes = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
         let reshaping =
@@ -225,7 +229,7 @@ impl LocalUpRun<'_> {
         // Without `--timeout` the rebalance has no deadline, so the following steps get a fresh one.
         let began = if self.rebalance_deadline.is_some() { self.began } else { clock::monotonic_now() };
         let rest = LocalUpRun { began, progress: self.progress.clone(), ..*self };
-        rest.bring_into_service(saved, &NodeClients::new(dir, desired)?, started).await?;
+        rest.bring_into_service(saved, &staying, started).await?;
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, dir.cluster().as_str(), save_context::local_context(dir, desired))?;
         for node in &leaving {
@@ -255,6 +259,11 @@ impl LocalUpRun<'_> {
 
     fn wait<'b>(&self, started: &'b mut [StartedNode], task: &'b ProgressTask) -> BootstrapWait<'b> {
         BootstrapWait { started, deadline: self.began + self.limit, limit: self.limit, task }
+    }
+
+    fn startup<'b>(&'b self, clients: &'b NodeClients) -> ClusterStartup<'b> {
+        let topology = &self.target.desired;
+        ClusterStartup { progress: &self.progress, topology, clients, began: self.began, limit: self.limit }
     }
 
     fn task(&self, node: &TopologyNode) -> ProgressTask {
@@ -338,15 +347,12 @@ impl LocalUpRun<'_> {
         clients: &NodeClients,
         started: &mut [StartedNode],
     ) -> Result<(), CommandError> {
-        let LocalTarget { dir, desired: topology, .. } = self.target;
-        let (progress, began, limit) = (&self.progress, self.began, self.limit);
-        let serve = ClusterStartup { progress, topology, clients, began, limit };
         let formed = saved.formed;
         let remember = || -> Result<(), CommandError> {
             saved.formed = true;
-            Ok(dir.save(saved)?)
+            Ok(self.target.dir.save(saved)?)
         };
-        serve.run(started, formed, remember).await?;
+        self.startup(clients).run(started, formed, remember).await?;
         self.session.ui.note("");
         Ok(())
     }

@@ -43,12 +43,15 @@ pub struct UpArgs {
     /// Replace instances that lack the latest image, one at a time
     #[arg(long, conflicts_with = "plan", help_heading = "Repairs (aws)")]
     pub refresh_image: bool,
-    /// Rebuild a lost cluster from a backup file, directory or S3 URL (aws)
+    /// Rebuild a lost cluster from a backup file, directory or S3 URL
     #[arg(long, value_name = "SRC")]
     restore_from: Option<PathBuf>,
     /// File with the age private key of that backup; may be repeated
     #[arg(long, value_name = "FILE", requires = "restore_from")]
     identity: Vec<PathBuf>,
+    /// If the cluster has lost all its data, start it without any
+    #[arg(long, conflicts_with = "restore_from")]
+    start_empty: bool,
     /// Replace instances all at once, and remove nodes even if the ring cannot be changed (aws)
     #[arg(long)]
     pub accept_outage: bool,
@@ -86,6 +89,7 @@ pub(super) async fn run(session: &Session, up: &UpArgs) -> Result<Exit, CommandE
         accept_outage: up.accept_outage,
         skip_preflight: up.skip_preflight,
         accept_risk: up.accept_risk,
+        start_empty: up.start_empty || up.restore_from.is_some(),
         timeout: up.timeout,
     };
     match &up.restore_from {

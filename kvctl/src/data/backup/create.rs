@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::target::{BackupDestination, BackupSink, DestinationRequest};
 use super::{age_keys, expire};
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, ClusterHandle};
 use crate::cluster::options::ApiAccess;
 use crate::data::bulk::{self, PageCursor};
 use crate::error::CommandError;
@@ -89,6 +89,12 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
     }
     let Some(file) = place else { return Ok(None) };
+    if options.prefix.is_empty()
+        && !head.without_quorum
+        && let Ok(managed) = ClusterHandle::recorded(session, None)
+    {
+        managed.note_backup(&file, head.micros() / 1_000_000);
+    }
     let deleted = match store.zip(options.keep) {
         Some(((store, name), keep)) => expire::run(session, &store, &name, contents, keep.get())
             .await

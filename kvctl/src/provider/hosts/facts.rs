@@ -39,6 +39,8 @@ pub struct HostFacts {
     pub certificate_end: Option<i64>,
     /// The file system of the data directory.
     pub disk: Option<HostDisk>,
+    /// Whether the host reports that its data directory has no store.
+    pub lacks_store: bool,
     /// Whether a time service reports the clock as synchronised.
     pub synchronised: bool,
     /// How far the host's clock is ahead of this machine's.
@@ -135,6 +137,7 @@ impl HostFacts {
             authority: value("authority"),
             certificate_end: value("certificate").and_then(|pem| certificates::expiry(&pem.replace('|', "\n")).ok()),
             disk: value("disk").as_deref().and_then(parse_disk),
+            lacks_store: value("store").as_deref() == Some("none"),
             synchronised: value("synchronised").is_some(),
             clock: value("clock").as_deref().and_then(|reported| clock_offset(reported, sent, received)),
         }
@@ -208,6 +211,7 @@ mod tests {
                 authority: Some("beef".to_owned()),
                 certificate_end: None,
                 disk: Some(HostDisk { total: 1_024_000, free: 409_600 }),
+                lacks_store: false,
                 synchronised: true,
                 // Sent at 4.0, ran for 0.2 and received at 4.3: it finished at 4.25 ± 0.05.
                 clock: Some(ClockOffset { micros: 950_000, uncertainty: Duration::from_millis(50) }),

@@ -29,6 +29,7 @@ if [ -f "$credentials/certificate.pem" ]; then say certificate "$(tr '\n' '|' <"
 data=/var/lib/kvnode
 [ -d "$data" ] || data=/var/lib
 say disk "$(df -Pk "$data" | awk 'NR == 2 { print $2, $4 }')"
+if ! [ -e /var/lib/kvnode/data/sled ] && ! [ -e /var/lib/kvnode/data/fjall ]; then say store none; fi
 
 if [ -e /run/systemd/timesync/synchronized ] || chronyc -n tracking 2>/dev/null | grep -q 'Leap status *: Normal'; then
     say synchronised yes

@@ -51,6 +51,7 @@ fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
         client.cloudwatch("DescribeAlarms", &[("AlarmNames.member.1", &format!("kvstore-dev-alarm-{role}"))])
     };
     assert_eq!(alarm("a1-recover").value("Value"), instance);
+    assert_eq!(alarm("unavailable").value("TreatMissingData"), "breaching", "in a total outage no node reports");
     assert!(alarm("lb-errors").value("Value").starts_with("app/kvstore-dev-alb/"));
     for (method, path, status) in [
         ("PUT", "/daily/one", 200),

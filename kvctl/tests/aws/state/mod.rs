@@ -1,9 +1,10 @@
 //! A cluster's state in AWS, used from several state directories.
 //!
-//! `lock` tests concurrent and killed commands, `secrets` sharing and its migration, and `recovery` the loss of a
-//! machine or a cluster. This file has their helpers.
+//! `lock` tests concurrent and killed commands, `secrets` sharing and its migration, `recovery` the loss of a
+//! machine or a cluster, and `lost_data` the refusal to replace it. This file has their helpers.
 
 mod lock;
+pub(crate) mod lost_data;
 pub(crate) mod recovery;
 mod secrets;
 

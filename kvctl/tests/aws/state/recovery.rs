@@ -70,7 +70,7 @@ fn replaced_instance_gets_the_rolled_binary_and_settings() {
     std::fs::write(bed.file("more.toml"), format!("# why\n{SETTING}\n")).expect("written");
     cluster.kvctl("rolling-restart --upgrade next --config more.toml --dwell 0s", 0);
     cluster.kvctl("token rotate --end-old", 0);
-    assert!(!cluster.kvctl("cluster status --state-dir second", 0).stdout.contains("resources only"));
+    assert!(!cluster.kvctl("cluster status --state-dir second", 0).stdout.contains("were not asked"));
     terminate(&bed, &["b1"]);
     cluster.kvctl("cluster up --yes --state-dir second", 0);
     let root = bed.file("machines").join(running_instance(&bed, "b1"));
@@ -129,7 +129,7 @@ fn lost_secrets_are_replaced_and_a_colleague_finishes_a_rotation() {
     for line in ["cluster share --yes", "certs rotate-ca --yes", "certs rotate-ca --finish --yes --state-dir second"] {
         cluster.kvctl(line, 0);
     }
-    assert!(!cluster.kvctl("cluster status", 0).stdout.contains("resources only"));
+    assert!(!cluster.kvctl("cluster status", 0).stdout.contains("were not asked"));
     cluster.assert_converged("a1 b1 c1");
 }
 

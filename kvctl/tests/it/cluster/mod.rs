@@ -18,6 +18,7 @@ mod load;
 mod local;
 mod lock;
 mod lock_jobs;
+mod lost_data;
 mod monitoring;
 mod multiple_clusters;
 mod operations;

@@ -115,6 +115,26 @@ fn hosts_cluster_is_created_operated_and_deleted() {
 }
 
 #[test]
+fn reinstalled_hosts_get_an_empty_cluster_only_on_request() {
+    let hosts = FakeHosts::new();
+    hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
+    hosts.exits(0, "kv put hello world");
+    hosts.exits(0, "backup saved/");
+    hosts.exits(0, "cluster down");
+    std::fs::remove_dir_all(hosts.bin_dir().join("nodes")).expect("removed");
+    assert!(hosts.exits(10, "cluster plan").contains("has lost its data"));
+    let refused = hosts.exits(13, "cluster up");
+    assert!(refused.contains("--start-empty") && refused.contains("/saved/prod-"), "{refused}");
+    assert!(hosts.pids().is_empty());
+
+    // The nodes start by themselves, as after a reboot, and so have new stores.
+    std::fs::write(hosts.bin_dir().join("machine"), "store=new\n").expect("written");
+    assert!(hosts.exits(13, "cluster up --timeout 5m").contains("every node is running with an empty store"));
+    hosts.exits(0, "cluster up --restore-from saved/ --timeout 5m");
+    assert_eq!(hosts.run("kv get hello").stdout.trim(), "world");
+}
+
+#[test]
 fn nodes_are_rolled_with_new_certificates() {
     let hosts = FakeHosts::new();
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");

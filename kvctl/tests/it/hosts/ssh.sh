@@ -36,6 +36,7 @@ case $command in
         echo "authority=$(sha256sum <"$node/ca.pem" | cut -d' ' -f1)"
         echo "certificate=$(tr '\n' '|' <"$node/certificate.pem")"
     fi
+    [ -d "$node/data/sled" ] || echo "store=none"
     echo "disk=1000000 900000"
     echo "clock=$now $(date +%s%N)"
     ;;

@@ -58,6 +58,11 @@ pub(super) struct ParameterRevision {
     pub(super) key: Option<String>,
 }
 
+/// Whether AWS had a state of the cluster when the directory was last updated.
+pub(in crate::cluster::aws) fn has_record(dir: &ClusterDir) -> Result<bool, CommandError> {
+    Ok(CachedVersions::load(dir)?.config.is_some())
+}
+
 /// Whether the directory last saw the secrets in Parameter Store.
 pub(in crate::cluster::aws) fn is_in_parameter_store(dir: &ClusterDir) -> bool {
     dir.root().join(REVISION_FILE).exists() && !CachedVersions::load(dir).is_ok_and(|cached| cached.is_shared)

@@ -14,7 +14,7 @@ mod record;
 mod remote;
 mod transaction;
 
-pub(super) use cache::is_in_parameter_store;
+pub(super) use cache::{has_record, is_in_parameter_store};
 pub(crate) use command::run;
 pub(super) use plan::StatePlan;
 pub(super) use pull::{SecretUse, resolve_current};

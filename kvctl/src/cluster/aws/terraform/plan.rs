@@ -8,8 +8,8 @@ use infra::resource::Kind;
 use super::driver::{TerraformDriver, save_plan};
 use super::options::TerraformRunOptions;
 use super::output;
-use crate::cluster::aws::observation;
 use crate::cluster::aws::target::AwsTarget;
+use crate::cluster::aws::{lost_data, observation};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -38,6 +38,7 @@ pub(crate) async fn run(
         session.ui.note(format!("cost     {cost}"));
     }
     driver.print_openings(&seen);
+    lost_data::warn(session, target, &seen.observed)?;
     if let Some(path) = options.plan {
         if !remote {
             return Err(CommandError::usage("a plan cannot be saved until the state bucket exists")

@@ -15,9 +15,11 @@ use super::options::TerraformRunOptions;
 use super::output::{self, TerraformApplyReport};
 use crate::cluster::aws::boot::BootMonitor;
 use crate::cluster::aws::change::{self, NodeChangePreview, StageScope, StagesOutcome};
+use crate::cluster::aws::daemon;
 use crate::cluster::aws::delivery;
 use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::jobs;
+use crate::cluster::aws::lost_data;
 use crate::cluster::aws::observation;
 use crate::cluster::aws::safeguards::SafeguardReport;
 use crate::cluster::aws::share;
@@ -50,6 +52,7 @@ pub(crate) async fn run(
         delivery::renew_due(session, target, &driver.connected).await?;
     }
     let (seen, mut change) = driver.observe_with_nodes().await?;
+    lost_data::require_consent(session, target, &driver.connected, &seen.observed).await?;
     if !options.skip_preflight {
         observation::preflight_existing_resources(session, target, &driver.connected, &seen.plan).await?;
     }
@@ -75,6 +78,7 @@ pub(crate) async fn run(
         confirm(&driver)?;
     }
     share::lock().await?;
+    lost_data::mark_if_new(target, &seen.observed)?;
     change.begin()?;
     target.save_state_before_change(session, &driver.connected.caller, AwsEngine::Terraform)?;
     share::record_up(&driver.connected, seen.state.shares_secrets).await?;
@@ -197,6 +201,7 @@ async fn print_report(
     let host = outputs.pointer("/load_balancer_dns_name/value").and_then(serde_json::Value::as_str);
     let endpoint = host.map(|host| target.endpoint(host));
     target.save_state(session, &driver.connected.caller, AwsEngine::Terraform, endpoint.clone())?;
+    daemon::record_first_start(target, false)?;
     share::record_up(&driver.connected, false).await?;
     // Terraform registers the targets and does not wait for them.
     boots.await_nodes(timeout).await?;

@@ -1,0 +1,86 @@
+//! The refusal of `cluster up` to put an empty store in the place of a cluster that has lost all its data.
+//!
+//! Clients would read "not found" for every key, with their old address and tokens. Each provider finds the loss in its
+//! own way; the decision and the advice are here.
+
+use std::path::Path;
+
+use kvnode_runtime::clock;
+
+use crate::advice::quote_path;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+use crate::state::ClusterDir;
+use crate::state::backup_note::BackupNote;
+use crate::ui::table::format_age;
+
+/// A cluster that has served, and of whose data nothing is left.
+pub(crate) struct LostData {
+    /// The cluster's name and the evidence of the loss.
+    summary: String,
+    pub(crate) backup: Option<BackupNote>,
+}
+
+impl LostData {
+    /// `evidence` completes "NAME has lost its data: ".
+    pub(crate) fn new(dir: &ClusterDir, evidence: &str) -> Self {
+        Self { summary: format!("{} has lost its data: {evidence}", dir.cluster()), backup: BackupNote::load(dir) }
+    }
+
+    /// Lets `up` continue only if the operator has chosen an empty start or a restore.
+    pub(crate) fn require_consent(&self, session: &Session) -> Result<(), CommandError> {
+        if session.starts_empty {
+            return Ok(());
+        }
+        let error = CommandError::new(Exit::Refused, &self.summary)
+            .hint("no empty cluster was started; if the data still exists, put it back and run the command again");
+        Err(self.choices(clock::wall_micros() / 1_000_000).into_iter().fold(error, CommandError::hint))
+    }
+
+    /// Adds the loss to a plan.
+    pub(crate) fn warn(&self, session: &Session) {
+        let remedy = if session.starts_empty { "" } else { "; up requires --restore-from or --start-empty" };
+        session.ui.warn(format!("warning: {}{remedy}", self.summary));
+    }
+
+    fn choices(&self, now: u64) -> [String; 3] {
+        let (found, source) = match &self.backup {
+            None => ("kvctl knows of no backup; to look for one: kvctl backup --list SOURCE".to_owned(), None),
+            Some(BackupNote { location, taken }) => {
+                let path = Path::new(location);
+                let age = format_age(now.saturating_sub(*taken));
+                if path.is_absolute() && !path.exists() {
+                    (format!("the newest known backup, {age} old, is no longer at {}", quote_path(path)), None)
+                } else {
+                    (format!("the newest known backup is {age} old"), Some(quote_path(path)))
+                }
+            }
+        };
+        [
+            found,
+            format!("to restore it: kvctl cluster up --restore-from {}", source.as_deref().unwrap_or("SOURCE")),
+            "to continue without the data: kvctl cluster up --start-empty".to_owned(),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_names_a_backup_only_if_it_may_exist() {
+        let advice = |location: Option<&str>| {
+            let backup = location.map(|location| BackupNote { location: location.to_owned(), taken: 0 });
+            LostData { summary: String::new(), backup }.choices(7200)[..2].join("\n")
+        };
+        assert_eq!(
+            advice(Some("s3://vault/kv/one.jsonl")),
+            "the newest known backup is 2h old\nto restore it: kvctl cluster up --restore-from s3://vault/kv/one.jsonl"
+        );
+        let moved = advice(Some("/nowhere/one.jsonl"));
+        assert!(moved.contains("is no longer at /nowhere/one.jsonl") && moved.ends_with("from SOURCE"), "{moved}");
+        assert!(advice(None).starts_with("kvctl knows of no backup"));
+    }
+}

@@ -1,0 +1,46 @@
+//! Finds out, before any process is started or stopped, whether the stores of a local cluster are gone.
+//!
+//! `lifecycle::startup` finds a loss that only running nodes can show.
+
+use futures_util::future::join_all;
+
+use super::target::LocalTarget;
+use crate::cluster::lifecycle::lost_data::LostData;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::local::observe::NodeClients;
+
+/// The subdirectories of a data directory in which the engines keep a store.
+const STORE_DIRS: [&str; 2] = ["sled", "fjall"];
+
+/// Returns the loss, if the cluster has served and no node has a store.
+///
+/// # Errors
+/// Running nodes still have the deleted stores open (exit 13). Restarting them would destroy the last copy.
+pub(super) async fn find(target: &LocalTarget) -> Result<Option<LostData>, CommandError> {
+    let LocalTarget { dir, topology, saved, .. } = target;
+    let mut stores = topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|it| dir.data_dir(&node.name).join(it)));
+    // A directory that cannot be read may hold a store.
+    if !saved.as_ref().is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
+        return Ok(None);
+    }
+    let clients = NodeClients::new(dir, topology)?;
+    let responses = join_all(clients.all().map(|(_, client)| client.health())).await;
+    let Some(health) = responses.into_iter().flatten().find(|health| health.epoch > 0) else {
+        return Ok(Some(LostData::new(dir, &format!("no node has a store in {}", dir.root().display()))));
+    };
+    if health
+        .nodes
+        .iter()
+        .filter_map(|node| node.report.as_ref())
+        .any(|report| report.engine.as_deref() == Some("memory"))
+    {
+        return Ok(None);
+    }
+    let message =
+        format!("the stores of {} were deleted, and only its running nodes still have the data", dir.cluster());
+    Err(CommandError::new(Exit::Refused, message)
+        .hint("nothing was changed; save the data first: kvctl backup DIRECTORY")
+        .hint("then stop the nodes: kvctl cluster down")
+        .hint("then restore: kvctl cluster up --restore-from DIRECTORY"))
+}
