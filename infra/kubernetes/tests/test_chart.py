@@ -147,7 +147,8 @@ class ChartTest(unittest.TestCase):
 
     def test_missing_pods_and_missing_backups_raise_alerts(self) -> None:
         def alerts(values: str) -> dict[str, Object]:
-            groups = specs("PrometheusRule", "monitoring: {prometheusRule: true}\n" + values)["kv"]["groups"]
+            monitoring = "monitoring: {podMonitor: true, prometheusRule: true}\nnetworkPolicy: {enabled: false}\n"
+            groups = specs("PrometheusRule", monitoring + values)["kv"]["groups"]
             return {rule["alert"]: rule for group in groups for rule in group["rules"]}
 
         down = alerts("")["KvstoreClusterDown"]

@@ -1,4 +1,4 @@
-//! Tells a new cluster from one that has lost all its volumes, for both engines.
+//! Distinguishes a new cluster from one that has lost all its volumes, for both engines.
 //!
 //! Nodes on new volumes form a ring by themselves, so this must be decided before a volume is created. Earlier releases
 //! did not record that a cluster has served. So every cluster of which AWS has a trace counts as having served, and it

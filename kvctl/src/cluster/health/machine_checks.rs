@@ -23,7 +23,7 @@ const REQUIRED_OPEN_FILES: u64 = 4096 + 2304;
 /// A clock set before this is wrong: 2026-01-01 in seconds since 1970.
 const EARLIEST_PLAUSIBLE_TIME: u64 = 1_767_225_600;
 
-/// What this machine is used for, which decides what it needs.
+/// The use of this machine, which decides the checks that apply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MachineUse {
     /// It knows no cluster yet, so the next step is probably a local one on the default ports.
