@@ -284,9 +284,7 @@ impl ClusterAssessment {
         let caveat = if *certain { "" } else { " (not certain: too few nodes could be asked)" };
         let (tone, text) = match (verdict, health) {
             (StatusVerdict::Healthy, Some(health)) => (Tone::Good, health.summary.clone()),
-            (StatusVerdict::Stopped, _) => {
-                (Tone::Warning, "every node is stopped, the data is kept; start: kvctl cluster up".to_owned())
-            }
+            (StatusVerdict::Stopped, _) => (Tone::Warning, "every node is stopped; start: kvctl cluster up".to_owned()),
             (StatusVerdict::Degraded, _) => (Tone::Warning, reasons.join("; ")),
             _ => (Tone::Bad, reasons.join("; ")),
         };

@@ -38,7 +38,7 @@ impl LostData {
         Err(self.choices(clock::wall_micros() / 1_000_000).into_iter().fold(error, CommandError::hint))
     }
 
-    /// Adds the loss to a plan.
+    /// Adds the loss to a plan or a status.
     pub(crate) fn warn(&self, session: &Session) {
         let remedy = if session.starts_empty { "" } else { "; up requires --restore-from or --start-empty" };
         session.ui.warn(format!("warning: {}{remedy}", self.summary));

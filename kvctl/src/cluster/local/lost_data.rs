@@ -3,12 +3,13 @@
 //! `lifecycle::startup` finds a loss that only running nodes can show.
 
 use futures_util::future::join_all;
+use infra::topology::Topology;
 
-use super::target::LocalTarget;
 use crate::cluster::lifecycle::lost_data::LostData;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::NodeClients;
+use crate::state::{ClusterDir, LocalClusterState};
 
 /// The subdirectories of a data directory in which the engines keep a store.
 const STORE_DIRS: [&str; 2] = ["sled", "fjall"];
@@ -17,11 +18,14 @@ const STORE_DIRS: [&str; 2] = ["sled", "fjall"];
 ///
 /// # Errors
 /// Running nodes still have the deleted stores open (exit 13). Restarting them would destroy the last copy.
-pub(super) async fn find(target: &LocalTarget) -> Result<Option<LostData>, CommandError> {
-    let LocalTarget { dir, topology, saved, .. } = target;
+pub(super) async fn find(
+    dir: &ClusterDir,
+    saved: Option<&LocalClusterState>,
+    topology: &Topology,
+) -> Result<Option<LostData>, CommandError> {
     let mut stores = topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|it| dir.data_dir(&node.name).join(it)));
     // A directory that cannot be read may hold a store.
-    if !saved.as_ref().is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
+    if !saved.is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
         return Ok(None);
     }
     let clients = NodeClients::new(dir, topology)?;

@@ -44,5 +44,8 @@ pub(super) async fn status(session: &Session, named: Option<&str>) -> Result<Exi
     } else {
         assessment.draw(session)?;
     }
+    if let Ok(Some(lost)) = lost_data::find(&dir, Some(&saved), &topology).await {
+        lost.warn(session);
+    }
     Ok(verdict_exit_code(&assessment))
 }

@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, plan: &PlanOptions) -> Result<Exit, C
 
 /// Prints what `up` would do.
 pub(super) async fn preview(session: &Session, target: &LocalTarget) -> Result<Exit, CommandError> {
-    if let Some(lost) = lost_data::find(target).await? {
+    if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.warn(session);
     }
     let process_plan = make_plan(target).await;

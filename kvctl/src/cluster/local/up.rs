@@ -60,7 +60,7 @@ pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, Comma
     let lock = target.dir.prepare()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     target = target::resolve(session, up.name.as_deref(), &up.layout)?;
-    if let Some(lost) = lost_data::find(&target).await? {
+    if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.require_consent(session)?;
     }
     let is_renewed = renew_certificates(session, &target).await?;

@@ -143,7 +143,7 @@ fn nodes_are_not_removed_by_accident_and_no_data_moves_to_a_dead_node() {
 fn doctor_warns_only_of_a_file_limit_that_nodes_cannot_raise() {
     let home = tempfile::tempdir().expect("a directory");
     let check = |limits: &str| {
-        let mut shell = std::process::Command::new("/bin/sh");
+        let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("ulimit {limits} && exec \"$0\" doctor -o json"), env!("CARGO_BIN_EXE_kvctl")]);
         let output = shell.env_clear().env("HOME", home.path()).output().expect("sh runs");
         let checks: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).expect("a document");

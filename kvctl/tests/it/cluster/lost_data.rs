@@ -21,7 +21,9 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
     local.succeeds("-q backup saved/");
     local.kill(pids.values());
 
-    assert!(local.exits(10, "cluster plan").contains("has lost its data"));
+    for line in ["cluster plan", "cluster status"] {
+        assert!(local.exits(10, line).contains("has lost its data"), "{line}");
+    }
     let refusal = local.exits(13, "cluster up");
     assert!(refusal.contains("--start-empty") && refusal.contains("/saved/local-"), "{refusal}");
     assert!(local.processes().is_empty());
@@ -33,8 +35,11 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
     // An earlier release, or a kvctl that was killed, may have left empty stores.
     local.succeeds("cluster down");
     delete_stores(&local);
-    std::fs::create_dir_all(local.dir().join("a1/data/sled")).expect("created");
-    assert!(local.exits(13, "cluster up").contains("every node is running with an empty store"));
+    kvctl::state::ClusterDir::ensure_dir(&local.dir().join("a1/data/sled")).expect("created");
+    for _ in 0..2 {
+        let refusal = local.exits(13, "cluster up");
+        assert!(refusal.contains("every node is running with an empty store"), "{refusal}");
+    }
     local.succeeds("cluster up --start-empty");
     assert_eq!(local.succeeds("kv list --token-file app"), "");
 }
