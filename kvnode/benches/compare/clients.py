@@ -1,6 +1,7 @@
-"""`make bench-clients`: runs the command in its arguments, and copies the output to docs/performance.md.
+"""`make bench-clients`: runs the command in its arguments, and copies its result for gets to docs/performance.md.
 
-The output is copied even if the benchmark fails for a ratio below 1, because the page also shows where kvstore loses.
+The result is copied even if the benchmark fails for a ratio below 1, because the page also shows where kvstore loses.
+Lock hand-overs are only printed, because the page has those of `make bench-peers`.
 """
 
 import subprocess
@@ -14,6 +15,7 @@ MARKER = "<!-- `make bench-clients` writes from here -->"
 if __name__ == "__main__":
     result = subprocess.run(sys.argv[1:], check=False, text=True, stdout=subprocess.PIPE)
     print(result.stdout, end="")
-    if result.stdout:
-        report.replace(ROOT / "docs/performance.md", [MARKER, f"```text\n{result.stdout}```"])
+    gets = "".join(line for line in result.stdout.splitlines(keepends=True) if " gets: " in line)
+    if gets:
+        report.replace(ROOT / "docs/performance.md", [MARKER, f"```text\n{gets}```"])
     sys.exit(result.returncode)
