@@ -8,7 +8,7 @@ book=target/book
 tools=$PWD/target/tools/mdbook
 
 find_mdbook() {
-    case $(mdbook --version 2>/dev/null) in "mdbook v0.5."*) return ;; esac
+    case $(mdbook --version 2>/dev/null) in "mdbook v0.5."*) return 0 ;; esac
     conda_install "$tools" mdbook=0.5 && PATH=$tools/bin:$PATH
 }
 

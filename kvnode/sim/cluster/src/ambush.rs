@@ -60,6 +60,7 @@ async fn inject_fault(sim: Rc<Sim>, index: usize, ambush: Ambush) {
     }
     sim.trace(format_args!("{ambush:?} strikes node {index}"));
     sim.count("ambushes", 1);
+    sim.client_results.note_new_fault();
     let host = sim.nodes.get(index).host;
     let victims = if ambush.strike == AmbushFault::KillAll { 0..sim.plan.hosts } else { index..index + 1 };
     match ambush.strike {

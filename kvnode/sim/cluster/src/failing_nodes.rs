@@ -2,7 +2,7 @@
 //!
 //! If a node's reads or its writes have failed for 30 s, no member may report HEALTHY. If its reads have, while another
 //! node serves writes, it must fail `/readyz`. A wrong report counts only once a later request has failed too, because
-//! the node may have recovered since the last one.
+//! the node may have recovered since the last one. That request proves nothing if a new fault has begun in between.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -42,6 +42,15 @@ struct Streak {
 pub(crate) struct ClientResults {
     streaks: RefCell<BTreeMap<(usize, RequestKind), Streak>>,
     last_write: Cell<Option<Instant>>,
+    faults: Cell<u64>,
+}
+
+impl ClientResults {
+    /// Forgets the reports so far. The cluster may have been healthy for a moment before this fault.
+    pub(crate) fn note_new_fault(&self) {
+        self.faults.set(self.faults.get() + 1);
+        self.streaks.borrow_mut().values_mut().for_each(|streak| streak.doubted = None);
+    }
 }
 
 /// Records a request that has just ended. Only quorum operations on one key count.
@@ -90,7 +99,11 @@ pub(crate) async fn monitor(sim: Rc<Sim>) {
         sleep_millis(1000).await;
         for ((node, kind), since) in lasting_streaks(&sim) {
             let observer = random.random_range(0..sim.plan.hosts);
+            let faults_before = sim.client_results.faults.get();
             let Some(text) = find_wrong_report(&sim, node, kind, observer).await else { continue };
+            if sim.client_results.faults.get() != faults_before {
+                continue;
+            }
             let mut streaks = sim.client_results.streaks.borrow_mut();
             if let Some(streak) = streaks.get_mut(&(node, kind)).filter(|streak| streak.since == since) {
                 streak.doubted.get_or_insert((time::now(), text));

@@ -19,10 +19,24 @@ use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
 use crate::{health, nodes, operator, recovery};
 
+impl ScenarioStep {
+    /// Whether requests may fail from this step on, although they would have succeeded just before it.
+    fn begins_fault(&self) -> bool {
+        use ScenarioStep::*;
+        let stops_node = matches!(self, Kill(_) | PowerCut(_) | KillAll | Stop(_) | Restart(_) | Pause(_));
+        let harms_network =
+            matches!(self, Cut(..) | Isolate(_) | CutStreams(_) | Degrade { .. } | ResetConnections(_) | Lossy(_));
+        stops_node || harms_network || matches!(self, Disk(..) | Wipe(_) | DeleteFiles(_) | Truncate(_) | Miscount(_))
+    }
+}
+
 pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
     use ScenarioStep::*;
     let node = |index| sim.nodes.get(index);
     sim.trace(format_args!("{step:?}"));
+    if step.begins_fault() {
+        sim.client_results.note_new_fault();
+    }
     if let Truncate(index) | Corrupt(index) | BreakBlock(index) = step {
         node(index).is_damaged.set(true);
     }
