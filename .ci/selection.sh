@@ -34,7 +34,8 @@ failover::stalls::every_kind_of_write_succeeds_while_the_first_replica_is_paused
 # Under the same rule: README's commands, `verify` on plans, and the checks that only read sources and documents.
 command_tests='
 readme::
-security_groups::
+security_groups::comment_lists_new_openings_and_all_changes
+security_groups::no_format_shows_a_sensitive_address
 cluster::rolling::upgrade_by_zone_fails_no_request
 cluster::keys::backup::
 architecture::

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use infra::provider::aws::{self, AwsClients};
+use infra::topology::ClusterName;
 
 use super::failure::{self, CommandStage};
 use super::target;
@@ -41,7 +42,9 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
         let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
         let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
         let account = clients.caller().await.map_err(failed)?.account;
-        let found = aws::discover_clusters(&clients).await.map_err(failed)?;
+        let mut found = aws::discover_clusters(&clients).await.map_err(failed)?;
+        // Anybody in the account can write tags, so only a valid name counts.
+        found.retain(|name, _| name.parse::<ClusterName>().is_ok());
         let region = network.region();
         session.ui.note(format!("found {} in {account}/{region}", pluralize(found.len(), "cluster")));
         for (name, resources) in found {

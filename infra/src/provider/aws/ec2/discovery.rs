@@ -11,7 +11,6 @@ use super::{instance, volume, vpc};
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::resource::CLUSTER_TAG;
-use crate::topology::ClusterName;
 
 /// The resources that were found of one cluster.
 #[derive(Debug, Default)]
@@ -20,7 +19,7 @@ pub struct DiscoveredCluster {
     pub volumes: usize,
 }
 
-/// Returns the clusters of the clients' region by name.
+/// Returns the clusters of the clients' region by their tag, which may be any text.
 ///
 /// # Errors
 /// A read failed.
@@ -42,7 +41,6 @@ pub async fn discover_clusters(clients: &AwsClients) -> Result<BTreeMap<String, 
     Ok(clusters)
 }
 
-/// Anybody in the account can write tags, so only a valid name counts.
 fn cluster_of(tags: &[Tag]) -> Option<String> {
-    from_ec2_tags(tags).remove(CLUSTER_TAG).filter(|name| name.parse::<ClusterName>().is_ok())
+    from_ec2_tags(tags).remove(CLUSTER_TAG)
 }
