@@ -96,7 +96,7 @@ pub struct TerraformPlanArgs {
 pub struct TerraformApplyArgs {
     /// Name of the cluster [default: that of the context]
     pub name: Option<String>,
-    /// Apply a plan saved by `kvctl terraform plan --out`
+    /// Apply a plan saved by `kvctl terraform plan --out FILE`
     #[arg(long, value_name = "FILE")]
     pub plan: Option<PathBuf>,
     /// Path to the kvnode binary [default: next to kvctl, then in PATH]

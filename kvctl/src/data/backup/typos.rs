@@ -68,9 +68,7 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
     }
     // `.enc` names no particular format.
     if is_foreign && !options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc")) {
-        ui.warn(format!(
-            "warning: {shown} names a format that kvctl does not write; `kvctl restore` reads the file anyway"
-        ));
+        ui.warn(format!("warning: {shown} names a format that kvctl does not write; a restore reads the file anyway"));
     }
     Ok(is_zstd)
 }

@@ -68,8 +68,8 @@ impl Deployment {
 
     fn start_member(&self, node: usize) -> KilledOnDrop {
         let (name, peer_port) = (NAMES[node], self.ports[1]);
-        let (_, files) =
-            self.run_kvnode(node, &format!("make-credentials --authority ca --name {name} --out {name}.tls"));
+        let mut make = self.kvnode(node, &format!("make-credentials --authority ca --name {name} --out {name}.tls"));
+        let files = String::from_utf8(make.output().expect("kvnode runs").stdout).expect("flags");
         let bootstrap = if node == 0 { "--bootstrap a1,b1,c1" } else { "" };
         self.start(node, &format!("{files} {bootstrap} --join localhost:{peer_port},127.0.9.1:{peer_port}"))
     }

@@ -114,6 +114,7 @@ fn the_restore_runbook_works_as_written() {
         let mut sections = include_str!("../../../../../docs/runbooks/restore.md").split("\n## ");
         let section = sections.find(|section| section.starts_with(heading)).expect("a section");
         for line in section.lines().filter_map(|line| line.strip_prefix("$ kvctl ")) {
+            let line = line.replace("NAME", "local");
             local.succeeds(&line.replace("/var/backups/", "backups/").replace("cluster up", &local.first_up()));
         }
     };
