@@ -30,7 +30,7 @@ if [ "$(cat "$folder/made" 2>/dev/null || true)" != "$released $folder" ]; then
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$folder/source/Cargo.toml"
     # With a name of their own, kvctl's tests are built without kvnode's.
     printf '[[test]]\nname = "kvctl-processes"\npath = "tests/it/main.rs"\n' >>"$folder/source/kvctl/Cargo.toml"
-    options=--locked
+    options=
     if [ "$version" != "$last" ]; then
         # Today's features of crates that the release's Cargo.lock already pins. No version changes.
         cat >>"$folder/source/kvctl/Cargo.toml" <<'END'
@@ -41,6 +41,7 @@ hyper-rustls = { version = "0.27", default-features = false, features = ["native
 proc-macro2 = { version = "1", features = ["span-locations"] }
 tracing = "0.1"
 END
+        cargo update --workspace --manifest-path "$folder/source/Cargo.toml"
         options=--no-default-features
     fi
     for part in .fingerprint build deps; do
@@ -48,7 +49,7 @@ END
     done
     # Today's lints do not apply to a release.
     unset RUSTC_WORKSPACE_WRAPPER
-    CARGO_INCREMENTAL=0 cargo build --manifest-path "$folder/source/Cargo.toml" --target-dir "$folder/target" $options \
+    CARGO_INCREMENTAL=0 cargo build --locked --manifest-path "$folder/source/Cargo.toml" --target-dir "$folder/target" $options \
         --workspace --bin kvnode --bin kvctl --test kvctl-processes >&2
     cp "$folder/target/debug/kvnode" "$folder/target/debug/kvctl" "$folder/"
     find "$folder/target/debug/deps" -name 'kvctl_processes-*' -perm -u+x -exec cp {} "$folder/tests" \;
