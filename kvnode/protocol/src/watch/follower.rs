@@ -3,11 +3,13 @@
 //! The caller polls the feeds, reads the keys and supplies the time. If a write may have been missed, the follower
 //! reports that, and watchers get a reset followed by all current values.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::confirmation::{Confirmation, Confirmed, Required};
+pub use super::expiries::MAX_TRACKED_EXPIRIES;
+use super::expiries::{ExpiryQueue, TrackedExpiry};
 use super::feed::{FeedPage, FeedStart};
 use super::keys::{KeyRead, KeyReadQueue};
 use super::polls::{OpenPolls, Poll};
@@ -23,8 +25,8 @@ use crate::stamp::Stamp;
 
 /// Polling pauses once this many keys wait to be read. The feeds retain the backlog.
 const MAX_PENDING_KEYS: usize = 16 * 1024;
-/// Maximum number of tracked expiry times. Later ones are dropped, and found by a new listing once these have passed.
-pub const MAX_TRACKED_EXPIRIES: usize = 256 * 1024;
+/// No write replaces a value with this stamp, so its key is read when it expires.
+const UNKNOWN_STAMP: Stamp = Stamp { time: u64::MAX, writer: u64::MAX, rmw: u32::MAX };
 /// The safety margin subtracted from a cursor's expiry time, for read latency and clock skew.
 const CURSOR_EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
@@ -36,10 +38,7 @@ pub struct FeedFollower {
     scopes: WatchScopes,
     polls: OpenPolls,
     keys: KeyReadQueue,
-    /// Pending expiries, in Unix microseconds.
-    expiries: BTreeSet<(u64, Key)>,
-    /// Whether an expiry was dropped for lack of room.
-    dropped_expiries: bool,
+    expiries: ExpiryQueue,
 }
 
 /// The choice of feeds and filters.
@@ -156,6 +155,7 @@ impl FeedFollower {
         let quorum = Consistency::Quorum.required(replica_count);
         let mut open = 0;
         for (index, hint) in page.hints.iter().enumerate() {
+            self.keys.forget_if_erased(&hint.key, hint.stamp);
             if !self.keys.is_reported(&hint.key, hint.stamp) && is_watched(&hint.key) {
                 // The key is copied, because it may outlive its page by far.
                 let report = (&hint.key.detached(), hint.stamp);
@@ -199,6 +199,9 @@ impl FeedFollower {
 
     /// Handles the result of a read (`None` if it failed). Returns whether watchers must be notified.
     pub fn read(&mut self, read: &KeyRead, found: Option<ObservedVersion>, now: MonotonicTime) -> bool {
+        if let Some(found) = found {
+            self.expiries.on_read(&read.key, found.stamp);
+        }
         let settled = self.keys.read(read, found, now);
         for (node, page) in settled.pages {
             self.sources.settled(node, page);
@@ -238,27 +241,31 @@ impl FeedFollower {
 
     /// Schedules a read of `key` for when its value expires, at wall time `at` in microseconds.
     pub fn track_expiry(&mut self, key: &Key, at: u64) {
+        self.track_value(key, TrackedExpiry { stamp: UNKNOWN_STAMP, at });
+    }
+
+    /// Like [`FeedFollower::track_expiry`]. The stamp lets a later write of the key cancel the read.
+    #[doc(hidden)]
+    pub fn track_value(&mut self, key: &Key, expiry: TrackedExpiry) {
         // Time goes back when a node stops trusting its clock, so a watcher can get a value whose expiry was reported.
         self.keys.forget_expiry(key);
-        self.expiries.insert((at, key.clone()));
-        if self.expiries.len() > MAX_TRACKED_EXPIRIES {
-            self.expiries.pop_last();
-            self.dropped_expiries = true;
-        }
+        self.expiries.track(key, expiry);
+    }
+
+    /// Returns the expiry for which a key is being read. Replicas may have erased that value, or even its tombstone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn passed_expiry(&self, key: &Key) -> Option<TrackedExpiry> {
+        self.expiries.passed(key)
     }
 
     /// Queues reads of the values that expired before `wall_micros`. Returns true if dropped expiries need a new
     /// listing.
     pub fn queue_expired(&mut self, wall_micros: u64, now: MonotonicTime) -> bool {
-        while let Some((at, _)) = self.expiries.first()
-            && *at < wall_micros
-            && let Some((_, key)) = self.expiries.pop_first()
-        {
+        while let Some(key) = self.expiries.next_expired(wall_micros) {
             self.keys.ended(&key, now);
         }
-        let needs_listing = self.dropped_expiries && self.expiries.is_empty();
-        self.dropped_expiries &= !needs_listing;
-        needs_listing
+        self.expiries.take_missed(wall_micros)
     }
 
     /// Records that a new watcher missed the reports of these nodes, each optionally since a position. Reports of the

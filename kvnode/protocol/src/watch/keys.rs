@@ -273,6 +273,17 @@ impl KeyReadQueue {
         self.reported.iter_mut().filter_map(|reported| reported.get_mut(key)).for_each(|seen| seen.ended = false);
     }
 
+    /// Lets the report of a value that has already expired count as new. It means that a replica erased the value, which
+    /// a watcher that is just resuming can then no longer find.
+    pub(super) fn forget_if_erased(&mut self, key: &Key, stamp: Stamp) {
+        if self.seen(key) == Some(ObservedVersion { stamp, ended: true }) {
+            for reported in &mut self.reported {
+                reported.remove(key);
+            }
+            self.polls_at_eviction = self.polls;
+        }
+    }
+
     fn remember(&mut self, key: &Key, seen: ObservedVersion) {
         if self.reported[0].len() >= DELIVERED_CACHE_KEYS {
             self.reported[1] = std::mem::take(&mut self.reported[0]);

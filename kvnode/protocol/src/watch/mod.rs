@@ -4,7 +4,7 @@
 //! An acknowledged write is on a quorum, so it is reported even if one feed is lost. [`sources`] decides whether gaps
 //! in feeds could hide a write, [`keys`] schedules the reads, and [`follower`] combines the two. A [`viewer`] orders
 //! the events and resets of one watcher, and [`resume`] continues from a cursor on any node. `confirmation`
-//! decides when the reports make a read unnecessary.
+//! decides when the reports make a read unnecessary, and `expiries` when a key needs one without a report.
 //!
 //! `scopes` holds the watched keys and prefixes, `filter` describes them to the replicas, and `polls` cancels a poll
 //! whose filter is outdated. A watch of one key follows only its replicas, by the rules in `single_key`.
@@ -14,6 +14,8 @@
 
 #[doc(hidden)]
 pub mod confirmation;
+#[doc(hidden)]
+pub mod expiries;
 pub mod feed;
 #[doc(hidden)]
 pub mod filter;

@@ -20,6 +20,7 @@ use protocol::record::{Content, Record, Value, version_of};
 use protocol::stamp::CLOCK_BOUND;
 use protocol::watch::ObservedVersion;
 use protocol::watch::confirmation::{ConfirmedPage, Required};
+use protocol::watch::expiries::TrackedExpiry;
 use protocol::watch::feed::{FeedPage, FeedStart};
 use protocol::watch::follower::FeedFollower;
 use protocol::watch::keys::KeyRead;
@@ -215,7 +216,7 @@ impl FollowSession {
         }
         if follower.queue_expired(clocks::now_micros(&hub.members), hub.now()) {
             tracing::info!("expiries may have been missed: watchers receive all current values again");
-            hub.subscriptions.reset(|_| true);
+            hub.subscriptions.reset_after_listing();
         }
         if let Some(period) = &mut self.all_feeds {
             period.check_coverage(hub, &mut follower, began);
@@ -323,10 +324,12 @@ impl FollowSession {
 
     fn on_read(&mut self, read: &KeyRead, found: Option<Option<Record>>) {
         let hub = &self.hub;
-        let change = found.map(|record| to_watched_change(&self.hub, &read.key, record));
+        let mut change = found.map(|record| to_watched_change(&self.hub, &read.key, record));
         let mut follower = hub.follower.lock();
-        if let Some(at) = change.as_ref().and_then(effective_expiry) {
-            follower.track_expiry(&read.key, at);
+        if let Some(expiry) = change.as_ref().and_then(effective_expiry) {
+            follower.track_value(&read.key, expiry);
+        } else if let Some((change, expiry)) = change.as_mut().zip(follower.passed_expiry(&read.key)) {
+            mark_expired_if_erased(change, expiry);
         }
         let is_news = follower.read(read, change.as_ref().map(|change| change.seen), self.hub.now());
         // Offer under the lock, before a watcher can see that the read has finished.
@@ -435,6 +438,15 @@ pub(super) fn to_watched_change(hub: &WatchHub, key: &Key, record: Option<Record
 }
 
 /// Returns the time from which readers treat the value as expired, including the allowance for clock skew.
-pub(super) fn effective_expiry(change: &WatchedChange) -> Option<u64> {
-    change.expires_at.filter(|_| change.value.is_some()).map(|at| at.saturating_add(2 * CLOCK_BOUND))
+pub(super) fn effective_expiry(change: &WatchedChange) -> Option<TrackedExpiry> {
+    change.value.as_ref()?;
+    Some(TrackedExpiry { stamp: change.seen.stamp, at: change.expires_at?.saturating_add(2 * CLOCK_BOUND) })
+}
+
+/// Turns what is left of an erased value into its expiry. It has no higher stamp, and would not count as a change.
+fn mark_expired_if_erased(change: &mut WatchedChange, expiry: TrackedExpiry) {
+    if change.value.is_none() && !change.seen.ended && change.seen.stamp <= expiry.stamp {
+        change.seen = ObservedVersion { stamp: expiry.stamp, ended: true };
+        change.expires_at = Some(expiry.at.saturating_sub(2 * CLOCK_BOUND));
+    }
 }

@@ -122,8 +122,8 @@ impl ListingRange<'_> {
 
 /// Registers the value's expiry time with the follower.
 fn track_expiry(hub: &WatchHub, change: WatchedChange) -> WatchedChange {
-    if let Some(at) = follow::effective_expiry(&change) {
-        hub.follower.lock().track_expiry(&change.key, at);
+    if let Some(expiry) = follow::effective_expiry(&change) {
+        hub.follower.lock().track_value(&change.key, expiry);
     }
     change
 }

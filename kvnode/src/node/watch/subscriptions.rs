@@ -196,6 +196,11 @@ impl Subscriptions {
         self.for_each(is_selected, |subscription| subscription.update(Viewer::overrun));
     }
 
+    /// Resets all watchers, but lets running listings finish, because the reason may recur sooner than a listing ends.
+    pub(super) fn reset_after_listing(&self) {
+        self.for_each(|_| true, |subscription| subscription.update(Viewer::overflow));
+    }
+
     /// Ends the selected watches.
     pub(super) fn close(&self, is_selected: impl Fn(&Subscription) -> bool) {
         self.for_each(is_selected, |subscription| subscription.is_closed.store(true, Ordering::Relaxed));

@@ -43,8 +43,8 @@ const ENCODING_COST: usize = 4;
 /// Memory reserved while the keys that changed since a cursor are collected.
 const RESUME_BYTES: usize = 16 << 20;
 
-/// How far back expiries can be found, in microseconds. A replica keeps an expired value for at least an hour
-/// (`gc::expiry`); the rest of that hour is left for the watcher to catch up.
+/// How far back expiries can be found, in microseconds. A replica keeps an expired value for an hour, or else
+/// reports it in its feed (`gc::expiry`).
 const EXPIRY_LOOKBACK_MICROS: u64 = 45 * 60 * 1_000_000;
 
 /// Whether the replicas still hold every value that expired after `since`. Expiry is not in the change feeds.
@@ -285,6 +285,12 @@ impl Watcher {
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
+        // A slow client can take so long to catch up that the replicas erase what it has missed.
+        if matches!(step, ViewerStep::List { is_quiet: true, .. })
+            && !are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members))
+        {
+            self.subscription.update(Viewer::overrun);
+        }
         let bytes: usize = changes.iter().map(WatchedChange::footprint).sum();
         ticket.note_response(ENCODING_COST * bytes);
         ticket.finish();
