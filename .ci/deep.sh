@@ -10,6 +10,7 @@
 #   kvsim       the daemon simulated: 10 000 seeds, days, 99 nodes        63  kvnode
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
+#   churn       sessions, locks and rate limits through six GC cycles    25   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.4.0 and back; the tests and clients of 0.3.0 and 0.4.0 25  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
@@ -87,6 +88,7 @@ run() {
         build=$optimised
         for keys in 0 1000000; do KVSTORE_DEEP=1 KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 tests faults::; done
         ;;
+    churn) build=$optimised ;;
     upgrade)
         # First, because the previous release reuses the dependencies.
         cargo test --workspace --locked --test it --no-run
@@ -151,7 +153,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.

@@ -71,6 +71,7 @@ pub fn assess_with_failures(
     failing.retain(|_| availability.unwritable == 0);
     conditions.extend_from_slice(&failing);
     conditions.extend(work::conditions(facts));
+    conditions.extend(failures::gc_condition(facts, failures));
     conditions.extend(zones::shared_zone_condition(facts));
     let credentials = credentials::RingCredentials::new(facts, credentials);
     conditions.extend(credentials.conditions());

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use super::coordinator::expired;
 use super::coordinator::state::Coordinator;
-use super::gc::state::Gc;
+use super::gc::state::{Gc, SettleVotes};
 use super::gc::{expiry, space, tombstones};
 use super::lease::LeaseStore;
 use super::membership::clocks;
@@ -61,7 +62,10 @@ impl Groups {
         let watch = Arc::new(WatchHub::new(&parts, &members, &replica, &coordinator));
         let repair = Arc::new(Repair::new(&parts, &members, &replica, &capacity));
         let ring = Arc::new(RingState::new(&parts, &members, &replica, &repair));
-        let gc = Arc::new(Gc::new(&parts, &members, &replica, &repair, &ring));
+        let proposer = Arc::clone(&coordinator);
+        let settle_votes: SettleVotes =
+            Box::new(move |key| Box::pin(expired::settle_for_gc(Arc::clone(&proposer), key)));
+        let gc = Arc::new(Gc::new(&parts, &members, &replica, &repair, &ring, settle_votes));
         let outcomes = Arc::new(Outcomes::new(&parts, &members, &replica, &coordinator));
         let status = Arc::new(StatusState::new(&parts, &members, &replica, &repair, &ring, &watch, &outcomes));
         let lease = LeaseStore::new(parts.storage.clone());

@@ -2,8 +2,8 @@
 //!
 //! A pong carries the peer's wall time, which is attributed to the middle of the round trip, with half the round trip
 //! as uncertainty. Readings are relative to this node's monotonic clock. They therefore stay valid when its own wall
-//! clock is set, and an error in that clock shows immediately. `protocol::membership::clocks` decides which clock is
-//! wrong.
+//! clock is set, and an error in that clock shows immediately. `protocol::membership::clock_vote` decides which
+//! clock is wrong.
 
 use std::time::{Duration, Instant};
 

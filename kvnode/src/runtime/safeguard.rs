@@ -136,6 +136,16 @@ pub enum Safeguard {
     HealthFromOutcomes,
     /// A store whose files are no longer in the data directory refuses writes.
     StoreFilesChecked,
+    /// Each zone has one vote on the time, and keeps it while it is down.
+    ZoneClockVotes,
+    /// A repair restores a live value that a replica erased as expired.
+    ErasedValuesRestored,
+    /// A value that is erased within an hour of its expiry appears in the change feed.
+    ErasuresInFeed,
+    /// Each replica settles its unfinished conditional writes before a GC horizon is enforced.
+    SettledBeforeGc,
+    /// GC drops the votes of keys that have no record.
+    OrphanedVotesDropped,
 }
 
 impl Safeguard {

@@ -8,6 +8,7 @@ mod hints;
 mod joined;
 mod pages;
 mod requests;
+mod sweeps;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -15,12 +16,13 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use pages::ExpiryScan;
 use parking_lot::Mutex;
 use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Version, version_of};
 pub(crate) use requests::KeyChange;
+pub use sweeps::ExpiryScan;
+pub(crate) use sweeps::{Sweep, SweptPage};
 
 use joined::JoinedCompletion;
 
@@ -124,10 +126,21 @@ impl Storage {
         records: Vec<(PartitionId, Key, Record)>,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) {
-        let encoded: Result<Vec<EncodedRecord>, WriteError> = records
-            .into_iter()
-            .map(|(partition, key, record)| encode(keyspace::record_row(partition, &key), &record))
-            .collect();
+        self.repair_many(records, None, done);
+    }
+
+    /// Like [`Storage::write_many`]. Values that are live at the wall time `now` also replace their erased copies.
+    pub(crate) fn repair_many(
+        &self,
+        records: Vec<(PartitionId, Key, Record)>,
+        now: Option<u64>,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) {
+        let encoded = records.into_iter().map(|(partition, key, record)| {
+            let restores_erased = now.is_some_and(|now| record.version().is_live(now));
+            Ok(EncodedRecord { restores_erased, ..encode(keyspace::record_row(partition, &key), &record)? })
+        });
+        let encoded: Result<Vec<EncodedRecord>, WriteError> = encoded.collect();
         let operations = match encoded {
             Ok(writes) if writes.is_empty() => return done(Ok(())),
             Ok(writes) => split_into_operations(writes),

@@ -15,6 +15,7 @@ use protocol::id::{NodeId, PartitionId};
 use protocol::record::{Record, Version};
 use protocol::stamp::Stamp;
 
+use super::commit::gc_run::GcRunSlot;
 use super::commit::hint::HintLedger;
 use super::commit::in_flight::InFlightWrites;
 use super::commit::mutation::Mutation;
@@ -51,6 +52,7 @@ pub(super) struct SharedStore {
     pub(super) readers: ReaderPool,
     pub(super) reclaim: Reclaim,
     pub(super) in_flight: InFlightWrites,
+    pub(super) gc_run: GcRunSlot,
     pub(super) queue: CommitQueue,
     pub(super) guard: Arc<DiskGuard>,
     pub(super) counters: StorageCounters,
@@ -99,6 +101,7 @@ impl SharedStore {
             config,
             store,
             in_flight: InFlightWrites::new(),
+            gc_run: GcRunSlot::default(),
             guard,
             counters: StorageCounters::default(),
             commit_results: RecentResults::default(),

@@ -2,7 +2,7 @@
 //!
 //! Counters start at zero with the process, except for the numbers of records, which are stored (see `totals`).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -68,6 +68,8 @@ pub(super) struct StorageCounters {
     pub(super) expiring: AtomicU64,
     pub(super) expired: AtomicU64,
     pub(super) collected: AtomicU64,
+    /// An estimate of the keys that have votes and no record. Each sweep of the votes corrects it.
+    pub(super) orphaned_votes: AtomicI64,
 }
 
 impl StorageCounters {

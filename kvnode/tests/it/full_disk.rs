@@ -4,7 +4,9 @@ use std::fs::{File, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
+use kvclient::PutOptions;
 use kvnode::storage::{DiskFloor, Engine, Storage, StorageConfig, WriteError, WriteOrigin};
 use protocol::id::PartitionId;
 use protocol::key::Key;
@@ -15,7 +17,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::oneshot;
 
 use super::bulk;
-use super::cluster::{WAIT_TIMEOUT, eventually};
+use super::cluster::{ProcessCluster, WAIT_TIMEOUT, eventually};
 
 const PARTITION: PartitionId = PartitionId(0);
 const VALUE_BYTES: usize = 100_000;
@@ -261,5 +263,34 @@ async fn engine_recovers_from_full_disk_without_data_loss() {
                 Storage::open(config).expect("opens").scan(&[PARTITION], b"", b"", 1000, true).expect("readable");
             assert!(found.items.into_iter().eq((0..=written).map(|it| (key(it), value(it, 10_000)))), "{case}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disk_that_is_full_of_expired_values_frees_itself() {
+    for engine in Engine::ON_DISK {
+        let Some(disk) = SmallDisk::mount("tmpfs", 600) else { return };
+        let mut cluster = ProcessCluster::prepare(1).await;
+        std::fs::create_dir(disk.path("data")).expect("created");
+        std::os::unix::fs::symlink(disk.path("data"), cluster.nodes[0].directory.join("data")).expect("linked");
+        cluster.extra_flags.push(format!("--engine={}", engine.name()));
+        cluster.start_all();
+        cluster.bootstrap().await;
+        cluster.await_ready().await;
+        let client = cluster.client(0);
+        let bytes = bytes::Bytes::from(incompressible_bytes(0, 1_000_000));
+        let put = async |number, ttl| {
+            let put = PutOptions { ttl, options: bulk::long_timeout_options(), ..PutOptions::default() };
+            client.put(key(number).as_bytes(), bytes.clone(), &put).await.map_err(|error| error.to_string())
+        };
+        for number in 0..100 {
+            put(number, Some(Duration::from_secs(1))).await.expect("there is room");
+        }
+        // The floor is 30 MiB.
+        disk.leave_free(20 << 20);
+        for number in 100..130 {
+            eventually("room for new values", WAIT_TIMEOUT, async || put(number, None).await).await;
+        }
+        assert!(cluster.metric(0, "kvnode_ended_values_total").await >= 30.0);
     }
 }

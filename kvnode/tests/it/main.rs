@@ -10,6 +10,7 @@ mod bad_input;
 mod balancers;
 mod bootstrap;
 mod bulk;
+mod churn;
 mod clients;
 mod clocks;
 mod cluster;

@@ -1,5 +1,7 @@
 //! Tombstone GC frees space and never resurrects a deleted value.
 
+use std::time::Duration;
+
 use kvclient::{Changed, Precondition};
 use kvnode::api::types::DeletesDocument;
 
@@ -13,7 +15,7 @@ async fn fetch_gc_status(cluster: &ProcessCluster, node: usize) -> Result<Delete
 }
 
 /// Triggers tombstone GC and waits for every node. Returns the number of tombstones left on each.
-async fn run_tombstone_gc(cluster: &ProcessCluster) -> Vec<u64> {
+pub(super) async fn run_tombstone_gc(cluster: &ProcessCluster, timeout: Duration) -> Vec<u64> {
     let up_to = cluster.client(0).compact().await.expect("admin").up_to_micros;
     let mut left = Vec::new();
     for node in 0..cluster.nodes.len() {
@@ -21,7 +23,7 @@ async fn run_tombstone_gc(cluster: &ProcessCluster) -> Vec<u64> {
             let deletes = fetch_gc_status(cluster, node).await?;
             if deletes.forgotten_up_to_micros >= up_to { Ok(deletes.tombstones) } else { Err(format!("{deletes:?}")) }
         };
-        left.push(eventually("deletes to be forgotten", WAIT_TIMEOUT, collected).await.0);
+        left.push(eventually("deletes to be forgotten", timeout, collected).await.0);
     }
     left
 }
@@ -53,7 +55,7 @@ async fn collected_deletes_do_not_resurrect_from_stale_replica() {
     cluster.start_node(2);
     await_epoch(&cluster, 1).await;
     // Replicas that voted on a conditional delete still cache its result, and so keep its tombstone.
-    let left = run_tombstone_gc(&cluster).await;
+    let left = run_tombstone_gc(&cluster, WAIT_TIMEOUT).await;
     assert!(left[..2] == [100, 100] && left[2] <= 100, "{left:?}");
     for node in 0..3 {
         assert_eq!(find_mismatches(&cluster.client(node), &expected, options()).await, Vec::<String>::new());

@@ -1,14 +1,14 @@
 //! The conditions of nodes whose work keeps failing, with the last error as their cause.
 //!
 //! Released clients match on `ConditionKind`, so these conditions use existing kinds: `store_failing` for a store that
-//! takes no writes, and `node_unreachable` for a node through which requests fail.
+//! takes no writes, `node_unreachable` for a node through which requests fail, and `other` for GC that falls behind.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::facts::{Contact, Facts, Member, advice};
+use super::facts::{Contact, Facts, Member, advice, format_names};
 use crate::types::{Condition, ConditionKind};
 
 /// The lasting failures that one node has found in its own work.
@@ -21,6 +21,9 @@ pub struct WorkFailures {
     pub commits: Option<String>,
     /// The last error of the client requests that it coordinates, if they fail.
     pub requests: Option<String>,
+    /// Whether most of its keys have been garbage for an hour.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gc_behind: bool,
 }
 
 impl WorkFailures {
@@ -82,6 +85,16 @@ pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<
         Some(facts.warning(ConditionKind::NodeUnreachable, Some(member), texts, advice(action, &[])))
     };
     reporting(facts, failures).filter_map(condition).collect()
+}
+
+/// The condition belongs to no node and is not `stalled`, so that it blocks no restart or ring change that may end it.
+pub(super) fn gc_condition(facts: &Facts, failures: &FailuresById) -> Option<Condition> {
+    let names = format_names(reporting(facts, failures).filter(|(_, it)| it.gc_behind).map(|(member, _)| member));
+    let summary = format!("garbage collection is falling behind on {names}");
+    let cause = "most keys there have been deleted or expired for an hour, and no GC run has removed them".to_owned();
+    let action = "GC needs all nodes and a stable ring; if it has them, lower the write rate or add nodes";
+    (!names.is_empty())
+        .then(|| facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &["kvctl compact"])))
 }
 
 /// Whether requests fail through every ring member that serves.

@@ -144,6 +144,15 @@ fn stores_that_take_no_writes_count_against_the_quorums() {
 }
 
 #[test]
+fn gc_that_falls_behind_degrades_the_cluster_but_no_node() {
+    let behind = WorkFailures { gc_behind: true, ..WorkFailures::default() };
+    let text = describe_failures(&three_node_facts(|_| {}), &["a1", "c1"], &behind);
+    let expected =
+        "Degraded, alive: garbage collection is falling behind on a1 and c1; reads and writes continue [other: ";
+    assert!(text.starts_with(expected), "{text}");
+}
+
+#[test]
 fn failing_requests_are_named_unless_a_known_cause_explains_them() {
     let up = three_node_facts(|_| {});
     let requests = WorkFailures { requests: Some("odd error".to_owned()), ..WorkFailures::default() };

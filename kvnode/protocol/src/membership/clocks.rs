@@ -1,8 +1,8 @@
-//! Decides which wall clocks are wrong by comparing them with each other.
+//! Readings of wall clocks, and their comparison with one vote for each clock.
 //!
 //! No node knows the true time, so a clock counts as wrong if it is certainly more than [`CLOCK_BOUND`] from a
-//! majority. With only two clocks, neither can be called wrong. Other modules measure the offsets and decide what a
-//! node with a wrong clock may still do.
+//! majority. The daemon weighs the clocks by zone instead, in `clock_vote`; the functions here remain for programs that
+//! were written against a release.
 
 use crate::stamp::CLOCK_BOUND;
 

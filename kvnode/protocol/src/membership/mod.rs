@@ -18,6 +18,8 @@ mod health;
 mod merge;
 mod suspicion;
 
+#[doc(hidden)]
+pub mod clock_vote;
 pub mod clocks;
 pub mod config;
 pub mod duplicate_id;

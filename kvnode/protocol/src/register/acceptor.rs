@@ -220,6 +220,18 @@ impl Acceptor {
         })
     }
 
+    /// Whether GC needs a Paxos round on this key under `epoch`, because no client may ever start one.
+    ///
+    /// A proposal above the record may have been outbid by votes that the other replicas are about to drop, and the next
+    /// proposer would then complete it. An open promise keeps an expired value from being erased.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_settling(&self, record: Version, epoch: EpochNumber, now_micros: u64) -> bool {
+        let is_unfinished = |it: &AcceptedProposal| it.ballot.epoch < epoch && it.proposal.stamp > record.stamp;
+        self.accepted.as_ref().is_some_and(is_unfinished)
+            || (self.promised.epoch < epoch && record.ended_by(now_micros) && self.is_unsettled(record.stamp))
+    }
+
     /// Whether this state may be garbage collected with the key's last record. All ballots must be from before `epoch`,
     /// which fences them off, and no newer record may be proposed. The last vote must also precede `before_micros`, so
     /// that no client still retries an operation whose outcome is stored here.

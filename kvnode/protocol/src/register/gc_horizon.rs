@@ -57,7 +57,7 @@ impl GcHorizon {
 
     /// Whether a replica may remove this version: a tombstone that all replicas hold or have removed. A conditional
     /// delete inherits the time of the deleted value, so its stamp does not prove that it existed when the replicas
-    /// were compared. It also needs `is_agreed`, which means that this replica saw it on all others then.
+    /// were compared. It also needs `is_agreed`, which means that this replica stored it before they were.
     #[must_use]
     pub fn may_collect(self, version: Version, is_agreed: bool) -> bool {
         let is_below = self.in_force > 0 && version.stamp.time <= self.in_force;

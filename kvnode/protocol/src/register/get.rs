@@ -24,6 +24,8 @@ pub struct QuorumRead {
     best_known: bool,
     /// The highest version with a value that any replica reported.
     newest_value: Version,
+    /// A replica that reported `newest_value`, and was not yet asked for its record.
+    value_holder: Option<ReplicaIndex>,
     repaired: bool,
 }
 
@@ -68,6 +70,7 @@ impl QuorumRead {
             best: None,
             best_known: false,
             newest_value: Version::NONE,
+            value_holder: None,
             repaired: false,
         };
         get.ask_one(ReplicaRequestKind::Read, out);
@@ -130,12 +133,17 @@ impl QuorumRead {
             (ReadPhase::Query, ReplicaReply::Record(record)) => {
                 let version = version_of(record.as_ref());
                 self.on_version(from, version);
-                if !self.best_known || version.stamp > version_of(self.best.as_ref()).stamp {
+                if !self.best_known || version.outranks(version_of(self.best.as_ref())) {
                     self.best = record;
                     self.best_known = true;
                 }
             }
-            (ReadPhase::Query, ReplicaReply::Version(version)) => self.on_version(from, version),
+            (ReadPhase::Query, ReplicaReply::Version(version)) => {
+                self.on_version(from, version);
+                if version == self.newest_value {
+                    self.value_holder = Some(from);
+                }
+            }
             (ReadPhase::WriteBack, ReplicaReply::Written) => {
                 self.replicas.answered(from, version_of(self.best.as_ref()).stamp);
             }
@@ -169,6 +177,14 @@ impl QuorumRead {
                 self.replicas.ask(holder);
                 out.push(SendRequest { to: holder, ask: ReplicaRequestKind::Read });
             }
+            return ReadProgress::Pending;
+        }
+        if self.newest_value.is_erased_in(version_of(self.best.as_ref()))
+            && let Some(holder) = self.value_holder.take()
+            && self.replicas.stamp_of(holder) == Some(best)
+        {
+            self.replicas.ask(holder);
+            out.push(SendRequest { to: holder, ask: ReplicaRequestKind::Read });
             return ReadProgress::Pending;
         }
         if best == Stamp::ZERO || self.holder_count() >= self.write_back_required {

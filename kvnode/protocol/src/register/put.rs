@@ -213,7 +213,7 @@ impl QuorumWrite {
 
     fn on_version(&mut self, from: ReplicaIndex, version: Version) -> WriteProgress {
         self.replicas.answered(from, version.stamp);
-        if version.stamp > self.highest.stamp {
+        if version.outranks(self.highest) {
             self.highest = version;
         }
         if self.replicas.answers() < self.versions_required {

@@ -111,7 +111,7 @@ impl Vote {
                 // Whole versions are compared, because a reclaimed value keeps its stamp.
                 self.versions_differ |= newest != self.granted.newest && self.voters().next().is_some();
                 self.replicas.answered(from, newest.stamp);
-                if newest.stamp > self.granted.newest.stamp {
+                if newest.outranks(self.granted.newest) {
                     self.granted.newest = newest;
                 }
                 let ballot_of =

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::clients::{self, COLD_KEYS};
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
-use crate::{health, nodes, operator, recovery};
+use crate::{churn, health, nodes, operator, recovery};
 
 impl ScenarioStep {
     /// Whether requests may fail from this step on, although they would have succeeded just before it.
@@ -93,6 +93,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         PutCold(index) => clients::put_batch(sim, index, &COLD_KEYS, Some(Duration::from_secs(1800))).await,
         SwapCold(index) => clients::compare_and_swap_all(sim, index, &COLD_KEYS).await,
         RaceCold => race_for_cold_keys(sim).await,
+        Churn(index) => churn::create_garbage(sim, index).await,
         Flood => clients::evict_stored_results(sim).await,
         DeleteMany(index) => clients::delete_many(sim, index).await,
         DeleteCold(index) => clients::delete_batch(sim, index, &COLD_KEYS).await,

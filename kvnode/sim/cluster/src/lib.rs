@@ -8,6 +8,7 @@
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
 mod ambush;
+mod churn;
 mod cli;
 mod clients;
 mod failing_nodes;

@@ -116,7 +116,7 @@ fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
         &name[..1]
     );
     flags.extend(settings.split(' ').map(str::to_owned));
-    flags.extend(hosts[..3].iter().map(|seed| format!("--join={}:7946", seed.ip())));
+    flags.extend(hosts.iter().take(3).map(|seed| format!("--join={}:7946", seed.ip())));
     if index < plan.members {
         flags.extend([
             format!("--bootstrap={}", (0..plan.members).map(node_name).collect::<Vec<_>>().join(",")),

@@ -1,8 +1,8 @@
 //! Draws a scenario from a seed: the cluster, the workload, and a list of faults and operator actions.
 //!
 //! Each seed enables a random subset of the fault kinds, which reaches rare combinations sooner than enabling all of
-//! them (Groce et al., Swarm Testing, ISSTA 2012). Five seeds in ten concentrate on a theme. At most one store is
-//! corrupted and one clock is wrong. One store is lost, or rarely two, which may need a forced recovery. A plan is
+//! them (Groce et al., Swarm Testing, ISSTA 2012). Most seeds concentrate on a theme. At most one store is corrupted,
+//! and the clocks of one zone are wrong. One store is lost, or rarely two, which may need a forced recovery. A plan is
 //! plain data, so a test can also write one.
 
 use kvsim_daemon::Safeguard;
@@ -106,6 +106,8 @@ pub(crate) enum ScenarioStep {
     DeleteCold(usize),
     /// Deletes enough other keys to make the daily tombstone GC worthwhile.
     DeleteMany(usize),
+    /// Creates short-lived keys through a node. The run then ends by checking that GC leaves nothing of dead keys.
+    Churn(usize),
     /// Sends enough requests with idempotency keys to evict all results that the busiest keys store.
     Flood,
 }
@@ -243,6 +245,11 @@ impl Plan {
         if theme.random_ratio(1, 4) {
             steps = insert_reclaim_steps(&mut theme, hosts, steps);
         }
+        // A stream of its own again, which leaves the themes as they are.
+        let mut churn = StdRng::seed_from_u64(seed.rotate_left(32) ^ 1);
+        if churn.random_ratio(1, 4) {
+            steps = insert_churn_steps(&mut churn, hosts, steps);
+        }
         let plan = Self {
             seed,
             members,
@@ -259,6 +266,8 @@ impl Plan {
             1 | 2 => themes::one_faulty_node(&mut theme, &plan),
             3 => themes::late_attempts_plan(&mut theme, &plan),
             4 => themes::lasting_fault(&mut theme, &plan),
+            5 if theme.random() => themes::wrong_zone(&mut theme, &plan),
+            5 => single_node(theme, &plan),
             _ => plan,
         }
     }
@@ -274,6 +283,28 @@ fn apply_lock_theme(random: &mut StdRng, workload: &mut Workload, kinds: &mut Ve
     workload.most_pause_millis = 400;
     kinds.truncate(1);
     kinds.extend([FaultKind::CrashInWrite; 3]);
+}
+
+/// A ring of one node, with the faults that it can survive.
+fn single_node(mut random: StdRng, plan: &Plan) -> Plan {
+    use FaultKind::{CrashInWrite, Gc, Outage, Pause, Suspension};
+    let kinds = vec![Outage, Pause, Gc, Gc, Suspension, CrashInWrite];
+    let steps = StepGenerator::new(StdRng::from_rng(&mut random), 1, kinds).generate();
+    let steps = insert_churn_steps(&mut random, 1, steps);
+    let workload = Workload { watchers: plan.workload.watchers.min(2), ..plan.workload };
+    Plan { members: 1, hosts: 1, replicas: 1, workload, steps, ..*plan }
+}
+
+/// Inserts `Churn` steps: at the start, into each ambush, and after some other steps.
+fn insert_churn_steps(random: &mut StdRng, hosts: usize, steps: Vec<ScenarioStep>) -> Vec<ScenarioStep> {
+    let mut all = vec![ScenarioStep::Churn(0)];
+    for step in steps {
+        all.push(step);
+        if matches!(step, ScenarioStep::Arm(_)) || random.random_ratio(1, 8) {
+            all.push(ScenarioStep::Churn(random.random_range(0..hosts)));
+        }
+    }
+    all
 }
 
 /// Inserts `Reclaim` steps, mostly just before a fault on the same node.

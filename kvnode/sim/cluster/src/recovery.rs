@@ -23,7 +23,7 @@ use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Rule, Sim, sleep_millis};
 use crate::stores::parse_key;
 use crate::watchers::Watcher;
-use crate::{faults, full_disks, health, nodes, operator, updates};
+use crate::{churn, faults, full_disks, health, nodes, operator, updates};
 
 /// How long each check may take to pass. The slowest ordinary retry, of a refused hint, comes after a minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,7 +31,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const RECOVERY_TIMEOUT_AFTER_CORRUPTION: Duration = Duration::from_secs(720);
 
 /// Retries a check until it passes, with growing pauses. Fails the run with its last error otherwise.
-async fn eventually<T>(sim: &Sim, rule: Rule, check: impl AsyncFn() -> Result<T, String>) -> Option<T> {
+pub(crate) async fn eventually<T>(sim: &Sim, rule: Rule, check: impl AsyncFn() -> Result<T, String>) -> Option<T> {
     let began = time::now();
     let deadline =
         if sim.history.borrow().corrupted.is_empty() { RECOVERY_TIMEOUT } else { RECOVERY_TIMEOUT_AFTER_CORRUPTION };
@@ -130,6 +130,9 @@ pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()>
     }
     // A corrupt store is a fault that has not ended.
     if sim.history.borrow().corrupted.is_empty() {
+        if sim.plan.steps.iter().any(|step| matches!(step, ScenarioStep::Churn(_))) {
+            churn::check_nothing_stays(sim, node).await?;
+        }
         for member in operator::members(&eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?) {
             eventually(sim, Rule::Health, async || health::check_healthy(sim, member).await).await?;
             eventually(sim, Rule::Counts, async || reports_exact_counts(sim, member).await).await?;
@@ -169,7 +172,8 @@ async fn replicas_agree(sim: &Sim, node: usize, key: &str) -> Result<(), String>
     let document: ExplainDocument = request.fetch(sim, node).await.ok_or("explain fails")?;
     let first = document.replicas.first().ok_or("explain lists no replica")?;
     // One replica may have dropped a tombstone or an expired value that another still has.
-    let is_equal = document.replicas.iter().all(|it| it.answered && it.etag == first.etag)
+    let is_partly_erased = sim.stores.borrow().is_partly_erased(&parse_key(key));
+    let is_equal = (document.replicas.iter().all(|it| it.answered && it.etag == first.etag) && !is_partly_erased)
         || read(sim, node, key).await?.is_none();
     require(is_equal, || format!("the replicas of {key} differ: {:?}", document.replicas))
 }
@@ -211,7 +215,7 @@ async fn repair(sim: &Sim) -> Result<(), String> {
     Ok(())
 }
 
-async fn compact(sim: &Sim) -> Result<(), String> {
+pub(crate) async fn compact(sim: &Sim) -> Result<(), String> {
     let members = operator::members(&settled_ring(sim).await?);
     let requested: CompactAsked =
         SimRequest::new("POST /v1/admin/compact").fetch(sim, members[0]).await.ok_or("compact is refused")?;
@@ -231,7 +235,7 @@ async fn check_availability_without_one_node(sim: &Sim) -> Option<()> {
     let mut members = operator::members(&eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?);
     let mut random = sim.random(400);
     members.shuffle(&mut random);
-    let (victim, node) = (members[0], members[1]);
+    let (victim, node) = (members[0], *members.get(1)?);
     let failure = if random.random() {
         check_reads_with_paused_node(sim, victim, node).await
     } else {

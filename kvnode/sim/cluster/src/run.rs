@@ -57,6 +57,8 @@ pub(crate) enum Rule {
     DiskSpace,
     /// The stored and reported numbers of records and tombstones are exact.
     Counts,
+    /// After expiry and GC, no store holds a row of a dead key.
+    Garbage,
     /// No task panics, and no node stops without a reason.
     NoCrash,
 }

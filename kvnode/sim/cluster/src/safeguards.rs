@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 65] = [
+const ALL_SAFEGUARDS: [Safeguard; 70] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -73,6 +73,11 @@ const ALL_SAFEGUARDS: [Safeguard; 65] = [
     Safeguard::ReadAfterFeedGap,
     Safeguard::HealthFromOutcomes,
     Safeguard::StoreFilesChecked,
+    Safeguard::ZoneClockVotes,
+    Safeguard::ErasedValuesRestored,
+    Safeguard::ErasuresInFeed,
+    Safeguard::SettledBeforeGc,
+    Safeguard::OrphanedVotesDropped,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

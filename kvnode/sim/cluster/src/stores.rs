@@ -37,6 +37,8 @@ struct DurableStore {
     highest: BTreeMap<Key, Stamp>,
     /// The counts of records and tombstones that the node has persisted.
     totals: [u64; 2],
+    /// The names of all rows, of any kind.
+    rows: BTreeSet<Vec<u8>>,
 }
 
 impl DurableStore {
@@ -140,6 +142,12 @@ impl DurableStores {
             let Ok(decoded) = catch_unwind(AssertUnwindSafe(|| rows::decode(row, value.as_ref(), changes))) else {
                 return sim.fail(Rule::NoCrash, format!("the row {row:?} cannot be decoded"));
             };
+            let rows = &mut self.stores.entry(store_id).or_default().rows;
+            if value.is_some() {
+                rows.insert(row.to_vec());
+            } else {
+                rows.remove(&row[..]);
+            }
             self.check_disk_floors(sim, store_id, &decoded);
             check_has_files(sim, store_id, &decoded);
             let moment = match decoded {
@@ -215,6 +223,16 @@ impl DurableStores {
     /// Whether any store has held a record of a key, or holds a proposal for it.
     pub(crate) fn has_stored(&self, key: &Key) -> bool {
         self.stores.values().any(|store| store.highest.contains_key(key) || store.proposed.contains_key(key))
+    }
+
+    /// Describes the rows on the ring's members whose names contain one of these texts.
+    pub(crate) fn rows_naming(&self, texts: &BTreeSet<String>) -> Vec<String> {
+        let members = self.ring().into_iter().flat_map(|ring| ring.nodes());
+        let rows = members.flat_map(|node| {
+            let rows = self.of_node(node.id).into_iter().flat_map(|store| &store.rows);
+            rows.map(|row| format!("{} on {}", row.escape_ascii(), node.name))
+        });
+        rows.filter(|row| texts.iter().any(|text| row.contains(text))).collect()
     }
 
     fn on_document(&mut self, sim: &Sim, store_id: StoreId, name: &str, bytes: &[u8]) -> Option<AmbushTrigger> {
@@ -365,7 +383,7 @@ impl DurableStores {
     pub(crate) fn on_written(&mut self, sim: &Sim, key: &Key, stamp: Stamp) {
         let holders = self.stores.iter().filter(|(_, store)| store.highest.get(key).is_some_and(|it| *it >= stamp));
         let names: BTreeSet<&str> = holders.map(|(store_id, _)| store_node_name(*store_id)).collect();
-        if names.iter().map(|name| &name[..1]).collect::<BTreeSet<_>>().len() < 2 {
+        if names.iter().map(|name| &name[..1]).collect::<BTreeSet<_>>().len() < sim.plan.replicas.min(2) {
             fail(sim, Rule::Durable, key, &format!("{stamp} was acknowledged, and is synced only on {names:?}"));
         }
         self.on_read(sim, key, stamp);
@@ -409,11 +427,21 @@ impl DurableStores {
         replicas.filter(|node| node.name.as_str() != name).map(|node| &node.zone).collect::<BTreeSet<_>>().len()
     }
 
+    fn replica_versions(&self, key: &Key) -> Vec<Version> {
+        let replicas = self.ring().into_iter().flat_map(|ring| ring.replicas(ring.partition_of(key)));
+        replicas.map(|node| self.of_node(node.id).map_or(Version::NONE, |store| store.version(key))).collect()
+    }
+
+    /// Whether one replica has erased a value that another still holds.
+    pub(crate) fn is_partly_erased(&self, key: &Key) -> bool {
+        let versions = self.replica_versions(key);
+        versions.iter().any(|value| versions.iter().any(|other| value.is_erased_in(*other)))
+    }
+
     /// Whether all replicas hold the same version of a key, apart from tombstones that may be dropped.
     pub(crate) fn agree_on(&self, key: &Key) -> bool {
         let Some(ring) = self.ring() else { return false };
-        let held = |node: &RingNode| self.of_node(node.id).map_or(Version::NONE, |store| store.version(key));
-        let versions: Vec<Version> = ring.replicas(ring.partition_of(key)).map(held).collect();
+        let versions = self.replica_versions(key);
         versions.iter().all(|version| version.stamp == versions[0].stamp)
             || versions.iter().all(|version| !version.is_value && version.stamp.time <= ring.floor().in_force)
     }

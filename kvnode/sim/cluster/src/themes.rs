@@ -1,15 +1,15 @@
-//! Plans for three properties that a random mix of faults rarely tests.
+//! Plans for properties that a random mix of faults rarely tests.
 //!
 //! The bound on waits applies only while a single node is faulty. A late attempt is dangerous only after its result has
-//! been evicted or lost. Health must follow a fault only if it lasts. Each theme keeps the cluster of the plan that it
-//! is given, and replaces its steps.
+//! been evicted or lost. Health must follow a fault only if it lasts. A zone's wrong clocks win only beside a second
+//! fault. Each theme replaces the steps of the plan that it is given.
 
 use kvsim_world::disk::Fault;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 use crate::plan::ScenarioStep::{self, *};
-use crate::plan::{Plan, Workload, pick};
+use crate::plan::{NODE_NAMES, Plan, Workload, pick};
 
 /// Harms one node at a time, while clients contend for a few keys through all nodes.
 pub(crate) fn one_faulty_node(random: &mut StdRng, plan: &Plan) -> Plan {
@@ -126,4 +126,23 @@ pub(crate) fn lasting_fault(random: &mut StdRng, plan: &Plan) -> Plan {
         steps.extend([RestSeconds(30), WaitMillis(30_000), ExpectHealthy]);
     }
     Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
+}
+
+/// Gives all nodes of one zone a wrong clock, and fails another zone. A node that then restarts knows only two zones.
+pub(crate) fn wrong_zone(random: &mut StdRng, plan: &Plan) -> Plan {
+    let members = pick(random, &[4, 4, 5, 6]);
+    let zone_of = |first: usize| (0..members).filter(move |node| NODE_NAMES[*node][..1] == NODE_NAMES[first][..1]);
+    let wrong = pick(random, &[0, 1, 2, 2]);
+    let failed = (wrong + random.random_range(1..3)) % 3;
+    let survivor = pick(random, &[wrong, 3 - wrong - failed]);
+    let ahead_seconds = pick(random, &[90, 7200, 7200, -7200]);
+    let mut steps = vec![PutCold(0)];
+    steps.extend(zone_of(wrong).map(|node| SetClock { node, ahead_seconds }));
+    steps.push(WaitMillis(random.random_range(0..4000)));
+    steps.extend(zone_of(failed).map(|node| pick(random, &[Kill(node), PowerCut(node)])));
+    steps.extend([WaitMillis(4000), pick(random, &[Restart(survivor), Churn(survivor), RaceCold]), WaitMillis(3000)]);
+    // A node that is short of space erases whatever it takes for expired.
+    steps.extend([Disk(survivor, Fault::Low), WaitMillis(4000)]);
+    let workload = Workload { ttl_percent: 90, watchers: plan.workload.watchers.min(2), ..plan.workload };
+    Plan { members, hosts: members, replicas: 3, workload, steps, has_successor: false, ..*plan }
 }

@@ -3,9 +3,10 @@
 //! A proposal made while the value was live may lie half finished on some replicas, and the next proposer would finish
 //! it: the key would come back after clients saw 404. One Paxos round that proposes nothing new prevents that. It
 //! either finds the proposal and completes it, or outbids it for good. Reads of values that have not expired are not
-//! affected.
+//! affected. GC runs the same round on keys that no client reads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::key::Key;
 use protocol::quorum::Consistency;
@@ -24,6 +25,28 @@ use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
+
+/// How long GC waits for the round on one key.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Who needs the votes of a key settled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SettleFor {
+    /// A read, which needs no round once the key has no expired value.
+    Read,
+    /// GC, which needs this replica's own vote replaced, and so a ballot above its promise.
+    Gc { promised: Ballot },
+}
+
+/// Completes or cancels any unfinished conditional write of a key that this node holds.
+pub(in crate::node) async fn settle_for_gc(coordinator: Arc<Coordinator>, key: Key) -> Result<(), FailedOperation> {
+    let route = coordinator.route(&key)?;
+    let options =
+        OperationOptions { consistency: Consistency::Quorum, deadline: clock::monotonic_now() + SETTLE_TIMEOUT };
+    let promised = coordinator.storage.votes_of(route.partition, &key).map_or(Ballot::ZERO, |votes| votes.promised);
+    let found = request::read(&coordinator, route.clone(), key.clone(), options).await?;
+    settle(&coordinator, &route, &key, options, found, SettleFor::Gc { promised }).await.map(drop)
+}
 
 /// Reads a key as its replica. An expired value is returned only once no conditional write can extend it.
 pub(super) async fn read(
@@ -50,18 +73,32 @@ pub(super) async fn read_settled(
     route: &KeyRoute,
     key: &Key,
     options: OperationOptions,
+    found: (Option<Record>, Version),
+) -> Result<Option<Record>, FailedOperation> {
+    settle(coordinator, route, key, options, found, SettleFor::Read).await
+}
+
+async fn settle(
+    coordinator: &Arc<Coordinator>,
+    route: &KeyRoute,
+    key: &Key,
+    options: OperationOptions,
     (mut record, mut version): (Option<Record>, Version),
+    purpose: SettleFor,
 ) -> Result<Option<Record>, FailedOperation> {
     let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
     let _turn = turn.ok_or_else(|| failure::timed_out(route, false))?;
     // The ballots below outbid the kept one.
     drop(coordinator.key_queues.take_kept_ballot(key));
     let mut ballot = Ballot { epoch: route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() };
+    if let SettleFor::Gc { promised } = purpose {
+        ballot.round = ballot.max(promised).round;
+    }
     // A stamp from the votes that was searched for on all replicas. If that read did not find it, its record is lost.
     let (mut sought, mut reads_of_all) = (Stamp::ZERO, 0);
     let mut backoff = Backoff::new(clock::monotonic_now());
     loop {
-        if !is_unsettled(coordinator, key, version) {
+        if purpose == SettleFor::Read && !is_unsettled(coordinator, key, version) {
             return Ok(record);
         }
         // Until then a proposer whose clock is behind may still find the value live.
@@ -151,8 +188,6 @@ async fn repropose_latest(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use protocol::record::{Content, Value};
     use protocol::register::acceptor::{OperationId, RETAINED_OUTCOMES};
     use protocol::ring::samples::{epoch, node};

@@ -340,7 +340,8 @@ fn merge_page(
             (held.record, held.holders.newest, held.lacks_value) = (record, 1, lacks_value);
         } else if record.stamp == held.record.stamp {
             held.holders.newest += 1;
-            if held.lacks_value {
+            let is_erased = held.record.version().is_erased_in(record.version());
+            if (held.lacks_value && !is_erased) || record.version().outranks(held.record.version()) {
                 (held.record, held.lacks_value) = (record, lacks_value);
             }
         }

@@ -15,7 +15,7 @@ mod conditional;
 mod contention;
 mod deciding_vote;
 pub(super) mod dispatch;
-mod expired;
+pub(super) mod expired;
 pub(super) mod explain;
 mod failure;
 mod flight;

@@ -1,122 +1,109 @@
 //! Reclaims the space of expired values. Only the stamp of each remains, as for a deleted key.
 //!
-//! Each replica does this on its own: replicas compare records by stamp, and readers no longer see the value. A wrong
-//! clock must not destroy a value that would be visible again after its correction, so a value must have expired both
-//! by the current time and by the time that was read an hour earlier.
+//! Each replica does this on its own: replicas compare records by stamp, and readers no longer see the value. A value
+//! is normally kept for an hour after its expiry, so that a watcher that reconnects finds it. If the disk is short of
+//! space or an operator asks, it is erased at once, and the change feed notifies such a watcher instead.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::id::PartitionId;
-
 use super::state::Gc;
-use crate::node::membership::clocks;
-use crate::node::replica::local::successor_key;
+use super::sweep::{AWAITED_PAUSE_FACTOR, ROUTINE_PAUSE_FACTOR, SweepTotals, Sweeper};
+use crate::node::repair::gc_progress::micros;
 use crate::runtime::clock;
-use crate::storage::WriteError;
+use crate::runtime::safeguard::Safeguard;
+use crate::storage::{Sweep, SweptPage};
 
-/// The interval between passes, and the minimum time that a value is kept after it expires.
-const RECLAIM_INTERVAL: Duration = Duration::from_secs(3600);
-/// Number of records scanned per batch.
-const BATCH_RECORDS: usize = 500;
-/// The pause after each batch, as a multiple of the batch's duration.
-const PAUSE_FACTOR: u32 = 9;
+/// The interval between routine passes, and the time for which they keep a value after its expiry.
+const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
+/// Until this long after an expiry, a node whose clock is behind may still find the value live.
+const MIN_RETENTION: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reclaims expired values periodically. Passes are skipped while the store has no values with a TTL.
+/// Which expired values a pass erases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Erase {
+    /// Those that expired an hour ago.
+    Old,
+    All,
+}
+
+/// Erases expired values hourly, and continually while the disk is short of space. Passes are skipped while the store
+/// has no values with a TTL.
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
     let mut nothing_since = None;
+    let mut routine_at = clock::monotonic_now() + ROUTINE_RETENTION;
     loop {
-        let an_hour_ago = clocks::time_lower_bound_micros(&gc.members);
-        clock::sleep(RECLAIM_INTERVAL).await;
-        let written = gc.storage.statistics().ending;
-        if nothing_since == Some(written) {
+        clock::sleep(POLL_INTERVAL).await;
+        let began = clock::monotonic_now();
+        let is_short = gc.schedule.lock().garbage().is_short_of_space;
+        if !is_short && began < routine_at {
             continue;
         }
-        let expired_by = safe_expiry_cutoff(an_hour_ago, clocks::time_lower_bound_micros(&gc.members));
-        nothing_since = (reclaim_expired(&gc, expired_by).await == Some(false)).then_some(written);
-    }
-}
-
-/// Returns a time that has passed even if one of two clock readings, an hour apart, was wrong.
-fn safe_expiry_cutoff(an_hour_ago: u64, now: u64) -> u64 {
-    an_hour_ago.min(now)
-}
-
-/// Reclaims the values that had expired by the given time. Returns whether others expire later; `None` if aborted.
-async fn reclaim_expired(gc: &Arc<Gc>, expired_by: u64) -> Option<bool> {
-    let partitions = gc.replica.ring()?.partitioner().count();
-    let mut has_expiring = false;
-    for partition in (0..partitions).map(PartitionId) {
-        let mut start = Vec::new();
-        loop {
-            let began = clock::monotonic_now();
-            let (storage, from) = (gc.storage.clone(), std::mem::take(&mut start));
-            let (done, scanned) = tokio::sync::oneshot::channel();
-            let scan = move || {
-                storage.reclaim_expired(partition, &from, BATCH_RECORDS, expired_by, move |outcome| {
-                    drop(done.send(outcome));
-                });
+        let written = gc.storage.statistics().ending;
+        if nothing_since != Some(written) {
+            let pass = if is_short {
+                erase(&gc, Erase::All, AWAITED_PAUSE_FACTOR)
+            } else {
+                erase(&gc, Erase::Old, ROUTINE_PAUSE_FACTOR)
             };
-            gc.tasks.run_blocking("expiry", scan).await?;
-            let scanned = match scanned.await.ok()? {
-                Err(WriteError::Damaged) => {
-                    tracing::warn!(%partition, "expiry skips the rest of a corrupt partition until the store is rebuilt");
-                    has_expiring = true;
-                    break;
-                }
-                scanned => scanned.ok()?,
-            };
-            has_expiring |= scanned.ending;
-            let Some(last) = scanned.last else { break };
-            start = successor_key(last.as_bytes());
-            clock::sleep(began.elapsed() * PAUSE_FACTOR).await;
+            let Some(totals) = pass.await else { continue };
+            nothing_since = (totals.postponed == 0).then_some(written);
+            if is_short && totals.selected * u64::from(ROUTINE_PAUSE_FACTOR) < totals.postponed {
+                // A disk that is filled with live values must not be scanned without rest.
+                clock::sleep((began.elapsed() * ROUTINE_PAUSE_FACTOR).min(ROUTINE_RETENTION)).await;
+            }
         }
+        routine_at = began + ROUTINE_RETENTION;
     }
-    Some(has_expiring)
+}
+
+/// Makes one pass over this node's partitions. Returns `None` if it was aborted, or if the time is unknown.
+pub(super) async fn erase(gc: &Gc, which: Erase, pause_factor: u32) -> Option<SweepTotals> {
+    let ring = gc.replica.ring()?;
+    let retention = if which == Erase::All { MIN_RETENTION } else { ROUTINE_RETENTION };
+    let sweep = Sweep::ExpiredValues { expired_by: gc.steady_micros()?.saturating_sub(micros(retention)) };
+    let report = |page: &SweptPage| {
+        if which == Erase::All && Safeguard::ErasuresInFeed.is_on() {
+            page.selected.iter().for_each(|erased| gc.replica.feed.record_write(&erased.key, erased.stamp));
+        }
+    };
+    Sweeper::new(gc, &ring, sweep, pause_factor).run(report).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::ring::adoption::adopt;
-    use crate::node::tests::{rings, start_alone};
+    use crate::node::tests::start_alone;
     use crate::storage::WriteOrigin;
+    use protocol::id::PartitionId;
     use protocol::key::Key;
     use protocol::record::{Content, Record, Value};
+    use protocol::ring::samples::{self, epoch};
     use protocol::stamp::Stamp;
-
-    #[test]
-    fn temporary_clock_error_expires_nothing() {
-        let (ten, eleven, a_year_ahead) = (10 * 3_600_000_000, 11 * 3_600_000_000, 9000 * 3_600_000_000);
-        assert_eq!(safe_expiry_cutoff(ten, eleven), ten);
-        assert_eq!(safe_expiry_cutoff(a_year_ahead, eleven), eleven, "it was set right meanwhile");
-        assert_eq!(safe_expiry_cutoff(ten, a_year_ahead), ten, "it has just jumped");
-    }
 
     #[tokio::test]
     async fn reclaims_only_expired_values_in_all_partitions() {
         let node = start_alone().await;
         let gc = Arc::clone(&node.gc);
-        let [ring, _] = rings();
+        let ring = epoch(1, vec![samples::node(1, "a")]);
         let partitions = ring.partitioner().count();
-        adopt(&node.ring, ring).await.expect("adopted");
-        let (ended, later) = (1_000_000, u64::MAX / 2);
-        for (number, expires_at) in (1..).zip([Some(ended), None, Some(later)].into_iter().cycle()).take(3000) {
+        node.replica.install(ring);
+        let expiries = [Some(1), Some(clock::wall_micros() - 60_000_000), Some(u64::MAX / 2), None];
+        for (number, expires_at) in (1..).zip(expiries.into_iter().cycle()).take(4000) {
             let key = Key::parse(format!("key-{number}").into_bytes()).expect("a key");
             let value = Value { bytes: vec![7; 10].into(), content_type: None, expires_at };
             let record = Record { stamp: Stamp { time: 1, writer: 1, rmw: 0 }, content: Content::Value(value) };
             // Use two partitions, so that each needs several batches.
-            let partition = PartitionId(if number % 2 == 0 { 0 } else { partitions - 1 });
+            let partition = PartitionId(if number % 3 == 0 { 0 } else { partitions - 1 });
             let (done, written) = tokio::sync::oneshot::channel();
             gc.storage.write(partition, &key, &record, WriteOrigin::Client, move |outcome| drop(done.send(outcome)));
             written.await.expect("answered").expect("written");
         }
-        assert_eq!(reclaim_expired(&gc, ended).await, Some(true), "clocks may differ: not yet");
-        assert_eq!(gc.storage.statistics().emptied, 0);
-        assert_eq!(reclaim_expired(&gc, later / 2).await, Some(true));
-        let statistics = gc.storage.statistics();
-        assert_eq!((statistics.emptied, statistics.tombstones, statistics.records), (1000, 1000, 3000));
-        assert_eq!(reclaim_expired(&gc, u64::MAX).await, Some(false), "what never ends stays");
-        assert_eq!(gc.storage.statistics().emptied, 2000);
+        for (which, erased, postponed) in [(Erase::Old, 1000, 2000), (Erase::All, 2000, 1000)] {
+            assert_eq!(erase(&gc, which, 0).await.map(|totals| totals.postponed), Some(postponed));
+            let statistics = gc.storage.statistics();
+            assert_eq!((statistics.emptied, statistics.tombstones, statistics.records), (erased, erased, 4000));
+        }
     }
 }

@@ -1,19 +1,51 @@
-//! Periodically lets the store check its files, maintain its reserve and recover from a full disk, even without writes.
+//! Measures the garbage and the free space every second, and lets the store recover from a full disk without writes.
 //!
-//! The work is done by `Storage::maintain_space`.
+//! `Storage::maintain_space` checks the files and keeps the reserve. An engine rarely returns the space of removed rows,
+//! so a store on a full disk is rewritten once enough of them are gone.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::policy::{self, Garbage, RewriteSchedule};
 use super::state::Gc;
 use crate::runtime::clock;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
+    let mut rewrites = RewriteSchedule::default();
     loop {
         clock::sleep(MAINTENANCE_INTERVAL).await;
-        let storage = gc.storage.clone();
-        gc.tasks.run_blocking("disk space", move || storage.maintain_space()).await;
+        // Only a reading from before a step of the clocks protects values from it.
+        gc.steady_micros();
+        let task = Arc::clone(&gc);
+        rewrites = gc.tasks.run_blocking("disk space", move || maintain(&task, rewrites)).await.unwrap_or(rewrites);
     }
+}
+
+fn maintain(gc: &Gc, mut rewrites: RewriteSchedule) -> RewriteSchedule {
+    let storage = &gc.storage;
+    storage.maintain_space();
+    let statistics = storage.statistics();
+    let garbage = Garbage {
+        dead_keys: statistics.tombstones + storage.orphaned_votes(),
+        live_keys: statistics.records.saturating_sub(statistics.tombstones),
+        is_short_of_space: storage.disk_space().is_some_and(|it| policy::is_short_of_space(it, statistics.store_bytes)),
+    };
+    publish(gc, garbage);
+    let freed_bytes = gc.freed_bytes.load(Ordering::Relaxed);
+    if storage.disk_full() && rewrites.start_if_due(&storage.reclaimed(), freed_bytes, statistics.store_bytes) {
+        tracing::info!("the disk is full; rewriting the store to return the space of its garbage");
+        storage.reclaim();
+    }
+    rewrites
+}
+
+fn publish(gc: &Gc, garbage: Garbage) {
+    let now = clock::monotonic_now();
+    let mut schedule = gc.schedule.lock();
+    schedule.observe(garbage, now);
+    gc.repair.gc_progress.is_hurried.store(garbage.needs_hurry(), Ordering::Relaxed);
+    gc.repair.gc_progress.is_behind.store(schedule.is_behind(now), Ordering::Relaxed);
 }

@@ -1,17 +1,17 @@
 //! Compares this node's wall clock with those of its peers, and logs clocks that are wrong.
 //!
-//! The peer connections measure the offsets (`peer::clocks`) and `protocol::membership::clocks` evaluates them. In a
-//! ring of several nodes a value expires only by a clock that another node has confirmed. A node whose clock is not
-//! confirmed keeps serving, but refuses writes with a TTL.
+//! The peer connections measure the offsets (`peer::clocks`) and `protocol::membership::clock_vote` evaluates them. A
+//! value expires only by a time that a majority has reached. A node whose clock is not confirmed keeps serving, but
+//! refuses writes with a TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::id::NodeId;
-use protocol::membership::clocks::{ClockReading, ahead_of_expiry, is_confirmed, is_wrong};
+use protocol::membership::clock_vote::ClockVote;
+use protocol::membership::clocks::ClockReading;
 use protocol::record::Version;
-use protocol::stamp::CLOCK_BOUND;
 
 use super::members::Members;
 use crate::node::admin::ClockView;
@@ -21,31 +21,39 @@ use crate::runtime::safeguard::Safeguard;
 /// How often clocks are checked for changes to log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns this node's clock reading and those to compare it with. Returns `None` if no comparison is possible by
-/// design, because the ring has one node.
-fn readings(members: &Members) -> Option<(ClockReading, Vec<ClockReading>)> {
-    let (own, connected) = members.peers.wall_clocks();
-    if connected.len() < 2 && !Safeguard::ConfirmedClocks.is_on() {
+/// Collects the clocks of the ring's voters; `None` without a ring.
+fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {
+    let voters = members.clock_voters.load();
+    let is_present = |node: &NodeId| *node == members.id || members.peers.is_connected(*node);
+    let reading = |node: &NodeId| if *node == members.id { Some(own) } else { members.peers.last_clock_of(*node) };
+    let present = || voters.iter().flatten().filter(|node| is_present(node));
+    if voters.is_empty() || (!Safeguard::ConfirmedClocks.is_on() && present().count() < 3) {
         return None;
     }
-    // One peer cannot decide which of two clocks is wrong. The last readings of the absent peers can.
-    let others = match connected.len() {
-        0 | 1 => members.peers.remembered_clocks(),
-        _ => connected.into_iter().map(|(_, reading)| reading).collect(),
-    };
-    let is_alone = members.ring_peers.load().is_empty() && others.len() < 2;
-    (!is_alone).then_some((own, others))
+    let mut vote = ClockVote::default();
+    if !Safeguard::ZoneClockVotes.is_on() {
+        present().for_each(|node| vote.add_voter(reading(node)));
+        return Some(vote);
+    }
+    for nodes in voters.iter() {
+        // The clock of an absent node may have been set since, so it counts only if its zone has no other.
+        let has_current = nodes.iter().any(|node| is_present(node) && reading(node).is_some());
+        vote.add_voter(nodes.iter().filter(|node| !has_current || is_present(node)).filter_map(reading));
+    }
+    Some(vote)
 }
 
 /// Whether this node's clock may set an expiry time. Cheap enough for every write with a TTL.
 pub(in crate::node) fn own_is_trusted(members: &Members) -> bool {
-    readings(members).is_none_or(|(own, others)| is_confirmed(own, &others))
+    let own = members.peers.own_clock();
+    collect_vote(members, own).is_none_or(|vote| vote.confirms(own))
 }
 
-/// Returns the time against which expiry is evaluated; `None` until this process has read a peer's clock.
+/// Returns the time against which expiry is evaluated; `None` until this process has read the clocks of a majority.
 pub(in crate::node) fn expiry_micros(members: &Members) -> Option<u64> {
-    let ahead = readings(members).map_or(Some(0), |(own, others)| ahead_of_expiry(own, &others))?;
-    Some(clock::wall_micros().saturating_add_signed(ahead.saturating_neg()))
+    let own = members.peers.own_clock();
+    let chosen = collect_vote(members, own).map_or(Some(own), |vote| vote.expiry_clock(own))?;
+    Some(clock::wall_micros().saturating_add_signed(chosen.ahead.saturating_sub(own.ahead)))
 }
 
 /// Returns the best estimate of the time, for decisions that expire no value.
@@ -58,7 +66,7 @@ pub(in crate::node) fn time_lower_bound_micros(members: &Members) -> u64 {
     expiry_micros(members).unwrap_or(0)
 }
 
-/// Whether a value has expired by this node's own clock, and no peer's clock is known that could confirm it.
+/// Whether a value has expired by this node's own clock, and too few clocks are known to confirm it.
 pub(in crate::node) fn is_expiry_unconfirmed(members: &Members, version: Version) -> bool {
     version.expires_at.is_some() && version.ended_by(clock::wall_micros()) && expiry_micros(members).is_none()
 }
@@ -72,19 +80,15 @@ pub(in crate::node) fn is_live(members: &Members, version: Version) -> bool {
 pub(in crate::node) fn clock_views(members: &Members) -> BTreeMap<NodeId, ClockView> {
     let (own, mut all) = members.peers.wall_clocks();
     all.push((members.id, own));
-    compare(own, &all)
+    compare(own, &all, collect_vote(members, own).as_ref())
 }
 
-fn compare(own: ClockReading, all: &[(NodeId, ClockReading)]) -> BTreeMap<NodeId, ClockView> {
-    // The usual case needs no comparison of all pairs.
-    let offsets = || all.iter().map(|(_, reading)| reading.ahead);
-    let all_agree = offsets().min().zip(offsets().max()).is_none_or(|(min, max)| max.abs_diff(min) <= CLOCK_BOUND);
+fn compare(own: ClockReading, all: &[(NodeId, ClockReading)], vote: Option<&ClockVote>) -> BTreeMap<NodeId, ClockView> {
     let views = all.iter().map(|(id, reading)| {
-        let others = all.iter().filter(|(other, _)| other != id).map(|(_, reading)| *reading);
         let view = ClockView {
             ahead_micros: reading.ahead.saturating_sub(own.ahead),
             uncertainty_micros: reading.uncertainty,
-            wrong: !all_agree && is_wrong(*reading, &others.collect::<Vec<_>>()),
+            wrong: vote.is_some_and(|vote| vote.rejects(*reading)),
         };
         (*id, view)
     });
@@ -129,8 +133,10 @@ mod tests {
         let id = NodeId::from_bits;
         let reading = |ahead| ClockReading { ahead, uncertainty: 100 };
         let all = [(id(1), reading(7)), (id(2), reading(7 + hour)), (id(3), reading(9))];
+        let mut vote = ClockVote::default();
+        all.iter().for_each(|(_, reading)| vote.add_voter([*reading]));
         let wrong = |own: usize| {
-            let view = compare(all[own].1, &all);
+            let view = compare(all[own].1, &all, Some(&vote));
             let wrong = view.iter().filter(|(_, clock)| clock.wrong).map(|(id, clock)| (*id, clock.ahead_micros));
             wrong.collect::<Vec<_>>()
         };

@@ -34,8 +34,8 @@ pub(in crate::node) struct Members {
     absent_peers: ArcSwap<HashMap<NodeId, Absence>>,
     /// Draining peers still receive writes; other work goes elsewhere if it can.
     draining_peers: ArcSwap<HashSet<NodeId>>,
-    /// The other nodes of the ring. If there are any, this node does not trust its clock alone.
-    pub(in crate::node) ring_peers: ArcSwap<Vec<NodeId>>,
+    /// The nodes of the ring, grouped by the vote on the time that they share.
+    pub(in crate::node) clock_voters: ArcSwap<Vec<Vec<NodeId>>>,
     /// The peers that this node observes closely; see `neighbours`.
     pub(in crate::node) neighbours: ArcSwap<Vec<NodeId>>,
     /// Whether this node is draining.
@@ -51,7 +51,7 @@ impl Members {
         local: Arc<LocalIdentity>,
         gossip: GossipHandle,
     ) -> Self {
-        let (absent_peers, draining_peers, ring_peers, neighbours) = Default::default();
+        let (absent_peers, draining_peers, clock_voters, neighbours) = Default::default();
         Self {
             id,
             name,
@@ -61,7 +61,7 @@ impl Members {
             gossip,
             absent_peers,
             draining_peers,
-            ring_peers,
+            clock_voters,
             neighbours,
             draining: AtomicBool::new(false),
         }

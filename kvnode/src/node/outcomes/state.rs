@@ -63,7 +63,7 @@ impl Outcomes {
         commits.take_if(|_| files_lost || self.is_disk_full() || self.is_disk_hung());
         let connections = self.connections.lock().failure().map(str::to_owned);
         let requests = self.requests.lock().failure().map(str::to_owned);
-        WorkFailures { files_lost, commits, requests: connections.or(requests) }
+        WorkFailures { files_lost, commits, requests: connections.or(requests), ..WorkFailures::default() }
     }
 
     pub(super) fn is_disk_full(&self) -> bool {

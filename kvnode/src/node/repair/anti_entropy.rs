@@ -146,6 +146,9 @@ pub(in crate::node) fn handle_digest_request(
     if let Err(refusal) = roots.keys().try_for_each(|partition| repair.replica.check_fence(epoch, *partition)) {
         return respond(PeerReply::Refused(refusal));
     }
+    if repair.is_dropping_tombstones() {
+        return respond(PeerReply::Refused(ReplicaRefusal::Overloaded));
+    }
     let task = Arc::clone(repair);
     repair.tasks.spawn("digests", async move {
         let differs =

@@ -17,6 +17,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Replies for this node, once all that it accepted under earlier epochs is durable.
 pub(in crate::node) async fn reply_when_durable(repair: &Repair) -> Result<NextEpochReply, String> {
+    if repair.is_dropping_tombstones() {
+        return Err("the last tombstone GC has not finished".to_owned());
+    }
     let (number, compared) = (repair.replica.epoch_number(), repair.gc_progress.ready_epoch());
     let (done, settled) = tokio::sync::oneshot::channel();
     repair.storage.settle(move |outcome| drop(done.send(outcome)));

@@ -2,11 +2,12 @@
 //!
 //! Unlike `anti_entropy` it relies on no digest. It runs daily, on an operator's
 //! request, and before tombstone GC. It reads keys and stamps, and values only where the other replica is newer. It is
-//! heavily throttled unless an operator is waiting. A ring change aborts it, and the next run starts from the
-//! beginning.
+//! heavily throttled unless an operator or much garbage is waiting. A ring change aborts it, and the next run starts
+//! from the beginning.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -30,6 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum pause after each page of a non-urgent repair, as a multiple of the page's duration.
 const BACKGROUND_PAUSE_FACTOR: u8 = 9;
+/// Concurrent pulls while GC is hurried. They never pause, because clients may create garbage at full speed.
+const HURRIED_PULLS: usize = 4;
 
 /// The time of the next automatic repair, and the epoch for which it was set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,32 +82,25 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
     let least_rest = if is_urgent { MIN_PAUSE_FACTOR } else { BACKGROUND_PAUSE_FACTOR };
     let is_pending = ring.floor().is_pending();
     let settled = if is_pending { nodes_past_barrier(repair, ring).await } else { HashSet::new() };
-    repair.gc_progress.begin(ring.number());
-    for partitions in group_by_sources(ring, me, &held) {
-        let (mut taken, mut whole) = (0, true);
-        let Some(first) = partitions.first() else { continue };
-        for source in PartitionMerge::start(ring, me, *first).missing() {
-            let pull = PartitionPull {
-                repair,
-                ring,
-                partitions: &partitions,
-                source,
-                known: LocalCompleteness::Whole,
-                min_pause_factor: least_rest,
-                skips_corrupt: false,
-            };
-            let is_there = repair.members.is_usable(source) && repair.peers.is_connected(source);
-            let is_there = is_there && (settled.contains(&source) || !is_pending);
-            let newer = if is_there { pull.records().await } else { None };
-            taken += newer.unwrap_or_default();
-            whole &= newer.is_some();
-        }
+    let may_read = |source| {
+        let is_there = repair.members.is_usable(source) && repair.peers.is_connected(source);
+        is_there && (settled.contains(&source) || !is_pending)
+    };
+    let mut groups = group_by_sources(ring, me, &held).into_iter();
+    while !groups.as_slice().is_empty() {
+        let is_hurried = is_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
+        let pause_factor = if is_hurried { 0 } else { least_rest };
+        let next = groups.by_ref().take(if is_hurried { HURRIED_PULLS } else { 1 });
+        let pulls: Vec<_> = next.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
+        let results = join_all(pulls).await;
         if repair.replica.epoch_number() != ring.number() || *repair.full_repair_requests.borrow() != number {
             return false;
         }
         let mut view = repair.full_repair.lock();
-        view.taken += taken;
-        *(if whole { &mut view.compared } else { &mut view.unread }) += partitions.len();
+        for GroupResult { partitions, taken, is_whole } in results {
+            view.taken += taken;
+            *(if is_whole { &mut view.compared } else { &mut view.unread }) += partitions;
+        }
     }
     let mut view = repair.full_repair.lock();
     (view.running, view.finished_micros) = (false, clock::wall_micros());
@@ -115,6 +111,40 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
         tracing::warn!(records = view.taken, "anti-entropy repair copied missing records from other replicas");
     }
     true
+}
+
+/// The result of repairing partitions that have the same replicas.
+struct GroupResult {
+    partitions: usize,
+    taken: usize,
+    /// Whether every other replica was read.
+    is_whole: bool,
+}
+
+async fn repair_group(
+    repair: &Arc<Repair>,
+    ring: &RingEpoch,
+    partitions: Vec<PartitionId>,
+    min_pause_factor: u8,
+    may_read: &impl Fn(NodeId) -> bool,
+) -> GroupResult {
+    let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_whole: true };
+    let Some(first) = partitions.first() else { return result };
+    for source in PartitionMerge::start(ring, repair.id, *first).missing() {
+        let pull = PartitionPull {
+            repair,
+            ring,
+            partitions: &partitions,
+            source,
+            known: LocalCompleteness::Whole,
+            min_pause_factor,
+            skips_corrupt: false,
+        };
+        let newer = if may_read(source) { pull.records().await } else { None };
+        result.taken += newer.unwrap_or_default();
+        result.is_whole &= newer.is_some();
+    }
+    result
 }
 
 /// Returns the replicas of this node's partitions that have adopted `ring` and synced all writes of earlier epochs.

@@ -1,23 +1,16 @@
 //! Records how far this node is with the preconditions of tombstone GC, and up to where GC has run.
 //!
-//! The full repair and partition cleanup report here, and `gc::tombstones` reads the result. It lives in `repair` so
-//! that neither of them depends on `gc`. Nothing is persisted: after a restart the work is done again.
+//! The full repair, partition cleanup and `gc` report here. It lives in `repair` so that neither the first two nor
+//! `status` depend on `gc`. Nothing is persisted: after a restart the work is done again.
 
-use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use protocol::id::{EpochNumber, PartitionId};
-use protocol::key::Key;
+use protocol::id::EpochNumber;
 use protocol::register::gc_horizon::GcHorizon;
-use protocol::stamp::Stamp;
 
-/// The shortest interval between two automatic GC runs, and the minimum age of the tombstones that they drop.
+/// The interval of the routine GC run, and the minimum age of the tombstones that it drops.
 pub(in crate::node) const GC_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// Maximum number of conditional deletes tracked during a repair. The rest wait for the next GC run.
-const MAX_TRACKED_DELETES: usize = 1_000_000;
 
 /// This node's progress toward the next tombstone GC.
 #[derive(Default)]
@@ -26,24 +19,14 @@ pub(in crate::node) struct GcProgress {
     clean: AtomicU64,
     /// The last epoch under which a full repair compared all partitions with all replicas.
     compared: AtomicU64,
+    /// The last epoch under which, after that, unfinished conditional writes were settled and expired values erased.
+    prepared: AtomicU64,
     /// The GC horizon up to which local tombstones were dropped.
     dropped: AtomicU64,
-    agreed: Mutex<AgreedDeletes>,
-}
-
-/// The conditional deletes seen on other replicas during one epoch's repair.
-#[derive(Default)]
-struct AgreedDeletes {
-    epoch: EpochNumber,
-    /// Maps the hash of key and stamp to a bit mask of the replica positions that hold the tombstone.
-    seen: HashMap<u64, u8>,
-}
-
-/// Identifies one version of a key in [`GcProgress::agreed_before`].
-pub(in crate::node) fn key_version_hash(partition: PartitionId, key: &Key, stamp: Stamp) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (partition.0, key.as_bytes(), stamp).hash(&mut hasher);
-    hasher.finish()
+    /// Whether there is so much garbage that the comparison for GC no longer yields to clients.
+    pub(in crate::node) is_hurried: AtomicBool,
+    /// Whether GC is falling behind, which is a health condition.
+    pub(in crate::node) is_behind: AtomicBool,
 }
 
 impl GcProgress {
@@ -66,34 +49,22 @@ impl GcProgress {
         self.compared.store(epoch.0, Ordering::Relaxed);
     }
 
+    /// Whether the full repair under `epoch` has completed, and the steps after it have not.
+    pub(in crate::node) fn awaits_preparation(&self, epoch: EpochNumber) -> bool {
+        self.compared.load(Ordering::Relaxed) == epoch.0 && self.prepared.load(Ordering::Relaxed) != epoch.0
+    }
+
+    pub(in crate::node) fn set_prepared(&self, epoch: EpochNumber) {
+        self.prepared.store(epoch.0, Ordering::Relaxed);
+    }
+
     /// Returns the last epoch under which this node was ready for a GC horizon to take effect.
     pub(in crate::node) fn ready_epoch(&self) -> EpochNumber {
-        EpochNumber(self.clean.load(Ordering::Relaxed).min(self.compared.load(Ordering::Relaxed)))
-    }
-
-    /// Restarts the tracking of conditional deletes for `epoch`.
-    pub(super) fn begin(&self, epoch: EpochNumber) {
-        *self.agreed.lock() = AgreedDeletes { epoch, seen: HashMap::new() };
-    }
-
-    /// Records that the replica at `position` holds the same tombstone as this node.
-    pub(super) fn record_matching_delete(&self, partition: PartitionId, key: &Key, stamp: Stamp, position: usize) {
-        let mut agreed = self.agreed.lock();
-        let hash = key_version_hash(partition, key, stamp);
-        if agreed.seen.len() < MAX_TRACKED_DELETES || agreed.seen.contains_key(&hash) {
-            *agreed.seen.entry(hash).or_default() |= 1 << position;
-        }
-    }
-
-    /// Returns the hashes of the tombstones seen on at least `others` replicas before `epoch`.
-    pub(in crate::node) fn agreed_before(&self, epoch: EpochNumber, others: usize) -> HashSet<u64> {
-        let agreed = self.agreed.lock();
-        let all = agreed.seen.iter().filter(|(_, who)| who.count_ones() as usize >= others && agreed.epoch < epoch);
-        all.map(|(hash, _)| *hash).collect()
+        EpochNumber(self.clean.load(Ordering::Relaxed).min(self.prepared.load(Ordering::Relaxed)))
     }
 }
 
-/// Whether an operator is waiting for the pending GC horizon. Automatic horizons are never this recent.
+/// Whether a horizon is pending that is more recent than the routine run's.
 pub(super) fn is_urgent(gc_horizon: GcHorizon, now: u64) -> bool {
     gc_horizon.is_pending() && gc_horizon.announced > now.saturating_sub(micros(GC_INTERVAL / 2))
 }
@@ -101,22 +72,4 @@ pub(super) fn is_urgent(gc_horizon: GcHorizon, now: u64) -> bool {
 /// Converts a duration to microseconds, saturating.
 pub(in crate::node) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn delete_is_agreed_only_if_seen_on_all_replicas() {
-        let (progress, key) = (GcProgress::default(), Key::parse(b"k".to_vec()).expect("a key"));
-        let stamp = |rmw| Stamp { time: 5, writer: 1, rmw };
-        progress.begin(EpochNumber(3));
-        for (rmw, position) in [(1, 0), (1, 0), (2, 0), (2, 2)] {
-            progress.record_matching_delete(PartitionId(0), &key, stamp(rmw), position);
-        }
-        let agreed = progress.agreed_before(EpochNumber(4), 2);
-        assert_eq!(agreed, HashSet::from([key_version_hash(PartitionId(0), &key, stamp(2))]));
-        assert!(progress.agreed_before(EpochNumber(3), 2).is_empty(), "the same epoch: late messages may still come");
-    }
 }

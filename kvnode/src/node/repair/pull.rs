@@ -3,7 +3,7 @@
 //! Pages arrive in key order, at a lower priority than client traffic, and each is durable before the next is
 //! requested. Merging keeps the newest record of a key, so repeating a pull is harmless.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 use super::state::Repair;
 use super::throttle;
 use crate::admission::{PAGE_BYTES, TransferKind};
+use crate::node::membership::clocks;
 use crate::node::replica::local::successor_key;
 use crate::peer::{PeerReply, PeerRequest, ScanRequest, TrafficClass};
 use crate::runtime::clock;
@@ -71,7 +72,8 @@ pub(in crate::node) struct PartitionPull<'a> {
     pub(in crate::node) partitions: &'a [PartitionId],
     pub(in crate::node) source: NodeId,
     pub(in crate::node) known: LocalCompleteness,
-    /// The minimum pause after each page, as a multiple of the page's duration, even without client load.
+    /// The minimum pause after each page, as a multiple of the page's duration, even without client load. With
+    /// 0 the pull never pauses.
     pub(in crate::node) min_pause_factor: u8,
     /// Whether what is corrupt or unreadable at the source is logged and left out. Otherwise it fails the pull. Only
     /// for a single partition: in a page of several, the start of an unreadable block is not known.
@@ -200,7 +202,9 @@ impl PartitionPull<'_> {
     }
 
     async fn pause(&self, began: Option<Instant>) {
-        if let Some(began) = began {
+        if let Some(began) = began
+            && self.min_pause_factor > 0
+        {
             throttle::pause_after_page(&self.repair.throttle, self.source, began.elapsed(), self.min_pause_factor)
                 .await;
         }
@@ -286,24 +290,23 @@ impl PartitionPull<'_> {
         );
     }
 
-    /// Returns the keys whose records are newer than the local ones, reading on the blocking pool. While a GC horizon
-    /// is pending, it also records the conditional deletes that both replicas hold.
+    /// Returns the time that shows whether this replica erased a value too early; `None` unless a majority confirms it.
+    fn time_for_restoring(&self) -> Option<u64> {
+        (clocks::own_is_trusted(&self.repair.members) && Safeguard::ErasedValuesRestored.is_on())
+            .then(clock::wall_micros)
+    }
+
+    /// Returns the keys whose records are newer than the local ones, or are live values that were erased here. It reads
+    /// on the blocking pool.
     async fn newer_keys(&self, items: &[(Key, Record)]) -> Option<Vec<Key>> {
-        let (repair, gc_horizon) = (Arc::clone(self.repair), self.ring.floor());
+        let storage = self.repair.storage.clone();
+        let now = self.time_for_restoring();
         let kept = items.iter().filter(|(_, record)| self.should_store(record));
         let versions: Vec<_> =
             kept.map(|(key, record)| (self.ring.partition_of(key), key.clone(), record.version())).collect();
-        // Partitions of one pull have the same replicas, but in different orders.
-        let position = |partition| self.ring.replicas(partition).position(|node| node.id == self.source);
-        let positions: HashMap<PartitionId, usize> =
-            self.partitions.iter().filter_map(|partition| Some((*partition, position(*partition)?))).collect();
         let is_newer = move |(partition, key, there): &(PartitionId, Key, Version)| {
-            let here = repair.storage.latest_version(*partition, key).map_or(Stamp::ZERO, |version| version.stamp);
-            let is_noted = gc_horizon.is_pending() && here == there.stamp && !there.is_value && here.rmw > 0;
-            if let Some(position) = positions.get(partition).filter(|_| is_noted) {
-                repair.gc_progress.record_matching_delete(*partition, key, here, *position);
-            }
-            here < there.stamp
+            let here = storage.latest_version(*partition, key).unwrap_or(Version::NONE);
+            here.stamp < there.stamp || (there.is_erased_in(here) && now.is_some_and(|now| there.is_live(now)))
         };
         let newer = move || versions.into_iter().filter(is_newer).map(|(_, key, _)| key).collect();
         self.repair.tasks.run_blocking("comparison", newer).await
@@ -336,7 +339,7 @@ impl PartitionPull<'_> {
                     let news = items.iter().filter(|_| self.known == LocalCompleteness::Whole);
                     let news: Vec<_> = news.map(|(_, key, record)| (key.clone(), record.stamp)).collect();
                     let repair = Arc::clone(self.repair);
-                    self.repair.storage.write_many(items, move |result| {
+                    self.repair.storage.repair_many(items, self.time_for_restoring(), move |result| {
                         if result.is_ok() {
                             news.iter().for_each(|(key, stamp)| repair.replica.feed.record_write(key, *stamp));
                         }

@@ -72,6 +72,13 @@ impl Repair {
         *self.full_repair_requests.borrow()
     }
 
+    /// Whether this node is still dropping the tombstones of the last GC run. A peer that has finished would copy them.
+    pub(super) fn is_dropping_tombstones(&self) -> bool {
+        self.replica.ring().is_some_and(|ring| {
+            ring.is_stable() && ring.node(self.id).is_some() && self.storage.has_gc_run(ring.floor().in_force)
+        })
+    }
+
     pub(in crate::node) fn full_repair_view(&self) -> RepairView {
         self.full_repair.lock().clone()
     }

@@ -10,6 +10,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use protocol::id::{EpochNumber, NodeId, PartitionId};
+use protocol::membership::clock_vote;
 use protocol::membership::member::MemberFacts;
 use protocol::quorum::Consistency;
 use protocol::ring::epoch::{RingEpoch, RingNode};
@@ -96,8 +97,7 @@ impl Replica {
 
     /// Starts serving under an epoch that is already durable.
     pub(in crate::node) fn install(&self, ring: RingEpoch) {
-        let peers = ring.nodes().iter().map(|node| node.id).filter(|node| *node != self.id);
-        self.members.ring_peers.store(Arc::new(peers.collect()));
+        self.members.clock_voters.store(Arc::new(clock_vote::voters(ring.nodes())));
         {
             let _nothing_admitted = self.fence.write();
             self.feed.adopt(ring.number());

@@ -90,6 +90,10 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
     if ring.kind() == EpochKind::Forced {
         tracing::error!(epoch = %ring.number(), "an operator forced this ring: acknowledged writes may be lost");
     }
+    // Not for an epoch that is loaded at a start: other replicas may have read this one under it already.
+    if ring.floor().is_pending() {
+        state.storage.begin_gc_run(ring.floor().announced, ring.number());
+    }
     install(state, ring);
     Ok(())
 }

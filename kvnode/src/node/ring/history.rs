@@ -19,6 +19,8 @@ const VERSION: u8 = 1;
 const MAX_EPOCHS: usize = 100;
 /// Maximum number of node names in one list.
 const MAX_LISTED_NAMES: usize = 12;
+/// The description of an epoch of tombstone GC.
+const NO_CHANGE: &str = "no replicas moved";
 
 /// Returns the stored history, oldest first.
 pub(in crate::node) fn list(state: &RingState) -> Vec<EpochView> {
@@ -33,13 +35,20 @@ pub(super) fn add(state: &Arc<RingState>, before: Option<&RingEpoch>, ring: &Rin
     let own_change = ring.change().filter(|change| before.and_then(RingEpoch::change) != Some(change));
     let at_micros = own_change.map_or_else(clock::wall_micros, |change| change.at_micros);
     epochs.push(EpochView { number: ring.number(), at_micros, text: describe(before, ring) });
-    let excess = epochs.len().saturating_sub(MAX_EPOCHS);
+    trim(&mut epochs);
     let lost = |result: Result<(), WriteError>| {
         if let Err(error) = result {
             tracing::warn!(%error, "an epoch is missing from the history of the ring");
         }
     };
-    state.storage.put_document(DOCUMENT, encode(&epochs[excess..]), lost);
+    state.storage.put_document(DOCUMENT, encode(&epochs), lost);
+}
+
+/// Drops the oldest epochs beyond the limit. Those of GC go first, because a busy cluster has hundreds of them a day.
+fn trim(epochs: &mut Vec<EpochView>) {
+    while epochs.len() > MAX_EPOCHS {
+        epochs.remove(epochs[..MAX_EPOCHS].iter().position(|epoch| epoch.text == NO_CHANGE).unwrap_or(0));
+    }
 }
 
 /// Describes the changes from `before` to `ring`.
@@ -93,7 +102,7 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
         }
         _ => {}
     }
-    if parts.is_empty() { "no replicas moved".to_owned() } else { parts.join("; ") }
+    if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
 }
 
 fn encode(epochs: &[EpochView]) -> Bytes {
@@ -133,6 +142,16 @@ mod tests {
 
     fn author() -> EpochAuthor {
         EpochAuthor { name: "b2".parse().expect("a name"), at_micros: 7 }
+    }
+
+    #[test]
+    fn epochs_of_gc_do_not_displace_changes_of_nodes() {
+        let text = |number| if number == 2 { "added c2" } else { NO_CHANGE }.to_owned();
+        let mut epochs = (1..=300)
+            .map(|number| EpochView { number: EpochNumber(number), at_micros: 0, text: text(number) })
+            .collect();
+        trim(&mut epochs);
+        assert!(epochs.iter().map(|epoch| epoch.number.0).eq([2].into_iter().chain(202..=300)));
     }
 
     #[test]

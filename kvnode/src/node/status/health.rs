@@ -123,7 +123,7 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     slowness.insert(status.id.to_string(), status.detector.lock().slowness());
     let mut failures: BTreeMap<_, _> =
         status.reported_failures.lock().iter().map(|(peer, failures)| (peer.to_string(), failures.clone())).collect();
-    failures.insert(status.id.to_string(), status.outcomes.failures());
+    failures.insert(status.id.to_string(), report::local_failures(status));
     assess_with_failures(&facts, &slowness, &status.credentials.all(&status.members.local), &failures)
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kvnode_api::health::WorkFailures;
 
 use super::state::StatusState;
-use super::view;
+use super::{report, view};
 use crate::metrics::{MetricSample, Metrics};
 use crate::node::membership::clocks;
 use crate::node::membership::gossip::GossipTraffic;
@@ -32,7 +32,9 @@ fn samples(status: &StatusState) -> Vec<MetricSample> {
     samples.extend(traffic_samples("tcp", &status.members.local.traffic.received));
     samples.extend(traffic_samples("udp", status.members.gossip.received_by_zone()));
     samples.extend(clock_samples(status));
-    samples.extend(failure_samples(&status.outcomes.failures()));
+    samples.extend(failure_samples(&report::local_failures(status)));
+    let orphaned_votes = to_f64(status.storage.orphaned_votes());
+    samples.push(MetricSample::gauge("orphaned_votes", "Estimated keys with votes and no record", orphaned_votes));
     samples.extend(status.credentials.samples(&status.peers));
     let watchers = u32::try_from(status.watch.watchers()).unwrap_or(u32::MAX);
     samples.push(MetricSample::gauge("watchers", "Clients that watch keys through this node", f64::from(watchers)));
@@ -45,13 +47,14 @@ fn samples(status: &StatusState) -> Vec<MetricSample> {
     samples
 }
 
-fn failure_samples(failures: &WorkFailures) -> [MetricSample; 3] {
+fn failure_samples(failures: &WorkFailures) -> [MetricSample; 4] {
     let flag = |name, help, is_set: bool| MetricSample::gauge(name, help, f64::from(u8::from(is_set)));
     let failing = |work: &str, is_set| {
         flag("work_failing", "1 while this work of the node keeps failing", is_set).with("work", work)
     };
     [
         flag("store_files_lost", "1 while files of the store are not in the data directory", failures.files_lost),
+        flag("gc_behind", "1 while most keys of the store have been garbage for an hour", failures.gc_behind),
         failing("commits", failures.commits.is_some()),
         failing("requests", failures.requests.is_some()),
     ]

@@ -98,9 +98,16 @@ pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
 fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
     let (actors, credentials) = (status.actors.latest(), status.credentials.own(&status.members.local));
-    let failures = status.outcomes.failures();
+    let failures = local_failures(status);
     ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials, failures }
         .with_failures_for_0_4_0(status.id)
+}
+
+pub(super) fn local_failures(status: &StatusState) -> WorkFailures {
+    WorkFailures {
+        gc_behind: status.repair.gc_progress.is_behind.load(Ordering::Relaxed),
+        ..status.outcomes.failures()
+    }
 }
 
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
@@ -179,7 +186,7 @@ mod tests {
     #[test]
     fn only_release_0_4_0_sees_failures_in_the_old_fields() {
         let sender = NodeId::from_bits(1);
-        let failures = WorkFailures { files_lost: true, commits: None, requests: Some("error".to_owned()) };
+        let failures = WorkFailures { files_lost: true, requests: Some("error".to_owned()), ..WorkFailures::default() };
         let message = || ReportMessage { failures: failures.clone(), ..ReportMessage::default() };
         let bytes = message().with_failures_for_0_4_0(sender).encode();
         let old = serde_json::from_slice::<ReportMessage>(&bytes).expect("a message").report;

@@ -369,6 +369,16 @@ impl PeerPool {
         self.peers.load().values().filter_map(|peer| peer.facts.wall_clock.lock().reading()).collect()
     }
 
+    /// Reads this node's wall clock, against the reference of the peers' readings.
+    pub(crate) fn own_clock(&self) -> ClockReading {
+        self.shared.clock_reference.local_reading()
+    }
+
+    /// Returns the last reading of a peer's clock, even if the peer is disconnected.
+    pub(crate) fn last_clock_of(&self, node: NodeId) -> Option<ClockReading> {
+        self.peers.load().get(&node)?.facts.wall_clock.lock().reading()
+    }
+
     /// Pings all connected peers immediately, to report that this process is alive and its batch number.
     pub fn ping_all(&self) {
         self.peers.load().values().flat_map(|peer| peer.lanes.iter()).for_each(|lane| lane.ping_now());

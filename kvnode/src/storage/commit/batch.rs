@@ -66,6 +66,8 @@ pub(in crate::storage) struct BatchEffects {
     pub(in crate::storage) expired: u64,
     /// Number of tombstones collected.
     pub(in crate::storage) collected: u64,
+    /// The change in the number of keys that have votes and no record.
+    pub(in crate::storage) orphaned_votes: i64,
     /// Number of changes that hit a corrupt record.
     pub(in crate::storage) corrupt: u64,
     /// Number of changes refused at the hard floor of free disk space.
@@ -186,7 +188,8 @@ impl<'a> BatchBuilder<'a> {
 
     fn merge(&mut self, write: &EncodedRecord) -> Result<MutationOutcome, WriteError> {
         let before = self.stored(&write.row)?;
-        if before.is_some_and(|stored| stored.version.stamp >= write.version.stamp) {
+        let restores = write.restores_erased && before.is_some_and(|stored| write.version.is_erased_in(stored.version));
+        if !restores && before.is_some_and(|stored| stored.version.stamp >= write.version.stamp) {
             return Ok(if self.changed_rows.contains_key(&write.row) {
                 MutationOutcome::InBatch
             } else {
@@ -200,7 +203,7 @@ impl<'a> BatchBuilder<'a> {
         self.published.expiring += u64::from(write.version.expires_at.is_some());
         self.replace(before, write);
         if write.version.stamp.rmw > 0 {
-            self.settle(write)?;
+            self.settle(write, before.is_none())?;
         }
         Ok(MutationOutcome::InBatch)
     }

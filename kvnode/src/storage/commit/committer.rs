@@ -271,6 +271,7 @@ impl Committer {
     }
 
     fn make_visible(&self, batch: Batch, tally: Tally, published: &BatchEffects) -> Result<(), engine::Error> {
+        self.shared.gc_run.note_writes(&published.restamped);
         let _gate = self.shared.apply_gate.write();
         self.shared.store.apply(batch)?;
         self.shared.applied.lock().advance(tally, published);
@@ -287,6 +288,7 @@ impl Committer {
         shared.counters.expiring.fetch_add(published.expiring, Ordering::Relaxed);
         shared.counters.expired.fetch_add(published.expired, Ordering::Relaxed);
         shared.counters.collected.fetch_add(published.collected, Ordering::Relaxed);
+        shared.counters.orphaned_votes.fetch_add(published.orphaned_votes, Ordering::Relaxed);
         if !published.targets.is_empty() {
             self.ledger.extend(published.targets);
             self.ledger.retain(|_, target| *target != super::hint::TargetHints::default());

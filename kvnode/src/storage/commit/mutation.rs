@@ -24,6 +24,8 @@ pub(in crate::storage) struct EncodedRecord {
     pub(in crate::storage) fingerprint: u64,
     pub(in crate::storage) chunks: Vec<(Bytes, Bytes)>,
     pub(in crate::storage) chunked_bytes: usize,
+    /// Whether the value also replaces a tombstone with its own stamp, because it was erased too early.
+    pub(in crate::storage) restores_erased: bool,
 }
 
 impl EncodedRecord {
@@ -54,7 +56,7 @@ impl EncodedRecord {
         };
         let chunks = chunk::split(&row, record);
         let fingerprint = record::fingerprint(&head);
-        Self { version: record.version(), head, fingerprint, chunks, chunked_bytes, row }
+        Self { version: record.version(), head, fingerprint, chunks, chunked_bytes, row, restores_erased: false }
     }
 
     /// Returns the stored size, as counted against the hint limit.
@@ -117,7 +119,8 @@ pub(in crate::storage) enum Mutation {
     RemoveRows { rows: Vec<Bytes> },
     /// Replace values that expired by this wall time with tombstones.
     ReclaimExpired { rows: Vec<Bytes>, ended_by: u64 },
-    /// Remove tombstones that still have the given stamp, along with their votes if those predate `votes_before`.
+    /// Remove tombstones that still have the given stamp, along with their votes if those predate `votes_before`. The
+    /// zero stamp stands for a key that has only votes.
     DropTombstones { tombstones: Vec<(Bytes, Stamp)>, votes_before: VoteCutoff },
     /// Change nothing, but write to the log and sync it.
     SelfTest,

@@ -1,4 +1,4 @@
-//! The partition-level methods of [`Storage`]: scans, vote transfer, cleanup, expiry and tombstone GC.
+//! The partition-level methods of [`Storage`]: scans, vote transfer and cleanup.
 //!
 //! A page is not a snapshot. Each record is read at some point during the scan, and only durable ones are returned.
 
@@ -8,14 +8,14 @@ use bytes::Bytes;
 use protocol::digest::PartitionDigest;
 use protocol::id::PartitionId;
 use protocol::key::Key;
-use protocol::record::{Content, Record, Version};
+use protocol::record::{Content, Record};
 
 use super::Storage;
 use super::joined::JoinedCompletion;
-use crate::storage::commit::batch::{Vote, VoteCutoff, VoteRequest};
+use crate::storage::commit::batch::{Vote, VoteRequest};
 use crate::storage::commit::mutation::Mutation;
 use crate::storage::commit::queue::QueueClass;
-use crate::storage::format::{keyspace, proposal, record};
+use crate::storage::format::{keyspace, proposal};
 use crate::storage::read::digests;
 use crate::storage::read::scan::{self, OnCorrupt, PageOptions, RowKind, ScanPage, ScanQuery};
 use crate::storage::{ReadError, WriteError};
@@ -174,80 +174,8 @@ impl Storage {
         }
     }
 
-    /// Scans `limit` records from `start` and replaces the values that expired by the given wall time with tombstones.
-    /// Calls `done` once that is durable. Blocks on disk I/O.
-    pub fn reclaim_expired(
-        &self,
-        partition: PartitionId,
-        start: &[u8],
-        limit: usize,
-        expired_by: u64,
-        done: impl FnOnce(Result<ExpiryScan, WriteError>) + Send + 'static,
-    ) {
-        let (start, end) = keyspace::record_range(partition, start, &[]);
-        let (mut progress, mut count, mut rows) = (ExpiryScan::default(), 0, Vec::new());
-        for found in self.shared().store.scan(&start, &end).take(limit) {
-            let (row, stored) = match found {
-                Ok(found) => found,
-                Err(error) => return done(Err(self.scan_error(error))),
-            };
-            count += 1;
-            progress.last = (count == limit).then(|| keyspace::key_of_row(&row)).flatten();
-            // Corrupt records are left to the scrub.
-            match record::decode(&row, &stored).map(|head| head.version) {
-                Ok(version) if version.ended_by(expired_by) => rows.push(row),
-                Ok(version) => progress.ending |= version.expires_at.is_some(),
-                Err(_damage) => {}
-            }
-        }
-        if rows.is_empty() {
-            return done(Ok(progress));
-        }
-        let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| progress));
-        self.submit(
-            Mutation::ReclaimExpired { rows, ended_by: expired_by },
-            QueueClass::External,
-            Some(Box::new(done)),
-        );
-    }
-
-    /// Scans `limit` records from `start` and removes the tombstones that the predicate allows, unless they have newer
-    /// votes. Once that is durable, `done` receives the last key if more may follow. Blocks on disk I/O.
-    pub fn drop_tombstones(
-        &self,
-        partition: PartitionId,
-        start: &[u8],
-        limit: usize,
-        votes_before: VoteCutoff,
-        is_collectable: impl Fn(&Key, Version) -> bool,
-        done: impl FnOnce(Result<Option<Key>, WriteError>) + Send + 'static,
-    ) {
-        let (start, end) = keyspace::record_range(partition, start, &[]);
-        let (mut last, mut count, mut tombstones) = (None, 0, Vec::new());
-        for found in self.shared().store.scan(&start, &end).take(limit) {
-            let (row, stored) = match found {
-                Ok(found) => found,
-                Err(error) => return done(Err(self.scan_error(error))),
-            };
-            count += 1;
-            let key = keyspace::key_of_row(&row);
-            // Corrupt records are left to the scrub.
-            if let (Some(key), Ok(head)) = (&key, record::decode(&row, &stored))
-                && is_collectable(key, head.version)
-            {
-                tombstones.push((row, head.version.stamp));
-            }
-            last = key.filter(|_| count == limit);
-        }
-        if tombstones.is_empty() {
-            return done(Ok(last));
-        }
-        let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| last));
-        self.submit(Mutation::DropTombstones { tombstones, votes_before }, QueueClass::External, Some(Box::new(done)));
-    }
-
     /// The error of a change whose rows could not be scanned. An unreadable block is counted, which starts a scrub.
-    fn scan_error(&self, error: crate::storage::engine::Error) -> WriteError {
+    pub(super) fn scan_error(&self, error: crate::storage::engine::Error) -> WriteError {
         match self.shared().read_error(crate::storage::format::chunk::ChunkReadError::Engine(error)) {
             ReadError::Damaged => WriteError::Damaged,
             ReadError::Closed => WriteError::Closed,
@@ -258,29 +186,5 @@ impl Storage {
     /// Calls `done` once all previously accepted writes are durable.
     pub fn settle(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
         self.submit(Mutation::RemoveRows { rows: Vec::new() }, QueueClass::External, Some(Box::new(done)));
-    }
-}
-
-/// The result of one scan for expired values.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ExpiryScan {
-    /// The last key scanned, if more may follow.
-    pub last: Option<Key>,
-    /// Whether the scan saw values that will expire later.
-    pub ending: bool,
-}
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Storage {
-    pub fn empty_ended(
-        &self,
-        partition: PartitionId,
-        start: &[u8],
-        limit: usize,
-        expired_by: u64,
-        done: impl FnOnce(Result<ExpiryScan, WriteError>) + Send + 'static,
-    ) {
-        self.reclaim_expired(partition, start, limit, expired_by, done);
     }
 }

@@ -71,7 +71,9 @@ impl DeadRanges {
         if self.ranges.is_empty() {
             return;
         }
-        for StampChange { row, .. } in restamped.iter().filter(|it| it.after.is_some() && it.after != it.before) {
+        // A restored value has the stamp of the tombstone that it replaces.
+        let is_written = |it: &&StampChange| it.after.is_some() && (it.after != it.before || it.was_tombstone);
+        for StampChange { row, .. } in restamped.iter().filter(is_written) {
             let Some((start, _)) = self.last_from(row).filter(|(_, range)| row[..] < range.end[..]) else { continue };
             let start = start.clone();
             if let Some(range) = self.remove(&start) {

@@ -1,9 +1,10 @@
 //! Reclaiming expired values and collecting tombstones frees their space and changes nothing else.
 
 use super::*;
-use crate::storage::{ExpiryScan, VoteCutoff};
+use crate::storage::{ExpiryScan, Sweep, VoteCutoff};
 use protocol::id::EpochNumber;
 use protocol::register::acceptor::{Ballot, OperationId, Proposal};
+use protocol::register::gc_horizon::GcHorizon;
 
 fn expiring_value(time: u64, length: usize, expires_at: u64) -> Record {
     let value = Value { bytes: vec![9; length].into(), content_type: None, expires_at: Some(expires_at) };
@@ -130,4 +131,24 @@ fn an_expired_value_stays_until_its_votes_are_settled() {
         reclaim_expired(&storage, u64::MAX / 2);
         assert_eq!(read(&storage, &key), Ok(Some(left)), "round {round}");
     }
+}
+
+#[test]
+fn conditional_delete_is_collected_only_if_it_precedes_the_run() {
+    let storage = open_memory(&MemoryStore::new());
+    let deleted = Record { stamp: Stamp { rmw: 1, ..stamp(5) }, ..tombstone(5) };
+    let collect = |horizon| {
+        let (sender, receiver) = channel();
+        let sweep = Sweep::Tombstones(GcHorizon { announced: horizon, in_force: horizon });
+        storage.sweep(sweep, PARTITION, &[], 100, move |page| drop(sender.send(page)));
+        receiver.recv_timeout(COMPLETION_TIMEOUT).expect("a completion").expect("swept");
+        ["before", "during"].map(|name| read(&storage, &key(name)) == Ok(None))
+    };
+    write(&storage, &key("before"), &deleted).expect("written");
+    storage.begin_gc_run(10, EpochNumber(2));
+    write(&storage, &key("during"), &deleted).expect("written");
+    assert_eq!(collect(9), [false, false], "this process did not see that announcement");
+    assert_eq!(collect(10), [true, false]);
+    storage.begin_gc_run(11, EpochNumber(4));
+    assert_eq!(collect(11), [true, true]);
 }

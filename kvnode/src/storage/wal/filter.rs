@@ -22,7 +22,7 @@ struct State {
 }
 
 impl RowBloomFilter {
-    pub(super) fn new(bytes: u64) -> Self {
+    pub(in crate::storage) fn new(bytes: u64) -> Self {
         Self { length: usize::try_from(bytes / 8).unwrap_or(1).max(1), state: RwLock::default() }
     }
 
@@ -49,7 +49,7 @@ impl RowBloomFilter {
     }
 
     /// Whether the store certainly has no such row.
-    pub(super) fn excludes(&self, row: &[u8]) -> bool {
+    pub(in crate::storage) fn excludes(&self, row: &[u8]) -> bool {
         let Some((at, bits)) = self.word_and_mask(row) else { return false };
         let state = self.state.read();
         state.is_complete && state.words.get(at).is_some_and(|word| word & bits != bits)

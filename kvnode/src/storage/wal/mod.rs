@@ -11,7 +11,7 @@
 mod arena;
 mod entry;
 mod files;
-mod filter;
+pub(super) mod filter;
 mod flush;
 mod merged;
 mod order;

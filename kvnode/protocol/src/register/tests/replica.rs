@@ -21,14 +21,24 @@ pub(super) struct ModelReplica {
     /// Unsynced requests, each with its requester (`None` for hints) and epoch.
     pub(super) pending: Vec<(ModelRequest, Option<Requester>, usize)>,
     pub(super) epoch: usize,
-    /// The last comparison with each other replica: its epoch, and the stamp that both had.
-    pub(super) compared: [(usize, Option<Stamp>); REPLICAS],
+    /// The epoch of the last comparison with each other replica.
+    pub(super) compared: [usize; REPLICAS],
+    /// The last announced horizon, and the stamp that was durable here when it was adopted.
+    pub(super) announced: (u64, Stamp),
 }
 
 impl ModelReplica {
     pub(super) fn new() -> Self {
         let (durable, pending, epoch) = (None, Vec::new(), 1);
-        Self { durable, acceptor: Acceptor::NEW, first_write: None, pending, epoch, compared: [(0, None); REPLICAS] }
+        Self {
+            durable,
+            acceptor: Acceptor::NEW,
+            first_write: None,
+            pending,
+            epoch,
+            compared: [0; REPLICAS],
+            announced: (0, Stamp::ZERO),
+        }
     }
 
     pub(super) fn latest(&self) -> Option<&Record> {

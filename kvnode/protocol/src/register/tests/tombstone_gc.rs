@@ -40,18 +40,28 @@ impl RegisterWorld {
         let index = self.random.random_range(0..REPLICAS);
         match self.random.random_range(0..10) {
             0 => self.advance_gc_horizon(),
-            1 | 2 => self.replicas[index].epoch = self.gc_horizons.len(),
+            1 | 2 => self.adopt_epoch(index),
             3..=5 => self.read_copy(index),
             6 | 7 => self.merge_copy(),
             _ => self.drop_tombstone(index),
         }
     }
 
+    fn adopt_epoch(&mut self, index: usize) {
+        let epoch = self.gc_horizons.len();
+        let gc_horizon = self.gc_horizons[epoch - 1];
+        let replica = &mut self.replicas[index];
+        if replica.epoch < epoch && gc_horizon.is_pending() {
+            replica.announced = (gc_horizon.announced, version_of(replica.durable.as_ref()).stamp);
+        }
+        replica.epoch = epoch;
+    }
+
     fn advance_gc_horizon(&mut self) {
         let (epoch, gc_horizon) = (self.gc_horizons.len(), self.gc_horizons[self.gc_horizons.len() - 1]);
         let is_compared = |(index, replica): (usize, &ModelReplica)| {
             let others = (0..REPLICAS).filter(|other| *other != index);
-            replica.epoch == epoch && others.into_iter().all(|other| replica.compared[other].0 == epoch)
+            replica.epoch == epoch && others.into_iter().all(|other| replica.compared[other] == epoch)
         };
         if epoch == MAX_EPOCHS {
             return;
@@ -91,17 +101,15 @@ impl RegisterWorld {
         if found > version_of(replica.durable.as_ref()).stamp {
             replica.durable = record;
         }
-        let is_same = version_of(replica.durable.as_ref()).stamp == found;
-        replica.compared[from] = (epoch, Some(found).filter(|_| is_same));
+        replica.compared[from] = epoch;
     }
 
     fn drop_tombstone(&mut self, index: usize) {
         self.sync(index);
         let (weakness, replica) = (self.weakness, &mut self.replicas[index]);
         let (version, epoch) = (version_of(replica.durable.as_ref()), replica.epoch);
-        let saw = |other: usize| replica.compared[other].0 < epoch && replica.compared[other].1 == Some(version.stamp);
-        let is_agreed = (0..REPLICAS).filter(|other| *other != index).all(saw);
         let gc_horizon = self.gc_horizons[epoch - 1];
+        let is_agreed = replica.announced == (gc_horizon.in_force, version.stamp);
         let is_settled = replica.acceptor.may_be_forgotten_with(version.stamp, EpochNumber(epoch as u64), u64::MAX);
         if version.stamp == Stamp::ZERO
             || !gc_horizon.may_collect(version, is_agreed || weakness == Weakness::ForgetsUnseenDeletes)

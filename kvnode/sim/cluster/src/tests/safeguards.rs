@@ -8,7 +8,7 @@ use crate::safeguards::refute;
 /// The number of seeds to try. No test pins a seed, because any change to the daemon changes the timing that it gives.
 const MAX_SEEDS: u64 = 200;
 
-const READERS: Workload = Workload { clients: 4, read_percent: 100, most_pause_millis: 100, ..IDLE };
+pub(super) const READERS: Workload = Workload { clients: 4, read_percent: 100, most_pause_millis: 100, ..IDLE };
 pub(super) const SECOND: ScenarioStep = WaitMillis(1000);
 
 /// Returns the seeds to try. `KVSIM_FIRST_SEED` shifts them, which shows whether a plan finds its fault only by luck.

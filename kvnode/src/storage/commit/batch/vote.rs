@@ -10,7 +10,7 @@ use protocol::register::ReplicaReply;
 use protocol::register::acceptor::{Acceptor, Ballot, Outbid, Proposal};
 use protocol::stamp::Stamp;
 
-use super::{BatchBuilder, EncodedRecord, HeadSummary, MutationOutcome, from_chunk_error, from_engine_error};
+use super::{BatchBuilder, EncodedRecord, MutationOutcome, from_chunk_error, from_engine_error};
 use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteError;
 use crate::storage::format::{chunk, keyspace, proposal, record};
@@ -79,6 +79,7 @@ impl BatchBuilder<'_> {
     ) -> Result<(ReplicaReply, MutationOutcome), WriteError> {
         let (before, row) = (self.stored(&record.row)?, keyspace::proposal_row(&record.row));
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
+        let was_orphaned = before.is_none() && acceptor != Acceptor::NEW;
         if !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;
         }
@@ -94,6 +95,7 @@ impl BatchBuilder<'_> {
         self.store_acceptor(row, acceptor)?;
         if is_newer {
             self.batch.join();
+            self.published.orphaned_votes -= i64::from(was_orphaned);
             self.published.expiring += u64::from(record.version.expires_at.is_some());
             self.replace(before, record);
         }
@@ -136,6 +138,7 @@ impl BatchBuilder<'_> {
                 Ok(ReplicaReply::Accepted)
             }
         };
+        self.published.orphaned_votes += i64::from(is_new_key);
         match voted {
             Ok(reply) => self.store_acceptor(row, acceptor).map(|()| (reply, MutationOutcome::InBatch)),
             Err(Outbid { promised }) => Ok((ReplicaReply::Outbid { promised }, MutationOutcome::Durable)),
@@ -149,8 +152,11 @@ impl BatchBuilder<'_> {
         VoteCutoff { epoch, micros }: VoteCutoff,
     ) -> Result<MutationOutcome, WriteError> {
         for (row, stamp) in tombstones {
-            let is_same = |stored: &HeadSummary| stored.version.stamp == *stamp && !stored.version.is_value;
-            let Some(stored) = self.stored(row)?.filter(is_same) else { continue };
+            let stored = self.stored(row)?;
+            let version = stored.map_or(Version::NONE, |stored| stored.version);
+            if version.stamp != *stamp || version.is_value {
+                continue;
+            }
             let votes = keyspace::proposal_row(row);
             match self.acceptor(&votes)? {
                 Some(acceptor) if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) => continue,
@@ -163,16 +169,19 @@ impl BatchBuilder<'_> {
                 }
                 None => {}
             }
-            self.published.collected += 1;
-            self.remove(row, stored);
+            if let Some(stored) = stored {
+                self.published.collected += 1;
+                self.remove(row, stored);
+            }
         }
         Ok(MutationOutcome::InBatch)
     }
 
     /// Drops a proposed value once its record is in the batch. Corruption is left for the next vote to report.
-    pub(super) fn settle(&mut self, written: &EncodedRecord) -> Result<(), WriteError> {
+    pub(super) fn settle(&mut self, written: &EncodedRecord, is_new_key: bool) -> Result<(), WriteError> {
         let row = keyspace::proposal_row(&written.row);
         let Ok(Some(mut acceptor)) = self.acceptor(&row) else { return Ok(()) };
+        self.published.orphaned_votes -= i64::from(is_new_key && acceptor != Acceptor::NEW);
         let holds_value =
             |acceptor: &Acceptor| acceptor.accepted.as_ref().is_some_and(|accepted| accepted.proposal.record.is_some());
         let before = holds_value(&acceptor);

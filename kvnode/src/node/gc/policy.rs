@@ -1,0 +1,227 @@
+//! Decides when GC starts, stops yielding to clients or counts as falling behind, and when a store is rewritten.
+//!
+//! A run reads the whole store, so it waits for garbage in proportion to the live keys, which bounds its cost per dead
+//! key. An epoch carries only the horizon. Its age shows the other nodes why the run was started.
+
+use std::time::{Duration, Instant};
+
+use protocol::register::gc_horizon::GcHorizon;
+
+use crate::node::repair::gc_progress::{GC_INTERVAL, micros};
+use crate::storage::{DiskSpace, ReclaimProgress};
+
+/// Less garbage than this is not worth a ring change.
+const MIN_DEAD_KEYS: u64 = 1000;
+/// Less garbage than this can wait for the daily run, unless the disk is short of space.
+const MANY_DEAD_KEYS: u64 = 100_000;
+/// From this much garbage on, GC may slow clients down.
+const HURRIED_DEAD_KEYS: u64 = 1_000_000;
+/// The age of the horizon for an operator, or for a disk that is short of space. A write that is in flight across the
+/// epoch change fails if its stamp is below the horizon, so this spares all younger writes.
+const MIN_HORIZON_AGE: Duration = Duration::from_secs(10);
+/// The age of the horizon for much garbage.
+const AMOUNT_HORIZON_AGE: Duration = Duration::from_secs(180);
+/// How long much garbage waits: until its votes are old enough for that horizon.
+const AMOUNT_WAIT: Duration = Duration::from_secs(300);
+/// The shortest rest between runs, in which anti-entropy evens out the tombstones that only some replicas kept.
+const PRESSURE_WAIT: Duration = Duration::from_secs(60);
+/// How long most keys may be dead without a run that removes a tenth of them.
+const BEHIND_AFTER: Duration = Duration::from_secs(3600);
+/// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
+const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
+
+/// The garbage in this node's store.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Garbage {
+    /// Tombstones, and keys that have only votes.
+    pub(super) dead_keys: u64,
+    pub(super) live_keys: u64,
+    pub(super) is_short_of_space: bool,
+}
+
+impl Garbage {
+    fn is_much(self) -> bool {
+        self.dead_keys >= MANY_DEAD_KEYS.max(self.live_keys / 4)
+    }
+
+    fn is_pressing(self) -> bool {
+        self.is_short_of_space && self.dead_keys >= MIN_DEAD_KEYS.max(self.live_keys / 20)
+    }
+
+    pub(super) fn needs_hurry(self) -> bool {
+        self.is_pressing() || self.dead_keys >= HURRIED_DEAD_KEYS.max(self.live_keys)
+    }
+}
+
+/// Whether the room above the floor is less than a fifth of the disk, and less than the store already takes.
+pub(super) fn is_short_of_space(space: DiskSpace, store_bytes: u64) -> bool {
+    space.free_bytes < space.floor_bytes.saturating_add(store_bytes.min(space.size_bytes / 5))
+}
+
+/// Whether the run for a newly announced horizon should erase all expired values, and not only those of an hour ago.
+pub(super) fn erases_all_expired(gc_horizon: GcHorizon, now: u64) -> bool {
+    now.saturating_sub(gc_horizon.announced) < micros(AMOUNT_HORIZON_AGE / 2)
+}
+
+/// Returns the horizon for an operator's request, once it is old enough.
+pub(super) fn requested_horizon(requested: u64, now: u64) -> Option<u64> {
+    Some(now.saturating_sub(micros(MIN_HORIZON_AGE))).filter(|up_to| *up_to >= requested)
+}
+
+/// Follows the garbage over time.
+#[derive(Debug, Default)]
+pub(super) struct GcSchedule {
+    garbage: Garbage,
+    /// Since when the garbage has been worth a run; not before the end of the last one.
+    waiting_since: Option<Instant>,
+    mostly_dead_since: Option<Instant>,
+}
+
+impl GcSchedule {
+    pub(super) fn observe(&mut self, garbage: Garbage, now: Instant) {
+        let is_mostly_dead = garbage.dead_keys >= MANY_DEAD_KEYS.max(garbage.live_keys);
+        self.garbage = garbage;
+        self.waiting_since = (garbage.is_much() || garbage.is_pressing()).then(|| self.waiting_since.unwrap_or(now));
+        self.mostly_dead_since = is_mostly_dead.then(|| self.mostly_dead_since.unwrap_or(now));
+    }
+
+    pub(super) fn garbage(&self) -> Garbage {
+        self.garbage
+    }
+
+    /// Records the end of a run that removed this many dead keys.
+    pub(super) fn finish_run(&mut self, removed: u64) {
+        self.waiting_since = None;
+        if removed >= self.garbage.dead_keys / 10 {
+            self.mostly_dead_since = None;
+        }
+    }
+
+    pub(super) fn is_behind(&self, now: Instant) -> bool {
+        self.mostly_dead_since.is_some_and(|since| now.saturating_duration_since(since) >= BEHIND_AFTER)
+    }
+
+    /// Returns the age of the horizon to announce, if a run has been due for `delay`.
+    pub(super) fn due_horizon_age(&self, times: RunTimes, delay: Duration) -> Option<Duration> {
+        let waited = self.waiting_since.map_or(Duration::ZERO, |since| times.now.saturating_duration_since(since));
+        if self.garbage.is_pressing() && waited >= PRESSURE_WAIT + delay {
+            return Some(MIN_HORIZON_AGE);
+        }
+        if waited >= AMOUNT_WAIT + delay {
+            return Some(AMOUNT_HORIZON_AGE);
+        }
+        let is_day_over = times.uptime >= GC_INTERVAL + delay && times.last_horizon_age >= 2 * GC_INTERVAL + delay;
+        (is_day_over && self.garbage.dead_keys >= MIN_DEAD_KEYS).then_some(GC_INTERVAL)
+    }
+}
+
+/// The times that decide whether a run is due.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RunTimes {
+    pub(super) now: Instant,
+    pub(super) uptime: Duration,
+    pub(super) last_horizon_age: Duration,
+}
+
+/// Decides when a store on a full disk is rewritten.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RewriteSchedule {
+    /// The bytes that sweeps had freed when the last rewrite began.
+    freed_at_start: u64,
+}
+
+impl RewriteSchedule {
+    /// A rewrite fails if the live data does not fit beside the store, so it is tried again as soon as more has gone.
+    pub(super) fn start_if_due(&mut self, last: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
+        let has_failed = matches!(last.outcome, Some(Err(_)));
+        let enough = if has_failed { last.bytes_copied } else { store_bytes } / STORE_BYTES_PER_FREED_BYTE;
+        let is_due = !last.running && freed_bytes - self.freed_at_start > enough;
+        if is_due {
+            self.freed_at_start = freed_bytes;
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::clock;
+
+    const DAY: u64 = 24 * 3600;
+
+    #[test]
+    fn run_starts_by_amount_by_disk_pressure_or_daily() {
+        for (dead_keys, live_keys, is_short_of_space, uptime, last_horizon_age, expected) in [
+            (100_000, 400_000, false, 300, 0, Some(180)),
+            (100_000, 400_000, false, 299, 0, None),
+            (100_000, 500_000, false, 300, 0, None),
+            (99_999, 0, false, 300, 0, None),
+            (1000, 20_000, true, 60, 0, Some(10)),
+            (1000, 20_000, true, 59, 0, None),
+            (1000, 30_000, true, 600, 0, None),
+            (1000, 30_000, false, DAY, 2 * DAY, Some(DAY)),
+            (1000, 30_000, false, DAY, 2 * DAY - 1, None),
+            (1000, 30_000, false, DAY / 2, 2 * DAY, None),
+            (999, 0, true, DAY, 2 * DAY, None),
+        ] {
+            let began = clock::monotonic_now();
+            let mut schedule = GcSchedule::default();
+            schedule.observe(Garbage { dead_keys, live_keys, is_short_of_space }, began);
+            let [uptime, last_horizon_age] = [uptime, last_horizon_age].map(Duration::from_secs);
+            let times = RunTimes { now: began + uptime, uptime, last_horizon_age };
+            let age = schedule.due_horizon_age(times, Duration::ZERO);
+            assert_eq!(age.map(|age| age.as_secs()), expected, "{schedule:?} {times:?}");
+            assert_eq!(schedule.due_horizon_age(times, Duration::from_secs(1)), None, "another node goes first");
+        }
+    }
+
+    #[test]
+    fn requested_horizon_waits_for_writes_in_flight_and_erases_all_expired_values() {
+        let requested = 5 * micros(GC_INTERVAL);
+        assert_eq!(requested_horizon(requested, requested + 9_999_999), None);
+        assert_eq!(requested_horizon(requested, requested + 10_000_000), Some(requested));
+        let gc_horizon = GcHorizon { announced: requested, in_force: 0 };
+        assert!(erases_all_expired(gc_horizon, requested + 12_000_000));
+        assert!(!erases_all_expired(gc_horizon, requested + micros(AMOUNT_HORIZON_AGE)));
+    }
+
+    #[test]
+    fn gc_is_behind_until_a_run_removes_garbage() {
+        let began = clock::monotonic_now();
+        let mut schedule = GcSchedule::default();
+        schedule.observe(Garbage { dead_keys: 200_000, live_keys: 5, is_short_of_space: false }, began);
+        assert!(!schedule.is_behind(began + BEHIND_AFTER / 2));
+        schedule.finish_run(100);
+        assert!(schedule.is_behind(began + BEHIND_AFTER));
+        schedule.finish_run(50_000);
+        assert!(!schedule.is_behind(began + BEHIND_AFTER));
+    }
+
+    #[test]
+    fn rewrite_needs_new_garbage_and_less_of_it_after_a_failure() {
+        let done = ReclaimProgress::default();
+        let running = ReclaimProgress { running: true, ..done.clone() };
+        let failed = ReclaimProgress { bytes_copied: 320, outcome: Some(Err("no room".to_owned())), ..done.clone() };
+        let mut schedule = RewriteSchedule::default();
+        for (last, freed_bytes, expected) in [
+            (&done, 100, false),
+            (&running, 101, false),
+            (&done, 101, true),
+            (&failed, 101, false),
+            (&failed, 112, true),
+            (&done, 150, false),
+        ] {
+            assert_eq!(schedule.start_if_due(last, freed_bytes, 3200), expected, "{last:?} {freed_bytes}");
+        }
+    }
+
+    #[test]
+    fn small_store_on_a_shared_disk_is_short_of_space_only_near_the_floor() {
+        for (free_bytes, store_bytes, expected) in [(260, 700, false), (240, 700, true), (60, 1, false), (49, 0, true)]
+        {
+            let space = DiskSpace { free_bytes, floor_bytes: 50, size_bytes: 1000 };
+            assert_eq!(is_short_of_space(space, store_bytes), expected, "{free_bytes} {store_bytes}");
+        }
+    }
+}

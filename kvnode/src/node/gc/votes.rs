@@ -1,0 +1,51 @@
+//! Settles this replica's unfinished conditional writes before a GC horizon takes effect.
+//!
+//! Otherwise they would keep their keys for ever, and an outbid proposal could win once the other replicas have dropped
+//! their votes. They are rare: most come from a crash or a timeout in the middle of a write.
+
+use std::collections::BTreeSet;
+
+use protocol::ring::epoch::RingEpoch;
+
+use super::state::Gc;
+use super::sweep::{AWAITED_PAUSE_FACTOR, Sweeper};
+use crate::node::membership::clocks;
+use crate::peer::FailureKind;
+use crate::storage::{Sweep, SweptPage};
+
+/// A round can succeed without this replica's own vote, so a page is read again, up to this often.
+const MAX_READS_OF_PAGE: usize = 8;
+
+/// Returns `None` if some key could not be settled.
+pub(super) async fn settle_all(gc: &Gc, ring: &RingEpoch) -> Option<()> {
+    let sweep = Sweep::UnsettledVotes { epoch: ring.number(), now: clocks::time_lower_bound_micros(&gc.members) };
+    let mut sweeper = Sweeper::new(gc, ring, sweep, AWAITED_PAUSE_FACTOR);
+    while !sweeper.is_done() {
+        let page = settle_page(gc, &mut sweeper).await?;
+        sweeper.advance(&page).await;
+    }
+    Some(())
+}
+
+async fn settle_page(gc: &Gc, sweeper: &mut Sweeper<'_>) -> Option<SweptPage> {
+    let mut without_space = BTreeSet::new();
+    for _ in 0..MAX_READS_OF_PAGE {
+        let mut page = sweeper.sweep_page().await?;
+        page.selected.retain(|found| !without_space.contains(&found.key));
+        if page.selected.is_empty() {
+            return Some(page);
+        }
+        for found in page.selected {
+            match (gc.settle_votes)(found.key.clone()).await {
+                Ok(()) => {}
+                // Full disks refuse a value that is still pending, whose votes stay anyway. GC must free their space.
+                Err(failed) if failed.failure.kind == FailureKind::DiskFull => drop(without_space.insert(found.key)),
+                Err(failed) => {
+                    tracing::debug!(?failed, "tombstone GC could not settle a conditional write; retrying");
+                    return None;
+                }
+            }
+        }
+    }
+    None
+}

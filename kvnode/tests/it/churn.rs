@@ -1,0 +1,138 @@
+//! The recipes for sessions, locks and rate limits on real nodes: GC removes all of their keys, cycle after cycle.
+//!
+//! It prints the numbers of `docs/operations/sizing.md`. Nothing is accelerated, so each cycle takes a few minutes.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use kvclient::{Changed, Client, Precondition, PutOptions, Renewed};
+use kvnode::api::tokens::Role;
+use kvnode::runtime::clock;
+
+use super::bulk::{env_number, long_timeout_options};
+use super::cluster::{ProcessCluster, WAIT_TIMEOUT, eventually};
+use super::tombstone_gc::run_tombstone_gc;
+
+const KEYS_PER_VISIT: usize = 5;
+const SMALL_CYCLE_KEYS: usize = 40_000;
+const CONCURRENT_VISITS: usize = 128;
+const TTL: Duration = Duration::from_secs(60);
+/// GC keeps votes for two minutes.
+const VOTE_RETENTION: Duration = Duration::from_secs(122);
+const GC_TIMEOUT: Duration = Duration::from_secs(1800);
+const MIB: f64 = 1_048_576.0;
+
+fn new_key(prefix: &str) -> Vec<u8> {
+    format!("{prefix}/{:032x}", rand::random::<u128>()).into_bytes()
+}
+
+/// Leaves an abandoned and a closed session, a refused renewal, a released lock and a counter. No request may fail.
+async fn visit(client: &Client) {
+    let options = long_timeout_options();
+    let put = PutOptions { ttl: Some(TTL), options, ..PutOptions::default() };
+    let session = new_key("sessions");
+    for key in [&new_key("sessions"), &session] {
+        client.put(key, vec![b's'; 200].into(), &put).await.expect("a session");
+    }
+    let renew = async |key: &[u8]| client.renew(key, TTL, None, options).await.expect("a renewal");
+    assert!(matches!(renew(&session).await, Renewed::Done { .. }));
+    client.delete(&session, options).await.expect("a logout");
+    assert_eq!(renew(&new_key("sessions")).await, Renewed::Absent);
+    let lock = new_key("locks");
+    let taken = client.put_if(&lock, "holder".into(), &put, &Precondition::Absent, Some("take")).await;
+    let Ok(Changed::Done(receipt)) = taken else { panic!("{taken:?}") };
+    let released = client.delete_if(&lock, options, &Precondition::Is(receipt.etag), Some("release")).await;
+    assert!(matches!(released, Ok(Changed::Done(_))), "{released:?}");
+    assert_eq!(client.increment(&new_key("rate"), 1, Some(TTL), options).await.expect("a counter"), 1);
+}
+
+/// The state of the first node after the load of one cycle.
+#[derive(Debug, Clone, Copy)]
+struct CycleMetrics {
+    store_mib: f64,
+    resident_mib: f64,
+    /// The median time of reading an absent key, over that of a request that reads no store.
+    relative_latency: f64,
+}
+
+async fn measure(cluster: &ProcessCluster) -> CycleMetrics {
+    let client = cluster.client(0);
+    let mut ratios = Vec::new();
+    for _ in 0..1001 {
+        let began = clock::monotonic_now();
+        client.version().await.expect("a version");
+        let baseline = began.elapsed();
+        assert!(client.get(&new_key("sessions"), long_timeout_options()).await.expect("a read").is_none());
+        ratios.push(began.elapsed().div_duration_f64(baseline) - 1.0);
+    }
+    ratios.sort_by(f64::total_cmp);
+    let resident_bytes = cluster.nodes[0].process.as_ref().expect("it runs").resident_bytes();
+    CycleMetrics {
+        store_mib: cluster.metric(0, "kvnode_store_bytes").await / MIB,
+        resident_mib: u32::try_from(resident_bytes >> 20).expect("it fits").into(),
+        relative_latency: ratios[ratios.len() / 2],
+    }
+}
+
+#[expect(clippy::print_stdout, reason = "the numbers of the manual")]
+async fn create_dead_keys(cluster: &ProcessCluster, keys: usize) -> CycleMetrics {
+    let clients = [0, 1, 2].map(|node| cluster.client_with_timeout(node, Role::Write, WAIT_TIMEOUT));
+    let began = clock::monotonic_now();
+    let visits = stream::iter(clients.iter().cycle().take(keys / KEYS_PER_VISIT));
+    visits.for_each_concurrent(CONCURRENT_VISITS, visit).await;
+    let took = began.elapsed();
+    let metrics = measure(cluster).await;
+    println!("{keys} keys in {took:.0?}: {metrics:.1?}");
+    clock::sleep(VOTE_RETENTION).await;
+    metrics
+}
+
+async fn stored_keys(cluster: &ProcessCluster, node: usize) -> f64 {
+    cluster.metric(node, "kvnode_store_records").await + cluster.metric(node, "kvnode_orphaned_votes").await
+}
+
+#[expect(clippy::print_stdout, reason = "the numbers of the manual")]
+async fn collect_all(cluster: &ProcessCluster) {
+    let before = stored_keys(cluster, 0).await;
+    let began = clock::monotonic_now();
+    run_tombstone_gc(cluster, GC_TIMEOUT).await;
+    println!("GC of {before} keys took {:.0?}", began.elapsed());
+    for node in 0..3 {
+        let left = stored_keys(cluster, node).await;
+        // A write that GC had to settle, or that only some replicas held, needs another run.
+        assert!(left <= before / 1000.0, "node {node} keeps {left} of {before} keys");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: churn"]
+async fn disk_memory_and_latency_level_off_under_churn() {
+    let mut cluster = ProcessCluster::prepare(3).await;
+    cluster.extra_flags.push("--cache-size=128MiB".to_owned());
+    cluster.start_all();
+    cluster.bootstrap().await;
+    cluster.await_ready().await;
+    let mut small = Vec::new();
+    for _ in 0..4 {
+        small.push(create_dead_keys(&cluster, SMALL_CYCLE_KEYS).await);
+        collect_all(&cluster).await;
+    }
+    assert!(small[3].store_mib <= 1.25 * small[1].store_mib + 32.0, "{small:.1?}");
+    assert!(small[3].resident_mib <= 1.25 * small[1].resident_mib, "{small:.1?}");
+
+    let collected = async || cluster.metric(0, "kvnode_forgotten_deletes_total").await;
+    let by_request = collected().await;
+    let large = create_dead_keys(&cluster, env_number("KVSTORE_CHURN_KEYS").unwrap_or(1_100_000)).await;
+    eventually("a run of GC that nobody requested", GC_TIMEOUT, async || {
+        if collected().await > by_request { Ok(()) } else { Err("no tombstone was dropped".to_owned()) }
+    })
+    .await;
+    collect_all(&cluster).await;
+
+    let last = create_dead_keys(&cluster, SMALL_CYCLE_KEYS).await;
+    collect_all(&cluster).await;
+    assert!(last.store_mib <= 1.25 * large.store_mib, "{large:.1?} {last:.1?}");
+    assert!(last.resident_mib.max(large.resident_mib) <= 2.0 * small[3].resident_mib, "{large:.1?} {last:.1?}");
+    let usual_latency = small.iter().map(|cycle| cycle.relative_latency).fold(0.0, f64::max);
+    assert!(last.relative_latency <= 2.0 * usual_latency, "{small:.1?} {last:.1?}");
+}
