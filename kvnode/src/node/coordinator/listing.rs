@@ -40,7 +40,7 @@ use crate::runtime::clock;
 
 /// Maximum number of rounds per page. After that a short page is returned with a cursor.
 const MAX_ROUNDS: usize = 16;
-/// The record limit of a round with tombstones, once replicas have differed repeatedly. No replica sends more.
+/// The record limit of a round with tombstones, once replicas have differed repeatedly.
 const MAX_ROUND_RECORDS: usize = 1000;
 /// Bytes that the scans of one round return together.
 const ROUND_BYTES: usize = 6 << 20;
@@ -58,7 +58,9 @@ const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
     let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
     let (mut items, mut value_bytes) = (Vec::new(), 0);
-    let mut round_query = RoundQuery { start: query.start.clone(), limit: query.limit, is_live_only: true };
+    // One record beyond the page is its cursor.
+    let wanted = query.limit.saturating_add(1);
+    let mut round_query = RoundQuery { start: query.start.clone(), limit: wanted, is_live_only: true };
     let (began, mut doubts, mut values) = (clock::monotonic_now(), 0, ValueSenders::OwnZone);
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
     for _ in 0..MAX_ROUNDS {
@@ -90,7 +92,11 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             items[earlier..].iter_mut().for_each(detach_from_frame);
         }
         doubts += usize::from(is_in_doubt);
-        let limit = if is_in_doubt && doubts > 1 { MAX_ROUND_RECORDS } else { query.limit };
+        let limit = match is_in_doubt {
+            true if doubts > 1 => MAX_ROUND_RECORDS,
+            true => query.limit,
+            false => wanted - items.len(),
+        };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
         // A short page with a cursor is progress; a deadline that passes loses all rounds.
         let is_late = clock::monotonic_now() >= began + query.deadline.saturating_duration_since(began) / 2;
