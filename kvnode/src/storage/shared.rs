@@ -96,6 +96,7 @@ impl SharedStore {
         Self {
             queue: CommitQueue::new(config.queue_writes, config.queue_bytes),
             readers: ReaderPool::new(disk.as_ref().map(|_| config.cache_bytes)),
+            index: KeyIndex::new(config.cache_bytes),
             reclaim: Reclaim::default(),
             disk,
             config,
@@ -113,7 +114,6 @@ impl SharedStore {
             applied: Mutex::default(),
             digests: Mutex::default(),
             dead_ranges: Mutex::default(),
-            index: KeyIndex::default(),
             acknowledged,
             generation: AtomicU64::new(0),
             failure: OnceLock::new(),

@@ -48,6 +48,10 @@ async fn count_delimiter_and_single_key_watch_work() {
         client.delete(key(number).as_bytes(), long_timeout_options()).await.expect("deleted");
     }
     check_listings(&cluster);
+    // Listings of new ranges make the node index all its keys.
+    for prefix in 0..4 {
+        assert_eq!(get::<CountDocument>(&cluster, &format!("prefix=other-{prefix}&count")).count, 0);
+    }
     let is_ready =
         async || cluster.nodes[0].output().contains("key index is ready").then_some(()).ok_or_else(String::new);
     eventually("the key index", WAIT_TIMEOUT, is_ready).await;

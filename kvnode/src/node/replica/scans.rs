@@ -3,9 +3,8 @@
 //! A scan holds a page of up to 3 MiB and a thread. The limit bounds both, however many listings, watches and transfers
 //! ask at once; the others wait in order until their deadline.
 //!
-//! Listings read the store's key index, and their short pages need neither a thread nor a permit. The first listing
-//! starts building the index. Repairs and transfers always read the engine, because they must notice lost and corrupt
-//! records.
+//! Listings read the store's key index, and their short pages need neither a thread nor a permit. Repairs and
+//! transfers always read the engine, because they must notice lost and corrupt records.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,8 +24,8 @@ use crate::storage::{IndexBuild, PageOptions, ScanPage, Storage, WriteError};
 
 /// Maximum number of concurrent scans: enough to overlap disk reads.
 const MAX_SCANS: usize = 8;
-/// Maximum number of items in a listing's page, regardless of the request.
-const MAX_ITEMS: usize = 1000;
+/// Maximum number of items in a listing's page, regardless of the request: the API's limit, and one for the cursor.
+const MAX_ITEMS: usize = 1001;
 /// The pause between steps of the index build, which leaves disk and CPU to requests.
 const BUILD_PAUSE: Duration = Duration::from_millis(1);
 /// The delay before a failed index build may start again.
@@ -60,6 +59,7 @@ impl ScanRunner {
         let options = listing_options(request, || clocks::time_lower_bound_micros(&self.members))?;
         let page = self.storage.short_indexed_page(&request.partitions, &request.start, &request.end, options);
         if page.is_none()
+            && self.storage.is_whole_index_due()
             && let Some(build) = self.storage.begin_index()
         {
             self.tasks.spawn("index", build_index(build, self.storage.clone(), self.tasks.clone()));
@@ -118,7 +118,7 @@ async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {
             Ok(true) => return storage.finish_index(build),
             Ok(false) => clock::sleep(BUILD_PAUSE).await,
             Err(error) => {
-                tracing::warn!(%error, "the key index could not be built; listings scan the store instead");
+                tracing::warn!(%error, "the key index could not be built for all keys; it keeps the ranges that are listed");
                 // No other build starts while this one is held.
                 return clock::sleep(BUILD_RETRY).await;
             }

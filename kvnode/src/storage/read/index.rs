@@ -1,14 +1,18 @@
-//! An index in memory of all durable records, ordered by key, so that a listing is one seek and not one per partition.
+//! An index in memory of durable records, ordered by key, so that a listing is one seek and not one per partition.
 //!
 //! It holds each key's partition and version, and no values. The committer updates it after a batch's sync and before
 //! its acknowledgements, so it shows every acknowledged write and nothing that a power cut could take back.
 //!
-//! It is a cache. The first listing builds it while writes continue, and it is dropped when it outgrows an eighth of
-//! the engine's cache or the engine is reopened. Without it, listings use `scan`.
+//! It is a cache of at most an eighth of the engine's, and is dropped when the engine is reopened. It starts with the
+//! ranges that are listed, so their cost does not depend on the other keys. If listings keep asking for new ranges and
+//! all keys fit, a background build indexes the whole store. When that index outgrows the bound, ranges take over again.
 //!
-//! Reading order: `tree` (the compact sorted map), this file (its life cycle), `page` (how it is read).
+//! Reading order: `tree` (the compact sorted map), this file (the life cycle), `ranges` and `fill` (the listed ranges),
+//! `page` (how the index is read).
 
+pub(in crate::storage) mod fill;
 mod page;
+mod ranges;
 mod tree;
 
 use std::sync::Arc;
@@ -18,6 +22,8 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::id::PartitionId;
 use protocol::record::Version;
 
+use self::fill::Fills;
+use self::ranges::{Contents, ListedRanges};
 use self::tree::PackedMap;
 use super::digests::StampChange;
 use crate::storage::format::chunk::ChunkReadError;
@@ -27,6 +33,12 @@ use crate::storage::{ReadError, Storage};
 
 /// The index may take the engine's cache size divided by this.
 const CACHE_DIVISOR: u64 = 8;
+/// The size of an entry whose key differs little from the previous one.
+const MIN_ENTRY_BYTES: u64 = 30;
+/// The whole store is indexed after this many cold listings, plus one for each [`RECORDS_PER_COLD_LISTING`]. By then
+/// their scans have cost about a quarter of the build.
+const MIN_COLD_LISTINGS: u64 = 3;
+const RECORDS_PER_COLD_LISTING: u64 = 4096;
 /// Records that are read or changed under one hold of a lock.
 const RECORDS_PER_HOLD: usize = 64;
 /// Number of lock acquisitions per build step.
@@ -34,8 +46,8 @@ const HOLDS_PER_STEP: usize = 32;
 /// Sentinel version for a corrupt record. No real write has its stamp.
 const CORRUPT: Version = Version { is_value: true, ..Version::NONE };
 
-#[derive(Default)]
 pub(in crate::storage) struct KeyIndex {
+    max_bytes: usize,
     state: Mutex<IndexState>,
     /// Whether an [`IndexBuild`] exists. Only one does at a time, so its tables are never those of another.
     is_claimed: AtomicBool,
@@ -43,31 +55,62 @@ pub(in crate::storage) struct KeyIndex {
 
 #[derive(Default)]
 struct IndexState {
-    /// The index tables, present once a build has started.
-    tables: Option<IndexTables>,
-    /// The number of records at which the index outgrew its bound.
+    /// The index of the whole store, present once a build has started.
+    whole: Option<WholeIndex>,
+    /// The number of records at which that index outgrew the bound.
     overflowed_at: Option<u64>,
+    ranges: ListedRanges,
+    fills: Fills,
+    /// The number of listings that began outside of all ranges.
+    cold_listings: u64,
+}
+
+impl IndexState {
+    /// Removes all ranges, and returns them so that the caller can free them without the lock.
+    fn take_ranges(&mut self) -> ListedRanges {
+        self.fills.cancel();
+        std::mem::take(&mut self.ranges)
+    }
+
+    /// Fits the ranges into the memory that the whole index leaves.
+    fn evict_ranges(&mut self, max_bytes: usize) {
+        let taken = self.whole.as_ref().map_or(0, |whole| whole.tables.bytes());
+        self.ranges.evict_down_to(max_bytes.saturating_sub(taken));
+    }
+}
+
+#[derive(Default)]
+struct WholeIndex {
+    tables: IndexTables,
+    is_complete: bool,
 }
 
 #[derive(Default)]
 struct IndexTables {
+    contents: Contents,
     values: PackedMap,
     /// Tombstones, and expired values that a listing has passed. Listings of live keys never look here.
     dead: PackedMap,
-    /// The wall time in microseconds from which all values in `dead` are expired.
+    /// The wall time in microseconds from which all values that `values` lacks are expired.
     dead_from: u64,
-    max_bytes: usize,
-    is_complete: bool,
 }
 
 impl IndexTables {
     fn set(&mut self, place: (&[u8], PartitionId), version: Option<Version>) {
         let is_value = version.is_some_and(|version| version.is_value);
+        if self.contents == Contents::Live {
+            self.values.set(place, version.filter(|version| version.is_value));
+            return;
+        }
         let (target, other) =
             if is_value { (&mut self.values, &mut self.dead) } else { (&mut self.dead, &mut self.values) };
         if !target.set(place, version) {
             other.set(place, None);
         }
+    }
+
+    fn entries(&self) -> u64 {
+        self.values.entries() + self.dead.entries()
     }
 
     fn bytes(&self) -> usize {
@@ -76,44 +119,61 @@ impl IndexTables {
 }
 
 impl KeyIndex {
+    pub(in crate::storage) fn new(cache_bytes: u64) -> Self {
+        let max_bytes = usize::try_from(cache_bytes / CACHE_DIVISOR).unwrap_or(usize::MAX);
+        Self { max_bytes, state: Mutex::default(), is_claimed: AtomicBool::new(false) }
+    }
+
     /// Updates the index for a batch that has just become durable.
     pub(in crate::storage) fn advance(&self, restamped: &[StampChange]) {
         for part in restamped.chunks(RECORDS_PER_HOLD) {
-            if !self.update(part.iter().map(|change| (&change.row[..], change.version))) {
-                return;
+            let mut state = self.state.lock();
+            for StampChange { row, version, .. } in part {
+                if let Some((partition, key)) = keyspace::parse_record(row) {
+                    state.ranges.set((key, partition), *version);
+                    state.fills.collect((key, partition), *version);
+                }
             }
+            self.update_whole(state, part.iter().map(|change| (&change.row[..], change.version)));
         }
     }
 
     /// Drops the index, because the engine may now hold other records.
     pub(in crate::storage) fn reset(&self) {
-        let _freed_without_the_lock = self.state.lock().tables.take();
+        let mut state = self.state.lock();
+        let _freed_without_the_lock = (state.whole.take(), state.take_ranges());
+        drop(state);
     }
 
-    /// Updates the versions of the record rows. Returns false if there is no index, or it has just overflowed.
-    fn update<'a>(&self, rows: impl Iterator<Item = (&'a [u8], Option<Version>)>) -> bool {
-        let mut state = self.state.lock();
-        let Some(tables) = &mut state.tables else { return false };
-        for (row, version) in rows {
-            if let Some((partition, key)) = keyspace::parse_record(row) {
-                tables.set((key, partition), version);
+    /// Updates the versions of record rows in the whole index, and enforces the bound. Returns false if there is no
+    /// such index, or it has just overflowed.
+    fn update_whole<'a>(
+        &self,
+        mut state: MutexGuard<'_, IndexState>,
+        rows: impl Iterator<Item = (&'a [u8], Option<Version>)>,
+    ) -> bool {
+        if let Some(whole) = &mut state.whole {
+            for (row, version) in rows {
+                if let Some((partition, key)) = keyspace::parse_record(row) {
+                    whole.tables.set((key, partition), version);
+                }
             }
         }
-        if tables.bytes() <= tables.max_bytes {
-            // Otherwise a long batch could keep the event loop waiting until its end.
-            MutexGuard::unlock_fair(state);
-            return true;
+        let overflowed = state.whole.take_if(|whole| whole.tables.bytes() > self.max_bytes);
+        if let Some(whole) = &overflowed {
+            let records = whole.tables.entries();
+            state.overflowed_at = Some(records);
+            tracing::info!(records, "the key index has no room for all keys, and now keeps the ranges that are listed");
         }
-        let (records, max_bytes) = (tables.values.entries() + tables.dead.entries(), tables.max_bytes);
-        let _freed_without_the_lock =
-            std::mem::replace(&mut *state, IndexState { tables: None, overflowed_at: Some(records) });
-        drop(state);
-        tracing::warn!(records, max_bytes, "the key index is full, so listings are slower; raise --cache-size");
-        false
+        state.evict_ranges(self.max_bytes);
+        let exists = state.whole.is_some();
+        // Otherwise a long batch could keep the event loop waiting until its end.
+        MutexGuard::unlock_fair(state);
+        exists
     }
 }
 
-/// Fills the index from the engine, step by step.
+/// Indexes the whole store, step by step.
 pub(crate) struct IndexBuild {
     shared: Arc<SharedStore>,
     /// The rows that are not read yet.
@@ -121,17 +181,23 @@ pub(crate) struct IndexBuild {
 }
 
 impl Storage {
-    /// Starts to build the index; none if it exists, is being built, or is known not to fit.
+    /// Whether enough listings have missed the index to justify indexing the whole store.
+    pub(crate) fn is_whole_index_due(&self) -> bool {
+        let records = self.shared().counters.totals.lock().records;
+        self.shared().index.state.lock().cold_listings >= MIN_COLD_LISTINGS + records / RECORDS_PER_COLD_LISTING
+    }
+
+    /// Starts to index the whole store; none if that index exists, is being built, or is known not to fit.
     pub(crate) fn begin_index(&self) -> Option<IndexBuild> {
         let shared = self.shared();
+        let records = shared.counters.totals.lock().records;
         let mut state = shared.index.state.lock();
         // Require 10 % fewer records than at the overflow, so that a store near the limit is not rescanned repeatedly.
-        let may_fit = state.overflowed_at.is_none_or(|at| shared.counters.totals.lock().records < at / 10 * 9);
-        if state.tables.is_some() || !may_fit || shared.index.is_claimed.swap(true, Ordering::SeqCst) {
+        let max_records = state.overflowed_at.map_or(shared.index.max_bytes as u64 / MIN_ENTRY_BYTES, |at| at / 10 * 9);
+        if state.whole.is_some() || records >= max_records || shared.index.is_claimed.swap(true, Ordering::SeqCst) {
             return None;
         }
-        let max_bytes = usize::try_from(shared.config.cache_bytes / CACHE_DIVISOR).unwrap_or(usize::MAX);
-        state.tables = Some(IndexTables { max_bytes, ..IndexTables::default() });
+        state.whole = Some(WholeIndex::default());
         let range = |partition| keyspace::record_range(PartitionId(partition), &[], &[]);
         Some(IndexBuild { shared: Arc::clone(shared), rest: (range(0).0, range(u16::MAX).1) })
     }
@@ -139,19 +205,20 @@ impl Storage {
     /// Opens the index to listings, once the records that its build has read are durable.
     pub(crate) fn finish_index(&self, build: IndexBuild) {
         self.settle(move |outcome| {
-            if outcome.is_ok()
-                && let Some(tables) = &mut build.shared.index.state.lock().tables
-            {
-                tables.is_complete = true;
-                tracing::info!(bytes = tables.bytes(), "the key index is ready");
+            if outcome.is_ok() {
+                build.complete();
             }
-            drop(build);
         });
     }
 
     #[cfg(test)]
     pub(in crate::storage) fn index_bytes(&self) -> Option<usize> {
-        self.shared().index.state.lock().tables.as_ref().map(IndexTables::bytes)
+        self.shared().index.state.lock().whole.as_ref().map(|whole| whole.tables.bytes())
+    }
+
+    #[cfg(test)]
+    pub(in crate::storage) fn listed_range_bytes(&self) -> usize {
+        self.shared().index.state.lock().ranges.bytes()
     }
 }
 
@@ -169,19 +236,28 @@ impl IndexBuild {
                 shared.read_error(ChunkReadError::Engine(error))
             })?;
             let version = |row, stored| record::decode(row, stored).map_or(CORRUPT, |head| head.version);
-            let exists =
-                shared.index.update(rows.iter().map(|(row, stored)| (&row[..], Some(version(&row[..], &stored[..])))));
+            let versions = rows.iter().map(|(row, stored)| (&row[..], Some(version(&row[..], &stored[..]))));
+            let exists = shared.index.update_whole(shared.index.state.lock(), versions);
             let Some((last, _)) = rows.get(RECORDS_PER_HOLD - 1).filter(|_| exists) else { return Ok(true) };
             self.rest.0 = [&last[..], &[0]].concat();
         }
         Ok(false)
+    }
+
+    fn complete(&self) {
+        let mut state = self.shared.index.state.lock();
+        let Some(whole) = &mut state.whole else { return };
+        whole.is_complete = true;
+        tracing::info!(bytes = whole.tables.bytes(), "the key index is ready");
+        let _freed_without_the_lock = state.take_ranges();
+        drop(state);
     }
 }
 
 impl Drop for IndexBuild {
     fn drop(&mut self) {
         let index = &self.shared.index;
-        let _unfinished = index.state.lock().tables.take_if(|tables| !tables.is_complete);
+        let _unfinished = index.state.lock().whole.take_if(|whole| !whole.is_complete);
         index.is_claimed.store(false, Ordering::SeqCst);
     }
 }

@@ -91,13 +91,23 @@ pub(in crate::storage) enum OnCorrupt {
     Mark,
 }
 
+/// A page, and the row of each of its items.
+pub(in crate::storage) struct PageWithRows {
+    pub(super) page: ScanPage,
+    pub(super) rows: Vec<Bytes>,
+}
+
 /// Reads one page; blocks for at most the syncs under way.
 pub(in crate::storage) fn read_page(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<ScanPage, ReadError> {
+    read_page_with_rows(shared, query).map(|read| read.page)
+}
+
+pub(super) fn read_page_with_rows(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<PageWithRows, ReadError> {
     let generation = shared.generation();
-    let (page, rows) = merge_partition_scans(shared, query)?;
+    let PageWithRows { page, rows } = merge_partition_scans(shared, query)?;
     await_durable(shared, rows.iter().zip(&page.items).map(|(row, (_, record))| (&row[..], record.stamp)))?;
     shared.check_not_rolled_back(generation)?;
-    Ok(page)
+    Ok(PageWithRows { page, rows })
 }
 
 /// Blocks until none of these stamps of rows is in flight.
@@ -122,8 +132,7 @@ pub(in crate::storage) fn await_durable<'a>(
     Ok(())
 }
 
-/// Merges the partition scans into a page, and also returns the rows of its items.
-fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<(ScanPage, Vec<Bytes>), ReadError> {
+fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<PageWithRows, ReadError> {
     let mut merged = MergedScan::new(shared, query)?;
     let (mut page, mut rows, mut bytes) = (ScanPage::default(), Vec::new(), 0);
     while let Some((key, row, stored)) = merged.next()? {
@@ -152,7 +161,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
         page.items.push((key, record));
         rows.push(row);
     }
-    Ok((page, rows))
+    Ok(PageWithRows { page, rows })
 }
 
 fn unreadable_block_marker() -> Record {

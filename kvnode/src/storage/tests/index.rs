@@ -4,6 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
+use crate::storage::read::index::fill::Fill;
 use crate::storage::{IndexBuild, PageOptions, ScanPage};
 
 const ALL: [PartitionId; 3] = [PartitionId(0), PartitionId(1), PARTITION];
@@ -44,12 +45,12 @@ fn read_short_page(storage: &Storage, limit: usize, with_values: bool, now: u64)
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
     fn pages_of_the_index_equal_those_of_a_scan(
         steps in vec((0u8..8, 0usize..150, 1usize..60, 1usize..4, any::<[bool; 3]>()), 4..25),
-        begin_at in 0usize..3,
+        begin_at in prop_oneof![0usize..3, 3usize..50],
     ) {
         const NOW: u64 = 100_000_000;
         let (storage, mut building) = (open_memory(&MemoryStore::new()), None);
@@ -77,7 +78,10 @@ proptest! {
             let at_once = storage.short_indexed_page(&ALL[..partitions], &start, &end, options);
             prop_assert!(at_once.is_none_or(|page| page == scanned));
             let indexed = storage.indexed_page(&ALL[..partitions], &start, &end, options);
-            prop_assert_eq!(indexed, (step > begin_at).then_some(scanned));
+            // A fill may read too few records of the wanted partitions.
+            if indexed.is_some() || step > begin_at || partitions == ALL.len() {
+                prop_assert_eq!(indexed, Some(scanned));
+            }
         }
     }
 }
@@ -147,4 +151,80 @@ fn corrupt_records_are_left_to_the_scan_and_a_reopen_drops_the_index() {
     assert_eq!([serves(5, false), serves(6, false), serves(2, true), serves(3, true)], [true, false, true, false]);
     storage.shared().reload_counts().expect("counted");
     assert_eq!(storage.index_bytes(), None);
+}
+
+/// Opens a store of 10 000 keys whose index has room for fewer than half of them.
+fn open_large_store() -> Storage {
+    let config = StorageConfig { cache_bytes: 1 << 20, ..StorageConfig::in_memory(MemoryStore::new()) };
+    let storage = Storage::open(config).expect("opens");
+    write_range(&storage, 0..10_000, &value(1, "v"));
+    assert!(storage.begin_index().is_none());
+    storage
+}
+
+/// Lists live keys as a node does and checks them. Returns whether the index had them.
+fn list_hits(storage: &Storage, from: usize, limit: usize) -> bool {
+    let options = PageOptions { live_at: Some(0), ..PageOptions::new(limit, false) };
+    let start = numbered_key(from).to_bytes();
+    let cached = storage.short_indexed_page(&ALL, &start, b"", options);
+    let page = cached.clone().or_else(|| storage.indexed_page(&ALL, &start, b"", options));
+    assert_eq!(page, Some(storage.scan_page(&ALL, &start, b"", options).expect("a page")));
+    assert!(storage.listed_range_bytes() <= 128 << 10);
+    cached.is_some()
+}
+
+#[test]
+fn a_hot_range_outlasts_a_walk_over_more_keys_than_fit() {
+    let storage = open_large_store();
+    assert!(!list_hits(&storage, 0, 10));
+    let mut misses = 0;
+    for from in (100..10_000).step_by(100) {
+        misses += usize::from(!list_hits(&storage, from, 100));
+        assert!(list_hits(&storage, 0, 10));
+    }
+    assert!(misses < 25, "a walk reads ahead, but missed {misses} times");
+    assert!(!storage.is_whole_index_due());
+    for from in [200, 400, 600] {
+        assert!(!list_hits(&storage, from, 10), "the oldest ranges are evicted");
+    }
+    assert!(storage.is_whole_index_due());
+}
+
+#[test]
+fn writes_cannot_grow_a_range_past_the_bound() {
+    let storage = open_large_store();
+    assert!(!list_hits(&storage, 10_000, 10) && !list_hits(&storage, 0, 10));
+    write_range(&storage, 10_000..20_000, &value(1, "v"));
+    assert!(list_hits(&storage, 0, 10) && !list_hits(&storage, 10_000, 10));
+}
+
+#[test]
+fn a_queue_in_a_large_store_rarely_misses_and_keeps_no_deleted_keys() {
+    let storage = open_large_store();
+    let mut misses = 0;
+    for head in (0..2000).step_by(10) {
+        misses += usize::from(!list_hits(&storage, 0, 10));
+        write_range(&storage, head..head + 10, &tombstone(2));
+    }
+    assert!(misses <= 6, "{misses}");
+    assert!(storage.listed_range_bytes() < 20_000);
+}
+
+#[test]
+fn a_fill_includes_the_writes_after_its_scan_and_is_cancelled_by_a_reopen() {
+    for is_reopened in [false, true] {
+        let storage = open_memory(&MemoryStore::new());
+        write_range(&storage, 0..6, &value(1, "v"));
+        let fill =
+            Fill::begin(&storage, &ALL, b"", b"", PageOptions { live_at: Some(0), ..PageOptions::new(9, false) });
+        let scanned = fill.scan().expect("readable");
+        write_range(&storage, 0..2, &tombstone(2));
+        write_range(&storage, 5..8, &value(2, "v"));
+        wait(|done| storage.forget(PARTITION, 1, done));
+        if is_reopened {
+            storage.shared().reload_counts().expect("counted");
+        }
+        fill.finish(&scanned);
+        assert_eq!(list_hits(&storage, 0, 9), !is_reopened);
+    }
 }

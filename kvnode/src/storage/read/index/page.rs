@@ -12,8 +12,10 @@ use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Value, Version};
 
+use super::fill::{Fill, exclusive_end};
+use super::ranges::Contents;
 use super::tree::Cursor;
-use super::{CORRUPT, IndexTables};
+use super::{CORRUPT, IndexState, IndexTables};
 use crate::storage::Storage;
 use crate::storage::format::{keyspace, record};
 use crate::storage::read::dead_ranges;
@@ -24,17 +26,19 @@ use crate::storage::shared::SharedStore;
 const VISITS_PER_HOLD: usize = 4096;
 /// Cost of moving an expired value to the dead entries, measured in visits.
 const VISITS_PER_MOVE: usize = 32;
+/// Cost of entering a listed range, measured in visits.
+const VISITS_PER_RANGE: usize = 16;
 /// Maximum expired values that a page skips. Later ones are listed, to show the caller the progress.
 const MAX_SKIPPED_EXPIRED: usize = 20_000;
 /// Microseconds for which a value must be expired before it is moved, because estimates of the time vary a little.
-const MOVE_DELAY_MICROS: u64 = 1_000_000;
+pub(super) const MOVE_DELAY_MICROS: u64 = 1_000_000;
 /// Limits of a short page: its number of values, none of which may be chunked, and its key bytes.
 const SHORT_VALUES: usize = 32;
 const SHORT_KEY_BYTES: usize = 128 << 10;
 
 impl Storage {
     /// Like [`Storage::scan_page`], but without content types unless values are read; none if the index cannot serve
-    /// it. May block for a sync.
+    /// it. Adds the range to the index if needed, so it may block on disk I/O and for a sync.
     pub(crate) fn indexed_page(
         &self,
         partitions: &[PartitionId],
@@ -42,7 +46,16 @@ impl Storage {
         end: &[u8],
         options: PageOptions,
     ) -> Option<ScanPage> {
-        PageCollector::new(partitions, start, end, options, false).page(self.shared())
+        let read = || PageCollector::new(partitions, start, end, options, false).page(self.shared());
+        match read() {
+            Err(Miss::NotCovered) => {
+                let fill = Fill::begin(self, partitions, start, end, options);
+                let scanned = fill.scan().ok()?;
+                fill.finish(&scanned);
+                read().ok()
+            }
+            other => other.ok(),
+        }
     }
 
     /// Like [`Storage::indexed_page`], but returns `None` unless it is cheap and needs no sync or disk read.
@@ -53,12 +66,21 @@ impl Storage {
         end: &[u8],
         options: PageOptions,
     ) -> Option<ScanPage> {
-        PageCollector::new(partitions, start, end, options, true).page(self.shared())
+        PageCollector::new(partitions, start, end, options, true).page(self.shared()).ok()
     }
+}
+
+/// Why the index gave no page.
+enum Miss {
+    /// The page reaches keys that are in no listed range.
+    NotCovered,
+    /// Any reason that a fill would not remove.
+    Unusable,
 }
 
 /// The state for collecting one page.
 struct PageCollector<'a> {
+    partitions: &'a [PartitionId],
     /// Whether the page covers each partition, indexed by partition number.
     is_wanted: Vec<bool>,
     /// The first entry that is not visited yet.
@@ -70,34 +92,62 @@ struct PageCollector<'a> {
     keys: Vec<u8>,
     found: Vec<(Range<usize>, PartitionId, Version)>,
     passed: usize,
+    /// The work done under the current hold of the lock.
+    visits: usize,
     more: bool,
 }
 
 impl<'a> PageCollector<'a> {
-    fn new(partitions: &[PartitionId], start: &[u8], end: &'a [u8], options: PageOptions, is_short: bool) -> Self {
+    fn new(partitions: &'a [PartitionId], start: &[u8], end: &'a [u8], options: PageOptions, is_short: bool) -> Self {
         let mut is_wanted = vec![false; partitions.iter().max().map_or(0, |last| usize::from(last.0) + 1)];
         partitions.iter().for_each(|partition| is_wanted[usize::from(partition.0)] = true);
         let options = PageOptions { max_bytes: options.max_bytes.min(MAX_PAGE_BYTES), ..options };
         let (position, keys, found) = ((start.to_vec(), PartitionId(0)), Vec::new(), Vec::new());
-        Self { is_wanted, position, end, options, is_short, keys, found, passed: 0, more: false }
+        let end = exclusive_end(end);
+        Self { partitions, is_wanted, position, end, options, is_short, keys, found, passed: 0, visits: 0, more: false }
     }
 
-    fn page(mut self, shared: &SharedStore) -> Option<ScanPage> {
+    fn page(mut self, shared: &SharedStore) -> Result<ScanPage, Miss> {
         let generation = shared.generation();
         loop {
             let mut state = shared.index.state.lock();
-            if self.collect(state.tables.as_mut().filter(|tables| tables.is_complete)?)? {
+            if self.collect_during_hold(&mut state)? {
                 break;
             } else if self.is_short {
-                return None;
+                return Err(Miss::Unusable);
             }
             MutexGuard::unlock_fair(state);
         }
-        let page = self.read(shared)?;
-        shared.check_not_rolled_back(generation).ok().map(|()| page)
+        let page = self.read(shared).ok_or(Miss::Unusable)?;
+        shared.check_not_rolled_back(generation).map(|()| page).map_err(|_| Miss::Unusable)
     }
 
-    /// Visits some entries; true if no more are needed, none if the index cannot serve it.
+    /// Visits some entries of the whole index, or else of adjacent ranges; true if no more are needed.
+    fn collect_during_hold(&mut self, state: &mut IndexState) -> Result<bool, Miss> {
+        self.visits = 0;
+        if let Some(whole) = state.whole.as_mut().filter(|whole| whole.is_complete) {
+            return self.collect(&mut whole.tables).ok_or(Miss::Unusable);
+        }
+        if !state.fills.covers(self.partitions) {
+            return Err(Miss::NotCovered);
+        }
+        while self.visits < VISITS_PER_HOLD {
+            let key = self.position.0.clone();
+            let contents = Contents::of(self.options);
+            let visited =
+                state.ranges.read(contents, &key, |range| (self.collect(&mut range.tables), range.end.clone()));
+            match visited.ok_or(Miss::NotCovered)? {
+                (Some(true), end) if !self.more && &end[..] < self.end => {
+                    self.position = (end.to_vec(), PartitionId(0));
+                }
+                (is_complete, _) => return is_complete.ok_or(Miss::Unusable),
+            }
+            self.visits += VISITS_PER_RANGE;
+        }
+        Ok(false)
+    }
+
+    /// Visits some entries; true if these tables have no more for the page, none if the index cannot serve it.
     fn collect(&mut self, tables: &mut IndexTables) -> Option<bool> {
         if self.options.live_at.is_some_and(|now| now < tables.dead_from) {
             // The clock was set back, so some of the dead values are live again.
@@ -107,7 +157,9 @@ impl<'a> PageCollector<'a> {
         let is_complete = self.visit(tables, &mut expired);
         for (key, partition, version) in expired {
             tables.values.set((&key, partition), None);
-            tables.dead.set((&key, partition), Some(version));
+            if tables.contents == Contents::All {
+                tables.dead.set((&key, partition), Some(version));
+            }
             tables.dead_from = tables.dead_from.max(dead_ranges::visibility_end_time(version).unwrap_or(u64::MAX));
         }
         is_complete
@@ -116,23 +168,23 @@ impl<'a> PageCollector<'a> {
     fn visit(&mut self, tables: &IndexTables, expired: &mut Vec<(Vec<u8>, PartitionId, Version)>) -> Option<bool> {
         let (from, live_at) = ((&self.position.0[..], self.position.1), self.options.live_at);
         let (mut values, mut dead) = (tables.values.seek(from), live_at.is_none().then(|| tables.dead.seek(from)));
-        let mut visits = 0;
         loop {
             let cursor = match &mut dead {
                 Some(dead) if is_before(dead, &values) => dead,
                 _ => &mut values,
             };
-            let entry = cursor.entry().filter(|((key, _), _)| self.end.is_empty() || *key < self.end);
+            let entry = cursor.entry().filter(|((key, _), _)| *key < self.end);
             let Some(((key, partition), version)) = entry else { return Some(true) };
-            if visits + expired.len() * VISITS_PER_MOVE >= VISITS_PER_HOLD {
+            if self.visits >= VISITS_PER_HOLD {
                 self.position = (key.to_vec(), partition);
                 return Some(false);
             }
-            visits += 1;
+            self.visits += 1;
             let is_wanted = self.is_wanted.get(usize::from(partition.0)) == Some(&true);
             if let Some(now) = live_at.filter(|now| self.passed < MAX_SKIPPED_EXPIRED && version.ended_by(*now)) {
                 self.passed += 1;
                 if version.ended_by(now.saturating_sub(MOVE_DELAY_MICROS)) {
+                    self.visits += VISITS_PER_MOVE;
                     expired.push((key.to_vec(), partition, version));
                 }
             } else if is_wanted && !self.add((key, partition), version)? {

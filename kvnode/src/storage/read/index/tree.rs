@@ -39,6 +39,30 @@ pub(super) struct PackedMap {
 }
 
 impl PackedMap {
+    /// Builds a map without rewriting a block for each entry.
+    pub(super) fn from_sorted<'a>(entries: impl Iterator<Item = (IndexKey<'a>, Version)>) -> Self {
+        let mut map = Self::default();
+        let mut block = Vec::new();
+        let mut bound: &[u8] = &[];
+        let mut previous: &[u8] = &[];
+        for (index_key @ (key, _), version) in entries {
+            let mut shared = common_prefix_len(previous, key);
+            if block.len() >= BLOCK_BYTES * 3 / 4 && key != previous {
+                map.add_block(bound.into(), block[..].into());
+                block.clear();
+                bound = &key[..=shared];
+                shared = 0;
+            }
+            put_entry(&mut block, shared, index_key, version);
+            map.entries += 1;
+            previous = key;
+        }
+        if !block.is_empty() {
+            map.add_block(bound.into(), block.into());
+        }
+        map
+    }
+
     pub(super) fn entries(&self) -> u64 {
         self.entries
     }
@@ -234,9 +258,12 @@ mod tests {
 
         #[test]
         fn the_tree_is_a_sorted_map(steps in vec((vec(0u8..3, 1..6), 0u16..2, 0u32..12, 1usize..3), 0..600)) {
-            let (mut tree, mut model) = (PackedMap::default(), BTreeMap::new());
+            let (mut tree, mut model) = (PackedMap::default(), BTreeMap::<(Vec<u8>, PartitionId), Version>::new());
             for (time, (key, partition, kind, stretch)) in (1..).zip(steps) {
                 let (key, partition) = (key.repeat(stretch.pow(7)), PartitionId(partition));
+                if time == 300 {
+                    tree = PackedMap::from_sorted(model.iter().map(|((key, partition), version)| ((&key[..], *partition), *version)));
+                }
                 let stamp = Stamp { time, writer: 7, rmw: kind & 1 };
                 let version = (kind < 8).then_some(Version { stamp, is_value: kind & 2 == 0, expires_at: (kind & 4 == 0).then_some(time) });
                 let before = match version {

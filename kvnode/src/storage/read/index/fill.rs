@@ -1,0 +1,179 @@
+//! Adds the range of a listing to the index, with one scan of the engine that blocks no write.
+//!
+//! A fill is registered before its scan, and collects the changes that become durable in its range from then on. The
+//! scan sees all earlier ones and returns only durable records, so its result with those changes applied is current.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use protocol::id::PartitionId;
+use protocol::key::Key;
+use protocol::record::Version;
+
+use super::IndexTables;
+use super::page::MOVE_DELAY_MICROS;
+use super::ranges::Contents;
+use super::tree::{IndexKey, PackedMap};
+use crate::storage::format::keyspace;
+use crate::storage::read::scan::{self, OnCorrupt, PageOptions, PageWithRows, RowKind, ScanQuery};
+use crate::storage::{ReadError, Storage};
+
+/// Sorts after every key.
+static AFTER_ALL_KEYS: [u8; Key::MAX_BYTES + 1] = [u8::MAX; Key::MAX_BYTES + 1];
+/// Records that a fill reads beyond the page, so that a few deletes do not make the range too short.
+const SPARE_RECORDS: usize = 16;
+/// A listing that has run past the end of a range is walking the keys or consuming a queue. Its fill reads this many
+/// pages, and at least this many records, which spreads the cost of one seek per partition.
+const READ_AHEAD_PAGES: usize = 4;
+const MIN_READ_AHEAD_RECORDS: usize = 512;
+/// Bounds the time of a scan, and of building its tables under the lock.
+const MAX_RECORDS: usize = 4096;
+/// A fill that collects more changes than this is given up.
+const MAX_CHANGE_BYTES: usize = 1 << 20;
+
+/// The fills whose scans are running.
+#[derive(Default)]
+pub(super) struct Fills {
+    /// The partitions that all fills and ranges cover: every one that a listing has asked for.
+    partitions: BTreeSet<PartitionId>,
+    running: BTreeMap<u64, CollectedChanges>,
+    started: u64,
+}
+
+struct CollectedChanges {
+    keys: Range<Bytes>,
+    changes: Vec<Change>,
+    bytes: usize,
+}
+
+struct Change {
+    key: Bytes,
+    partition: PartitionId,
+    version: Option<Version>,
+}
+
+impl Fills {
+    pub(super) fn covers(&self, partitions: &[PartitionId]) -> bool {
+        // Listings name their partitions in order, which takes a single pass.
+        let mut known = self.partitions.iter();
+        partitions.iter().all(|wanted| known.any(|it| it == wanted) || self.partitions.contains(wanted))
+    }
+
+    pub(super) fn collect(&mut self, (key, partition): IndexKey<'_>, version: Option<Version>) {
+        self.running.retain(|_, fill| {
+            if fill.keys.contains(key) {
+                fill.changes.push(Change { key: Bytes::copy_from_slice(key), partition, version });
+                fill.bytes += size_of::<Change>() + key.len();
+            }
+            fill.bytes <= MAX_CHANGE_BYTES
+        });
+    }
+
+    pub(super) fn cancel(&mut self) {
+        self.running.clear();
+    }
+}
+
+/// A registered fill, and the scan that it needs.
+pub(in crate::storage) struct Fill<'a> {
+    storage: &'a Storage,
+    number: u64,
+    partitions: Vec<PartitionId>,
+    keys: Range<Bytes>,
+    options: PageOptions,
+}
+
+/// Replaces the empty end, which means that there is no bound.
+pub(super) fn exclusive_end(end: &[u8]) -> &[u8] {
+    if end.is_empty() { &AFTER_ALL_KEYS } else { end }
+}
+
+impl<'a> Fill<'a> {
+    /// Registers the fill for a page that the index does not cover.
+    pub(in crate::storage) fn begin(
+        storage: &'a Storage,
+        wanted: &[PartitionId],
+        start: &[u8],
+        end: &[u8],
+        page: PageOptions,
+    ) -> Self {
+        let keys = Bytes::copy_from_slice(start)..Bytes::copy_from_slice(exclusive_end(end));
+        let index = &storage.shared().index;
+        let mut state = index.state.lock();
+        let _freed_without_the_lock = (!state.fills.covers(wanted)).then(|| {
+            state.fills.partitions.extend(wanted);
+            state.take_ranges()
+        });
+        let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
+        let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
+        let limit = if state.ranges.covering(Contents::of(page), start).is_some() {
+            (needed * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
+        } else {
+            state.cold_listings += 1;
+            needed
+        };
+        state.fills.started += 1;
+        let number = state.fills.started;
+        state.fills.running.insert(number, CollectedChanges { keys: keys.clone(), changes: Vec::new(), bytes: 0 });
+        drop(state);
+        let options = PageOptions {
+            // Long keys must not make one range take the whole index.
+            max_bytes: index.max_bytes / 8,
+            live_at: page.live_at.map(|now| now.saturating_sub(MOVE_DELAY_MICROS)),
+            ..PageOptions::new(limit.min(MAX_RECORDS), false)
+        };
+        Self { storage, number, partitions, keys, options }
+    }
+
+    /// Reads the first records of the range. Blocks on disk I/O, and may wait for a sync.
+    pub(in crate::storage) fn scan(&self) -> Result<PageWithRows, ReadError> {
+        let query = ScanQuery {
+            rows: RowKind::Records,
+            partitions: &self.partitions,
+            start: &self.keys.start,
+            // Each partition's scan copies its bounds.
+            end: if self.keys.end[..] == AFTER_ALL_KEYS { &[] } else { &self.keys.end },
+            page: self.options,
+            on_corrupt: OnCorrupt::Fail,
+        };
+        scan::read_page_with_rows(self.storage.shared(), &query)
+    }
+
+    /// Adds the scanned range to the index, unless the fill was given up.
+    pub(in crate::storage) fn finish(self, PageWithRows { page, rows }: &PageWithRows) {
+        let contents = Contents::of(self.options);
+        let end = match page.items.last() {
+            Some((last, _)) if page.more => Bytes::copy_from_slice(last.as_bytes()),
+            _ => self.keys.end.clone(),
+        };
+        let index = &self.storage.shared().index;
+        let mut state = index.state.lock();
+        let Some(collected) = state.fills.running.remove(&self.number) else { return };
+        let keys = state.ranges.without_partial_overlaps(contents, self.keys.start.clone()..end);
+        if keys.is_empty() {
+            return;
+        }
+        let scanned = |is_value: bool| {
+            let records = rows.iter().zip(&page.items).filter(|(_, (_, record))| record.version().is_value == is_value);
+            PackedMap::from_sorted(records.filter_map(|(row, (_, record))| {
+                let (partition, key) = keyspace::parse_record(row)?;
+                keys.contains(key).then(|| ((key, partition), record.version()))
+            }))
+        };
+        let dead = if contents == Contents::All { scanned(false) } else { PackedMap::default() };
+        let dead_from = self.options.live_at.unwrap_or(0);
+        let mut tables = IndexTables { contents, values: scanned(true), dead, dead_from };
+        for Change { key, partition, version } in collected.changes.iter().filter(|it| keys.contains(&it.key)) {
+            tables.set((key, *partition), *version);
+        }
+        state.ranges.insert(keys, tables);
+        state.evict_ranges(index.max_bytes);
+    }
+}
+
+impl Drop for Fill<'_> {
+    fn drop(&mut self) {
+        self.storage.shared().index.state.lock().fills.running.remove(&self.number);
+    }
+}
