@@ -9,7 +9,7 @@ PORTABLE_C := CFLAGS="-std=gnu17 $$CFLAGS"
 SUMMARY := bash .ci/summary.sh
 
 .PHONY: up down status help build aws try-aws dist book check test test-all test-rest test-deep test-real-aws verify fix
-.PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-verify
+.PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-scale bench-verify
 
 up: build ## build, and start a three-zone cluster on this machine
 	$(KVCTL) cluster up
@@ -87,6 +87,9 @@ bench-verify: build ## measure the CPU time and memory of `verify sg-rules` on p
 
 bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a queue; rewrites docs/performance.md (or PARTS="put list batch queue ...")
 	python3 -B kvnode/benches/compare/limits.py $(PARTS)
+
+bench-scale: ## check what ten times the keys cost; rewrites docs/performance.md (PARTS="small-cache default-cache")
+	python3 -B kvnode/benches/compare/scale.py $(PARTS)
 
 bench-peers: ## compare both engines with etcd and Redis; rewrites docs/performance.md (PARTS="applications small nodes zones distance stalls sizes background many")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)
