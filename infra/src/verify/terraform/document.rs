@@ -43,6 +43,14 @@ pub(super) struct TerraformResource {
 }
 
 impl TerraformResource {
+    /// Stands for any instance of a block in a plan's configuration. Only its constant arguments are known.
+    pub(super) fn of_block(address: String, modules: &[ModuleSegment], block: &Value) -> Option<Self> {
+        let arguments = block["expressions"].as_object().into_iter().flatten();
+        let values = arguments.filter_map(|(name, one)| Some((name.clone(), one.get("constant_value")?.clone())));
+        let item = parse_resource(block, &Value::Null, &Value::Object(values.collect()), &Value::Null)?;
+        Some(Self { address, modules: modules.to_vec(), ..item })
+    }
+
     /// A string attribute that is known and not empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.as_str().filter(|text| !text.is_empty())

@@ -121,7 +121,12 @@ impl<'a> ResourceReader<'a> {
 
     /// Whether the configuration sets an attribute to a value that is known only after the apply.
     pub(super) fn is_unknown_and_set(&self, item: &'a TerraformResource, name: &str) -> bool {
-        self.document.is_plan && !item.values.contains_key(name) && self.resolver.targets(item, &[name], &[]).is_some()
+        self.is_unknown_and_set_at(item, &[name])
+    }
+
+    /// Like [`Self::is_unknown_and_set`], for a path of block names, indexes and the attribute's name.
+    pub(super) fn is_unknown_and_set_at(&self, item: &'a TerraformResource, path: &[&str]) -> bool {
+        self.document.is_plan && value_at_path(item, path).is_none() && self.resolver.targets(item, path, &[]).is_some()
     }
 
     /// Whether the plan's configuration sets an attribute.

@@ -47,6 +47,20 @@ impl RuleCompletion<'_> {
         values
     }
 
+    /// These attributes of the blocks that a resource without planned values has in the source, or else as constants.
+    pub(super) fn written_blocks(&mut self, item: &TerraformResource, block: &str, names: &[&str]) -> Vec<Value> {
+        let Some(written) = self.evaluator.and_then(|evaluator| evaluator.nested_blocks(item, block)) else {
+            return item.values.get(block).and_then(Value::as_array).cloned().unwrap_or_default();
+        };
+        let mut all = vec![serde_json::json!({}); written.len()];
+        for (values, block) in all.iter_mut().zip(&written) {
+            for name in names {
+                self.fill(values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
+            }
+        }
+        all
+    }
+
     /// Completes an inline rule from the blocks in the source that fit it, and returns the offset of the best one, or
     /// of its `changed` attribute.
     ///

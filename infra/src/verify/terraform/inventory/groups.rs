@@ -22,6 +22,8 @@ use crate::verify::terraform::source::TerraformSource;
 
 const ANY_V4: &str = "0.0.0.0/0";
 const ANY_V6: &str = "::/0";
+/// Among a rule's unknown attributes, this stands for its `count`, `for_each` or `enabled`.
+const EXISTENCE: &str = "count";
 
 /// The attribute names of one way to write a rule.
 struct RuleStyle {
@@ -91,15 +93,16 @@ impl DeclaredRules<'_> {
     }
 }
 
-/// Reads all groups that the document creates or adds rules to.
-pub(super) fn read(
-    reader: &ResourceReader<'_>,
+/// Reads all groups that the document creates or adds rules to. `undecided` are the blocks that it may have left out.
+pub(super) fn read<'a>(
+    reader: &ResourceReader<'a>,
     source: Option<&TerraformSource>,
+    undecided: &'a [TerraformResource],
     notes: &mut Vec<String>,
 ) -> Inventory {
     let (document, leaving) = (reader.document(), reader.document().superseded_state());
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
-    let lists = prefix_lists::read(reader, &mut completion);
+    let lists = prefix_lists::read(reader, &mut completion, undecided);
     let mut separate = separate_rules(reader, &mut completion);
     notes.extend(drop_revoked(reader, &mut completion, &mut separate));
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
@@ -126,6 +129,7 @@ pub(super) fn read(
             }
         }
     }
+    separate.extend(undecided.iter().flat_map(|item| undecided_rules(reader, &mut completion, item)));
     let looked_up = document.data.iter().filter(|one| one.kind == "aws_security_group");
     let looked_up: BTreeMap<&str, &TerraformResource> =
         looked_up.filter_map(|one| Some((one.text("id")?, one))).collect();
@@ -265,7 +269,11 @@ fn add_rules(
     if !rules.has_known_ports() {
         possible.append(&mut known);
     }
-    let unknown = format!("{place}.{}", unknown.join(", "));
+    let unknown = if unknown.contains(&EXISTENCE) {
+        format!("whether {} is turned off or left out of the plan", rules.item.address)
+    } else {
+        format!("{place}.{}", unknown.join(", "))
+    };
     let worst_case =
         |peer| PossibleRule { place: place.clone(), unknown: unknown.clone(), worst_case: rules.rule(peer) };
     group.possible_rules.extend(possible.into_iter().map(worst_case));
@@ -301,30 +309,82 @@ fn inline_rules<'a>(
 }
 
 fn separate_rules<'a>(reader: &ResourceReader<'a>, completion: &mut RuleCompletion<'_>) -> Vec<DeclaredRules<'a>> {
-    let read = |item: &'a TerraformResource| {
-        let style = match item.kind.as_str() {
-            "aws_vpc_security_group_ingress_rule" | "aws_vpc_security_group_egress_rule" => &VPC,
-            "aws_security_group_rule" => &LEGACY,
-            _ => return None,
-        };
-        let values = completion
-            .resource(item, &[&style.ports[..], &style.peers, &["security_group_id", "type", "self"]].concat());
-        let is_egress = item.kind.ends_with("egress_rule") || values["type"] == "egress";
-        let direction = if is_egress { Direction::Out } else { Direction::In };
-        let named = values["security_group_id"]
-            .as_str()
-            .filter(|id| !id.is_empty())
-            .map(|id| reader.reference_to(id).to_string());
-        let followed =
-            || reader.referenced_ids(item, &["security_group_id"], GROUP).filter(|ids| ids.len() == 1)?.pop();
-        let group = named.or_else(followed).unwrap_or_else(|| unidentified_label(&item.address));
-        let lacks_type =
-            reader.document().is_plan && item.kind == "aws_security_group_rule" && is_omitted(&values, "type");
-        let (block, peers, unknown) = (Vec::new(), Vec::new(), Vec::from_iter(lacks_type.then_some("type")));
-        let rules = DeclaredRules { item, block, offset: None, style, group, direction, values, peers, unknown };
-        Some(with_peers(reader, rules, &|_| true))
+    let declared = reader.document().items.iter().filter_map(|item| rule_resource(reader, completion, item));
+    declared.map(|rules| with_peers(reader, rules, &|_| true)).collect()
+}
+
+/// Reads a rule resource, except for its peers.
+fn rule_resource<'a>(
+    reader: &ResourceReader<'a>,
+    completion: &mut RuleCompletion<'_>,
+    item: &'a TerraformResource,
+) -> Option<DeclaredRules<'a>> {
+    let style = match item.kind.as_str() {
+        "aws_vpc_security_group_ingress_rule" | "aws_vpc_security_group_egress_rule" => &VPC,
+        "aws_security_group_rule" => &LEGACY,
+        _ => return None,
     };
-    reader.document().items.iter().filter_map(read).collect()
+    let values =
+        completion.resource(item, &[&style.ports[..], &style.peers, &["security_group_id", "type", "self"]].concat());
+    let is_egress = item.kind.ends_with("egress_rule") || values["type"] == "egress";
+    let direction = if is_egress { Direction::Out } else { Direction::In };
+    let named =
+        values["security_group_id"].as_str().filter(|id| !id.is_empty()).map(|id| reader.reference_to(id).to_string());
+    let followed = || reader.referenced_ids(item, &["security_group_id"], GROUP).filter(|ids| ids.len() == 1)?.pop();
+    let group = named.or_else(followed).unwrap_or_else(|| unidentified_label(&item.address));
+    let lacks_type = reader.document().is_plan && item.kind == "aws_security_group_rule" && is_omitted(&values, "type");
+    let unknown = Vec::from_iter(lacks_type.then_some("type"));
+    Some(DeclaredRules {
+        item,
+        block: Vec::new(),
+        offset: None,
+        style,
+        group,
+        direction,
+        values,
+        peers: Vec::new(),
+        unknown,
+    })
+}
+
+/// The inbound rules of a group or rule resource that may be turned off, or left out of the plan.
+///
+/// Without the source, only constant peers count. Popular modules have dozens of unused blocks whose peers are
+/// variables, and no plan with such a module would pass.
+fn undecided_rules<'a>(
+    reader: &ResourceReader<'a>,
+    completion: &mut RuleCompletion<'_>,
+    item: &'a TerraformResource,
+) -> Vec<DeclaredRules<'a>> {
+    let mut all = Vec::new();
+    if let Some(mut rules) = rule_resource(reader, completion, item) {
+        for name in rules.style.peers.into_iter().chain(rules.style.ports) {
+            let is_unused = reader.evaluator().is_none() && rules.style.peers.contains(&name);
+            if is_omitted(&rules.values, name) && (is_unused || !reader.is_configured(item, name)) {
+                rules.values[name] = Value::Null;
+            }
+        }
+        all.push(rules);
+    }
+    let names = [&INLINE.ports[..], &INLINE.peers].concat();
+    for (number, values) in completion.written_blocks(item, "ingress", &names).into_iter().enumerate() {
+        all.push(DeclaredRules {
+            item,
+            block: vec!["ingress".to_owned(), number.to_string()],
+            offset: None,
+            style: &INLINE,
+            group: item.address.clone(),
+            direction: Direction::In,
+            values,
+            peers: Vec::new(),
+            unknown: Vec::new(),
+        });
+    }
+    let inbound = all.into_iter().filter(|rules| rules.direction == Direction::In);
+    inbound
+        .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &|_| false))
+        .filter(|rules| reader.evaluator().is_some() || !rules.peers.is_empty())
+        .collect()
 }
 
 /// Reads the peers and the unknown attributes. `can_follow` says whether the plan's references for an attribute belong

@@ -15,6 +15,9 @@ use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
 const GROUP_ATTRIBUTES: &[&str] = &["vpc_security_group_ids", "security_groups", "security_group_ids"];
 const SUBNET_ATTRIBUTES: &[&str] = &["subnets", "subnet_ids", "subnet_id", "vpc_zone_identifier"];
 const PUBLIC_ATTRIBUTES: &[&str] = &["publicly_accessible", "assign_public_ip", "associate_public_ip_address"];
+/// The block in which an Auto Scaling group with several instance types or Spot instances names its template.
+const MIXED_POLICY_TEMPLATE: &[&str] =
+    &["mixed_instances_policy", "0", "launch_template", "0", "launch_template_specification", "0"];
 const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
 
 /// Prefixes of resource types that neither have network interfaces nor assign groups to any.
@@ -155,6 +158,8 @@ impl<'a> MemberReader<'_, 'a> {
         }
         let has_public_ipv4 = if item.kind == "aws_network_interface" {
             self.addressing.with_elastic_ips(item, Some(false))
+        } else if template.is_some_and(|template| self.may_request_public_address(template)) {
+            self.addressing.with_elastic_ips(item, None)
         } else {
             self.addressing.instance_ipv4(item, subnet.as_deref(), template.and_then(requests_public_address))
         };
@@ -193,21 +198,22 @@ impl<'a> MemberReader<'_, 'a> {
             .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
         let subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
         let requested = owners().find_map(requests_public_address);
-        let is_open = |name: &&str| self.reader.is_unknown_and_set(item, name);
+        let may_request = owners().any(|owner| self.may_request_public_address(owner));
         let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
         for member in &mut members {
             member.has_public_ipv4 = match requested {
+                None if may_request => None,
                 None if template.is_some() => self.addressing.subnet_assigns_ipv4(member.subnet.as_deref()),
-                None if !attribute_paths(item, PUBLIC_ATTRIBUTES).is_empty()
-                    && PUBLIC_ATTRIBUTES.iter().any(is_open) =>
-                {
-                    None
-                }
                 _ => Some(requested == Some(true)),
             };
             member.has_public_ipv6 = Some(false);
         }
         members
+    }
+
+    /// Whether the configuration decides on a public address by a value that is known only after the apply.
+    fn may_request_public_address(&self, item: &'a TerraformResource) -> bool {
+        attribute_paths(item, PUBLIC_ATTRIBUTES).iter().any(|path| self.reader.is_unknown_and_set_at(item, path))
     }
 
     /// Adds the group to the instance or interface. If that is not in the document, the attachment stands for it.
@@ -259,11 +265,13 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     fn launch_template(&self, item: &'a TerraformResource) -> Option<&'a TerraformResource> {
-        let by_name = || self.named(item, &["launch_configuration"], "aws_launch_configuration");
-        if item.values.get("launch_template").is_none_or(|blocks| blocks.get(0).is_none()) {
-            return by_name();
-        }
-        ["id", "name"].iter().find_map(|name| self.named(item, &["launch_template", "0", name], "aws_launch_template"))
+        let in_block = |block: &[&str], names: [&str; 2]| {
+            value_at_path(item, block)?;
+            names.iter().find_map(|name| self.named(item, &[block, &[*name]].concat(), "aws_launch_template"))
+        };
+        in_block(&["launch_template", "0"], ["id", "name"])
+            .or_else(|| in_block(MIXED_POLICY_TEMPLATE, ["launch_template_id", "launch_template_name"]))
+            .or_else(|| self.named(item, &["launch_configuration"], "aws_launch_configuration"))
     }
 
     /// The resource of this type that an attribute names by id or name.

@@ -92,16 +92,15 @@ pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Res
     let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
     let mut notes: Vec<String> =
         unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect();
+    let mut undecided = Vec::new();
     if may_be_targeted && gap.is_none() {
         let omissions = omissions::find(&document, evaluator.as_ref());
         gap = omissions.is_certain.then_some(InputGap::Partial);
-        notes.extend(omissions.undecided.first().map(|block| {
-            format!(
-                "this plan does not say whether -target was used; blocks such as {block} are assumed to be turned off"
-            )
-        }));
+        undecided = omissions.undecided;
+        undecided.iter_mut().for_each(|block| block.address.insert_str(0, &prefix));
+        notes.extend(undecided.first().map(|block| undecided_note(&block.address, source.is_some())));
     }
-    let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &mut notes) };
+    let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     if document.is_plan {
         let mut prior = prior_inventory(&document, before);
         lineage::follow_names(&inventory, &mut prior);
@@ -120,12 +119,22 @@ pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Res
     Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })
 }
 
+fn undecided_note(block: &str, has_source: bool) -> String {
+    let advice = if has_source { "" } else { "; to decide that, pass --source-dir DIR" };
+    format!("this plan does not say whether blocks such as {block} are turned off, or left out by -target{advice}")
+}
+
 /// `has_all_members` stays false, because resources of other configurations may use the groups too.
-fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>, notes: &mut Vec<String>) -> Inventory {
+fn read_inventory<'a>(
+    reader: &ResourceReader<'a>,
+    source: Option<&TerraformSource>,
+    undecided: &'a [TerraformResource],
+    notes: &mut Vec<String>,
+) -> Inventory {
     let mut inventory = Inventory {
         members: members::read(reader),
         subnets: subnets::read(reader),
-        ..groups::read(reader, source, notes)
+        ..groups::read(reader, source, undecided, notes)
     };
     let Some(source) = source else { return inventory };
     let document = reader.document();
@@ -140,7 +149,7 @@ fn read_inventory(reader: &ResourceReader<'_>, source: Option<&TerraformSource>,
 
 fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
-    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None, &mut Vec::new());
+    let mut inventory = read_inventory(&ResourceReader::new(&state, String::new()), None, &[], &mut Vec::new());
     // Unread rules count as unchanged only while their resource is.
     let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
     let planned: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();

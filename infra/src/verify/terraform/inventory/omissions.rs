@@ -1,13 +1,14 @@
 //! Finds the resources that a configuration has and its plan lacks, which shows that the plan was targeted.
 //!
 //! OpenTofu, and Terraform before 1.8, do not say whether a plan is complete. A block without instances may just as
-//! well be turned off by `count`, `for_each` or `enabled`, so these are evaluated.
+//! well be turned off by `count`, `for_each` or `enabled`, so these are evaluated. Where that fails, the block's rules
+//! count as possible ones, so that only those that would open something keep the plan from passing.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::verify::terraform::document::{MAX_DEPTH, ModuleSegment, TerraformJson, array_items};
+use crate::verify::terraform::document::{MAX_DEPTH, ModuleSegment, TerraformJson, TerraformResource, array_items};
 use crate::verify::terraform::source::Evaluator;
 
 /// The blocks of a configuration that its plan leaves out.
@@ -15,8 +16,8 @@ use crate::verify::terraform::source::Evaluator;
 pub(super) struct Omissions {
     /// Whether a block lacks an instance that it must have.
     pub(super) is_certain: bool,
-    /// The groups, rules and modules that have no instance, for a reason that is not known.
-    pub(super) undecided: BTreeSet<String>,
+    /// The groups, rules and prefix list entries that have no instance, for a reason that is not known.
+    pub(super) undecided: Vec<TerraformResource>,
 }
 
 struct OmissionSearch<'a> {
@@ -33,49 +34,66 @@ pub(super) fn find<'a>(document: &'a TerraformJson, evaluator: Option<&'a Evalua
     // A plan that destroys everything has no instances either.
     let is_destroy = document.items.is_empty() && !document.superseded.is_empty();
     if !is_destroy && let Some(root) = &document.configuration {
-        search.visit(root, &[]);
+        search.visit(root, &[], true);
     }
     search.found
 }
 
 impl OmissionSearch<'_> {
-    fn visit(&mut self, module: &Value, path: &[ModuleSegment]) {
+    /// `exists` is false in a module that may be turned off.
+    fn visit(&mut self, module: &Value, path: &[ModuleSegment], exists: bool) {
         for block in array_items(module, "resources").filter(|block| block["mode"] == "managed") {
-            let kind = block["type"].as_str().unwrap_or_default();
-            let name = block["name"].as_str().unwrap_or_default();
-            let is_filter = kind.contains("security_group") || kind.contains("prefix_list");
-            let from_first = self.planned.range((path, kind, name, None)..);
-            let instances: Vec<Option<&str>> =
-                from_first.take_while(|one| (one.0, one.1, one.2) == (path, kind, name)).map(|one| one.3).collect();
-            match self.instance_keys(path, &format!("resource.{kind}.{name}"), block) {
-                // Without the source, `enabled` is invisible, so only the types that matter most are required.
-                Some(_) if !is_filter && self.evaluator.is_none() => {}
-                Some(keys) => self.found.is_certain |= keys.iter().any(|key| !instances.contains(&key.as_deref())),
-                None if is_filter && instances.is_empty() => {
-                    self.found.undecided.insert(format!("{kind}.{name}"));
-                }
-                None => {}
-            }
+            self.check_resource(block, path, exists);
+        }
+        if path.len() >= MAX_DEPTH {
+            return;
         }
         for (name, call) in module["module_calls"].as_object().into_iter().flatten() {
-            let keys = self
-                .instance_keys(path, &format!("module.{name}"), call)
-                .unwrap_or_else(|| self.planned_keys(path, name));
-            for key in keys.into_iter().take_while(|_| path.len() < MAX_DEPTH) {
-                self.visit(&call["module"], &[path, &[ModuleSegment { name: name.clone(), key }]].concat());
+            let keys =
+                self.instance_keys(path, &format!("module.{name}"), call).or_else(|| self.planned_keys(path, name));
+            let exists = exists && keys.is_some();
+            for key in keys.unwrap_or_else(|| vec![None]) {
+                self.visit(&call["module"], &[path, &[ModuleSegment { name: name.clone(), key }]].concat(), exists);
             }
         }
     }
 
-    /// The instances of a module call that the plan has.
-    fn planned_keys(&mut self, path: &[ModuleSegment], name: &str) -> Vec<Option<String>> {
+    fn check_resource(&mut self, block: &Value, path: &[ModuleSegment], module_exists: bool) {
+        let kind = block["type"].as_str().unwrap_or_default();
+        let name = block["name"].as_str().unwrap_or_default();
+        let is_filter = kind.contains("security_group") || kind.contains("prefix_list");
+        let from_first = self.planned.range((path, kind, name, None)..);
+        let instances: Vec<Option<&str>> =
+            from_first.take_while(|one| (one.0, one.1, one.2) == (path, kind, name)).map(|one| one.3).collect();
+        match self.instance_keys(path, &format!("resource.{kind}.{name}"), block) {
+            // Without the source, `enabled` is invisible, so only the types that matter most are required.
+            Some(_) if !is_filter && self.evaluator.is_none() => {}
+            Some(keys) if module_exists || keys.is_empty() => {
+                self.found.is_certain |= keys.iter().any(|key| !instances.contains(&key.as_deref()));
+            }
+            _ if is_filter && instances.is_empty() && !self.is_deleted(path, kind, name) => {
+                let address = format!("{}{kind}.{name}", path.iter().map(module_prefix).collect::<String>());
+                self.found.undecided.extend(TerraformResource::of_block(address, path, block));
+            }
+            _ => {}
+        }
+    }
+
+    /// A plan that deletes a block's instances has not left that block out.
+    fn is_deleted(&self, path: &[ModuleSegment], kind: &str, name: &str) -> bool {
+        let is_within = |(own, wanted): (&ModuleSegment, &ModuleSegment)| {
+            own.name == wanted.name && (wanted.key.is_none() || own.key == wanted.key)
+        };
+        let mut namesakes = self.document.superseded.iter().filter(|old| old.kind == kind && old.name == name);
+        namesakes.any(|old| old.modules.len() == path.len() && old.modules.iter().zip(path).all(is_within))
+    }
+
+    /// The instances of a module call that the plan has, if it has any.
+    fn planned_keys(&self, path: &[ModuleSegment], name: &str) -> Option<Vec<Option<String>>> {
         let calls = self.document.items.iter().filter_map(|item| item.modules.strip_prefix(path)?.first());
         let keys: BTreeSet<Option<String>> =
             calls.filter(|call| call.name == name).map(|call| call.key.clone()).collect();
-        if keys.is_empty() {
-            self.found.undecided.insert(format!("module.{name}"));
-        }
-        keys.into_iter().collect()
+        (!keys.is_empty()).then(|| keys.into_iter().collect())
     }
 
     /// The keys that a block's instances must have, from the source or else from the plan's configuration.
@@ -91,5 +109,13 @@ impl OmissionSearch<'_> {
             Some(each) => Some(each["constant_value"].as_object()?.keys().cloned().map(Some).collect()),
             None => Some(vec![None]),
         }
+    }
+}
+
+fn module_prefix(ModuleSegment { name, key }: &ModuleSegment) -> String {
+    match key {
+        None => format!("module.{name}."),
+        Some(index) if index.parse::<usize>().is_ok() => format!("module.{name}[{index}]."),
+        Some(key) => format!("module.{name}[{key:?}]."),
     }
 }

@@ -36,10 +36,11 @@ impl PrefixListEntries {
     }
 }
 
-/// Returns the prefix lists by id.
-pub(super) fn read(
-    reader: &ResourceReader<'_>,
+/// Returns the prefix lists by id. An entry among the `undecided` blocks is an unknown one.
+pub(super) fn read<'a>(
+    reader: &ResourceReader<'a>,
     completion: &mut RuleCompletion<'_>,
+    undecided: &'a [TerraformResource],
 ) -> BTreeMap<String, PrefixListEntries> {
     let document = reader.document();
     let mut lists: BTreeMap<_, _> = document.data.iter().chain(&document.items).filter_map(looked_up_list).collect();
@@ -65,6 +66,13 @@ pub(super) fn read(
         list.may_hide_entries = false;
         list.add(&completion.resource(item, &["cidr"])["cidr"]);
         list.is_sensitive |= item.is_sensitive(&["cidr"]);
+    }
+    for item in undecided.iter().filter(|item| item.kind == ENTRY) {
+        if (reader.evaluator().is_some() || item.text("cidr").is_some())
+            && let Some(id) = reader.single_id(item, "prefix_list_id", PREFIX_LIST)
+        {
+            lists.entry(id).or_default().has_unknown = true;
+        }
     }
     // An entry whose list is not known may belong to any of them.
     lists.values_mut().for_each(|list| list.has_unknown |= has_stray_entry || list.may_hide_entries);

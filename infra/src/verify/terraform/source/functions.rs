@@ -40,12 +40,27 @@ fn select(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
         ("coalesce", _) => first(&|one| Some(*one == Null || one.equals(&Text(String::new()))?))?,
         ("coalescelist", _) => first(&|one| if let List(items, _) = one { Some(items.is_empty()) } else { None })?,
         ("length", [Map(all)]) => Number(all.len().try_into().ok()?),
+        // Terraform counts grapheme clusters.
+        ("length", [Text(text)]) if text.is_ascii() && !text.contains('\r') => Number(text.len().try_into().ok()?),
         ("length", [list]) => Number(list.ordered()?.len().try_into().ok()?),
+        ("alltrue", [List(items, _)]) => combine(items, false)?,
+        ("anytrue", [List(items, _)]) => combine(items, true)?,
+        ("startswith", [text, start]) => Bool(text.known_text()?.starts_with(&start.known_text()?)),
+        ("endswith", [text, end]) => Bool(text.known_text()?.ends_with(&end.known_text()?)),
         ("contains", [List(items, _), wanted]) => {
             Bool(items.iter().map(|one| one.equals(wanted)).collect::<Option<Vec<_>>>()?.contains(&true))
         }
         _ => return None,
     })
+}
+
+/// Combines conditions, of which one with the `decisive` value settles the result even if others are unknown.
+fn combine(conditions: &[PartialValue], decisive: bool) -> Option<PartialValue> {
+    let flags: Vec<Option<bool>> = conditions.iter().map(PartialValue::parse).collect();
+    if flags.contains(&Some(decisive)) && !conditions.contains(&Error) {
+        return Some(Bool(decisive));
+    }
+    (!flags.contains(&None)).then_some(Bool(!decisive))
 }
 
 fn build_collection(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
@@ -142,8 +157,8 @@ pub(super) fn operate(operator: BinaryOperator, left: &PartialValue, right: &Par
     let compute =
         |result: fn(i64, i64) -> Option<i64>| numbers().and_then(|(left, right)| result(left, right)).map(Number);
     match operator {
-        BinaryOperator::And => Some(Bool(left.parse::<bool>()? & right.parse::<bool>()?)),
-        BinaryOperator::Or => Some(Bool(left.parse::<bool>()? | right.parse::<bool>()?)),
+        BinaryOperator::And => combine(&[left.clone(), right.clone()], false),
+        BinaryOperator::Or => combine(&[left.clone(), right.clone()], true),
         _ if *left == Error || *right == Error => Some(Error),
         BinaryOperator::Eq => left.equals(right).map(Bool),
         BinaryOperator::NotEq => left.equals(right).map(|is_equal| Bool(!is_equal)),

@@ -198,6 +198,9 @@ fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
         ("", json!({}), "008?High"),
         ("count = var.on ? 1 : 0", json!({"count_expression": {}}), "008?High"),
         ("count = var.on ? 0 : 1", json!({"count_expression": {}}), ""),
+        ("count = !var.on && fileexists(\"x\") ? 1 : 0", json!({"count_expression": {}}), ""),
+        ("count = anytrue([fileexists(\"x\"), var.on]) ? 1 : 0", json!({"count_expression": {}}), "008?High"),
+        ("count = startswith(\"dev\", \"d\") ? length(\"a\") : 0", json!({"count_expression": {}}), "008?High"),
         ("for_each = toset([\"a\"])", json!({"for_each_expression": {}}), "008?High"),
         ("lifecycle { enabled = var.on }", json!({}), "008?High"),
         ("lifecycle { enabled = !var.on }", json!({}), ""),
@@ -214,6 +217,87 @@ fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
         found(&with(plan(&[kept]), json!({"configuration": {"root_module": {"resources": [counted]}}})), &[]),
         "008?High"
     );
+}
+
+/// A block of a plan's configuration, whose `count` is not a constant. `"var"` stands for an argument that is none either.
+fn counted_block(address: &str, arguments: &Value) -> Value {
+    let expression = |value: &Value| {
+        if value == "var" { json!({"references": ["var.x"]}) } else { json!({"constant_value": value}) }
+    };
+    let arguments = arguments.as_object().expect("an object").iter();
+    let expressions: Value = arguments.map(|(name, value)| (name.clone(), expression(value))).collect();
+    with(resource(address, Value::Null), json!({"count_expression": {}, "expressions": expressions}))
+}
+
+/// OpenTofu's plan that leaves only the first of these resources.
+fn opentofu_plan(before: &[Value], root: impl Into<Value>) -> Value {
+    let mut plan = with(plan_between(before, &before[..1]), json!({"configuration": {"root_module": root.into()}}));
+    plan.as_object_mut().expect("an object").remove("complete");
+    plan
+}
+
+#[test]
+fn block_whose_count_cannot_be_evaluated_is_unknown_if_it_would_open_something() {
+    const RULE: &str = "aws_security_group_rule.r";
+    let kept = [resource(
+        "aws_security_group.g",
+        json!({"id": "sg-1", "ingress": [ssh(json!({"cidr_blocks": [], "prefix_list_ids": ["pl-1"], "from_port": 23, "to_port": 23}))]}),
+    )];
+    let inline = "ingress {\nprotocol = \"tcp\"\nfrom_port = 22\nto_port = 22\ncidr_blocks = [\"0.0.0.0/0\"]\n}";
+    let entry = json!({"prefix_list_id": "pl-1", "cidr": "0.0.0.0/0"});
+    for (address, arguments, body, expected) in [
+        (RULE, ssh(json!({"prefix_list_ids": "?"})), "", ["007?High"; 2]),
+        (RULE, ssh(json!({"from_port": 443, "to_port": 443})), "", ["007?Info"; 2]),
+        (RULE, ssh(json!({"type": "egress"})), "", [""; 2]),
+        (RULE, ssh(json!({"cidr_blocks": ["10.0.0.0/8"], "ipv6_cidr_blocks": "?"})), "", [""; 2]),
+        (RULE, ssh(json!({"cidr_blocks": "var"})), "cidr_blocks = [file(\"x\")]", ["007?High", ""]),
+        (RULE, ssh(json!({"cidr_blocks": "var"})), "cidr_blocks = concat([\"10.0.0.0/8\"])", [""; 2]),
+        ("aws_security_group.r", json!({"ingress": [ssh(json!({}))]}), inline, ["007?High"; 2]),
+        ("aws_security_group.r", json!({}), "", [""; 2]),
+        ("aws_ec2_managed_prefix_list_entry.r", entry, "", ["007?High"; 2]),
+    ] {
+        let plan = opentofu_plan(&kept, json!({"resources": [kept[0], counted_block(address, &arguments)]}));
+        let kind = address.trim_end_matches(".r");
+        let source = format!(
+            "resource \"aws_security_group\" \"g\" {{}}\nresource \"{kind}\" \"r\" {{\ncount = file(\"x\")\n{body}\n}}\n"
+        );
+        let findings =
+            |source| review(&plan, source, "").split("; ").filter(|line| line.starts_with("00")).collect::<String>();
+        assert_eq!([findings(source.as_str()), findings("")], expected, "{address} {arguments} {body}");
+    }
+}
+
+#[test]
+fn undecided_module_is_searched_and_deleted_block_is_decided() {
+    let kept = group("g", Some("sg-1"), "g", 443, "10.0.0.0/8");
+    let block = counted_block("aws_security_group_rule.r", &ssh(json!({})));
+    for (count, expected) in [(1, "007?High; +?tcp/22 from 0.0.0.0/0"), (0, "")] {
+        let inner = with(block.clone(), json!({"count_expression": {"constant_value": count}}));
+        let root = json!({"module_calls": {"m": {"count_expression": {}, "module": {"resources": [inner]}}}});
+        assert_eq!(review(&opentofu_plan(std::slice::from_ref(&kept), root), "", ""), expected);
+    }
+    let deleting = opentofu_plan(&[kept, rule(json!({"id": "sgrule-1"}))], json!({"resources": [block]}));
+    assert_eq!(review(&deleting, "", ""), "-tcp/22 from 0.0.0.0/0");
+}
+
+#[test]
+fn nested_blocks_expose_a_resource_too() {
+    let template = resource("aws_launch_template.t", json!({"id": "lt-1", "vpc_security_group_ids": ["sg-2"]}));
+    let policy = json!({"launch_template": [{"launch_template_specification": [{"launch_template_id": "lt-1"}]}]});
+    let scaling = json!({"mixed_instances_policy": [policy], "vpc_zone_identifier": ["subnet-1"]});
+    let after = [vec![template, resource("aws_autoscaling_group.a", scaling)], network()].concat();
+    assert_eq!(
+        review(&plan_between(&network(), &after), "", ""),
+        "001 High; +tcp/22 from 0.0.0.0/0 to autoscaling_group.a"
+    );
+
+    let block = |values: Value| json!({"network_configuration": [values]});
+    let service = resource("aws_ecs_service.s", block(json!({"security_groups": ["sg-2"], "subnets": ["subnet-1"]})));
+    let service =
+        with(service, json!({"expressions": block(json!({"assign_public_ip": {"references": ["local.x"]}}))}));
+    let mut plan = plan_between(&network(), &[vec![service], network()].concat());
+    plan["resource_changes"][0]["change"]["after_unknown"] = block(json!({"assign_public_ip": true}));
+    assert_eq!(review(&plan, "", ""), "007?High; +?tcp/22 from 0.0.0.0/0 to ecs_service.s");
 }
 
 #[test]
