@@ -7,7 +7,7 @@ and `compare` holds kvctl's answer against it. Without `--tool`, the rounds alre
 import argparse
 import sys
 from collections import Counter
-from itertools import chain
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from compare import compare
@@ -24,10 +24,15 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     directory = options.directory.absolute()
-    recorded = (
-        record(tool, options.mirror, directory / tool.name, options.rounds, options.seed) for tool in options.tool
-    )
-    cases = chain(*recorded) if options.tool else sorted(one.parent for one in directory.glob("*/round*/outcome.json"))
+    # The tools often wait for the emulator, so they run side by side, each with its own.
+    with ThreadPoolExecutor() as pool:
+        recordings = [
+            pool.submit(record, tool, options.mirror, directory / tool.name, options.rounds, options.seed)
+            for tool in options.tool
+        ]
+    for recording in recordings:
+        recording.result()
+    cases = sorted(one.parent for one in directory.glob("*/round*/outcome.json"))
     edits: Counter[str] = Counter()
     unknown: Counter[str] = Counter()
     changed = disagreements = 0

@@ -2,13 +2,13 @@
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from random import Random
+from typing import IO
 
 import boto3
 from account import Json, describe
@@ -19,6 +19,8 @@ EMULATOR = Path(__file__).parents[1] / "aws/emulator"
 STACKS = 8
 TIMEOUT_SECONDS = 900
 RETRIES = 3
+# In percent. Go's default of 100 spends much of the time on collecting garbage.
+GO_HEAP_GROWTH = "400"
 HEAD = """variable "image" {}
 provider "aws" {
   skip_credentials_validation = true
@@ -29,7 +31,20 @@ provider "aws" {
 
 
 @contextmanager
-def emulator() -> Iterator[str]:
+def server(command: list[str], environment: dict[str, str], log: Path) -> Iterator[IO[str]]:
+    with (
+        log.open("w") as errors,
+        subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=errors, text=True) as process,
+    ):
+        try:
+            assert process.stdout
+            yield process.stdout
+        finally:
+            process.kill()
+
+
+@contextmanager
+def emulator(directory: Path) -> Iterator[str]:
     command = [sys.executable, "-B", str(LAUNCHER), "0", str(os.getpid())]
     environment = {
         **os.environ,
@@ -37,37 +52,48 @@ def emulator() -> Iterator[str]:
         "STRICT_QUOTA_VPCS": "100",
         "STRICT_QUOTA_ADDRESSES": "100",
     }
-    with subprocess.Popen(
-        command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
-    ) as process:
-        try:
-            assert process.stdout
-            yield f"http://127.0.0.1:{int(process.stdout.readline())}"
-        finally:
-            process.kill()
+    with server(command, environment, directory / "emulator.log") as output:
+        yield f"http://127.0.0.1:{int(output.readline())}"
+
+
+@contextmanager
+def provider(mirror: Path, endpoint: str, directory: Path) -> Iterator[str]:
+    """Runs the AWS provider with the emulator as its only AWS, and yields the value of TF_REATTACH_PROVIDERS.
+
+    Otherwise each command would compute the checksum of this very large program, and start it several times.
+    """
+    programs = sorted(mirror.glob("registry.terraform.io/hashicorp/aws/*/*/terraform-provider-aws*"))
+    if not programs:
+        sys.exit(f"{mirror} has no unpacked AWS provider; name another mirror")
+    environment = {
+        "HOME": str(directory),
+        "AWS_ENDPOINT_URL": endpoint,
+        "AWS_REGION": "us-east-1",
+        "AWS_ACCESS_KEY_ID": "testing",
+        "AWS_SECRET_ACCESS_KEY": "testing",
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "GOGC": GO_HEAP_GROWTH,
+        **{f"TF_LOG_{part}": "off" for part in ("SDK", "PROVIDER_AWS")},
+    }
+    with server([str(programs[-1]), "-debug"], environment, directory / "provider.log") as output:
+        setting = next(line for line in output if "TF_REATTACH_PROVIDERS=" in line)
+        (address,) = json.loads(setting.split("'")[1]).values()
+        # Each tool completes this name with its own registry.
+        yield json.dumps({"hashicorp/aws": address})
 
 
 class Tool:
-    """Terraform or OpenTofu in one directory, with the emulator as its only AWS."""
+    """Terraform or OpenTofu in one directory."""
 
-    def __init__(self, program: Path, mirror: Path, directory: Path, endpoint: str) -> None:
+    def __init__(self, program: Path, directory: Path, providers: str) -> None:
         self.program = program
         self.directory = directory
-        # OpenTofu looks for the same provider under the name of its own registry.
-        for registry in ("registry.terraform.io", "registry.opentofu.org"):
-            shutil.copytree(mirror / "registry.terraform.io", directory / "mirror" / registry, copy_function=os.symlink)
-        settings = directory / "cli.tfrc"
-        settings.write_text(f'provider_installation {{\nfilesystem_mirror {{\npath = "{directory}/mirror"\n}}\n}}\n')
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(directory),
-            "TF_CLI_CONFIG_FILE": str(settings),
             "CHECKPOINT_DISABLE": "1",
-            "AWS_ENDPOINT_URL": endpoint,
-            "AWS_REGION": "us-east-1",
-            "AWS_ACCESS_KEY_ID": "testing",
-            "AWS_SECRET_ACCESS_KEY": "testing",
-            "AWS_EC2_METADATA_DISABLED": "true",
+            "GOGC": GO_HEAP_GROWTH,
+            "TF_REATTACH_PROVIDERS": providers,
         }
 
     def attempt(self, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -106,12 +132,14 @@ class Tool:
         return retried
 
 
-def record(program: Path, mirror: Path, directory: Path, rounds: int, seed: int) -> Iterator[Path]:
-    """Yields one directory for each round. The first round creates the stacks."""
+def record(program: Path, mirror: Path, directory: Path, rounds: int, seed: int) -> None:
+    """Writes one directory for each round. The first round creates the stacks."""
     random = Random(f"{seed} {program.name}")
     stacks = [new_stack(f"s{number}", program.name == "tofu", random) for number in range(STACKS)]
-    with emulator() as endpoint:
-        tool = Tool(program, mirror, directory / "work", endpoint)
+    work = directory / "work"
+    work.mkdir(parents=True)
+    with emulator(work) as endpoint, provider(mirror, endpoint, work) as providers:
+        tool = Tool(program, work, providers)
         ec2 = boto3.client(
             "ec2", "us-east-1", endpoint_url=endpoint, aws_access_key_id="testing", aws_secret_access_key="testing"
         )
@@ -139,4 +167,4 @@ def record(program: Path, mirror: Path, directory: Path, rounds: int, seed: int)
                     del edits[stack.name]
             outcome = {"edits": edits, "before": before, "after": describe(ec2)}
             (case / "outcome.json").write_text(json.dumps(outcome, default=str))
-            yield case
+            print(f"{program.name}: recorded round {number} of {rounds}", flush=True)
