@@ -478,6 +478,7 @@ fn renders_commented_aws_default() {
     # share_secrets: false              # false keeps the CA key and the admin token out of AWS
     vpc_cidr: "10.0.0.0/16"             # address range of the VPC
     zones:                              # failure domains; the replicas of a key go to different zones
+      # to resize, edit `nodes` below; it overrides `nodes_per_zone`
       - name: "us-east-1a"
         nodes: 1
         private_cidr: "10.0.0.0/19"     # nodes

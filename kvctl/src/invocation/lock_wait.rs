@@ -11,7 +11,10 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A long wait polls less often, because each poll is a line in the nodes' audit logs.
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
+const TIMEOUT_HINT: &str = "the lock was not free within --lock-timeout";
 
 /// Runs `command`. When the time is up, it runs once more and reports the lock as it does without the flag.
 pub(super) async fn run(
@@ -25,17 +28,25 @@ pub(super) async fn run(
             .map_err(|error| add_hint(error, "to wait for the lock, add --lock-timeout 10m"));
     };
     let began = clock::monotonic_now();
-    let remaining = || timeout.saturating_sub(clock::monotonic_now().duration_since(began));
+    let waited = || clock::monotonic_now().duration_since(began);
+    let remaining = || timeout.saturating_sub(waited());
+    let pause = || clock::sleep((waited() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL).min(remaining()));
     let mut announced = None;
     loop {
-        while !remaining().is_zero()
-            && let Some(holder) = dispatch::find_lock_holder(session, cluster).await
-        {
+        while let Some(holder) = dispatch::find_lock_holder(session, cluster).await {
+            if remaining().is_zero() {
+                if holder.is_lease {
+                    // Most commands do not ask for the lease, and would run in the middle of the other operator's roll.
+                    let error = CommandError::new(Exit::Refused, holder.description).hint("nothing was changed");
+                    return Err(error.hint(TIMEOUT_HINT));
+                }
+                break;
+            }
             if announced.as_ref() != Some(&holder) {
-                session.ui.note(format!("waiting for the lock: {holder}"));
+                session.ui.note(format!("waiting for the lock: {}", holder.description));
                 announced = Some(holder);
             }
-            clock::sleep(POLL_INTERVAL.min(remaining())).await;
+            pause().await;
         }
         let result = Box::pin(command()).await;
         let is_contended = match &result {
@@ -47,10 +58,10 @@ pub(super) async fn run(
             _ => false,
         };
         if !is_contended || remaining().is_zero() || session.interruption.is_requested() {
-            return result.map_err(|error| add_hint(error, "the lock was not free within --lock-timeout"));
+            return result.map_err(|error| add_hint(error, TIMEOUT_HINT));
         }
         session.interruption.end_at_once();
-        clock::sleep(POLL_INTERVAL.min(remaining())).await;
+        pause().await;
     }
 }
 

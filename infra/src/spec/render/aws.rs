@@ -12,6 +12,7 @@ pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> Strin
         text.line(&format!("vpc_id: {}", quote_yaml(id)), "an existing VPC, which kvctl does not change");
     }
     text.line("zones:", "failure domains; the replicas of a key go to different zones");
+    text.line(super::NODES_COMMENT, "");
     for one in &draft.zones {
         write_zone(&mut text, one);
         if let Some(known) = existing.zones.get(&one.name) {

@@ -17,6 +17,7 @@ pub(super) fn render(draft: &LocalSpec) -> String {
         writeln!(text, "cluster: \"{cluster}\"        # name of its context and its state directory")?;
         writeln!(text, "provider: local        # nodes run on this machine, at 127.0.<zone>.<node>")?;
         writeln!(text, "zones:                 # failure domains; the replicas of a key go to different zones")?;
+        writeln!(text, "{}", super::NODES_COMMENT)?;
         for zone in zones {
             writeln!(text, "  - name: \"{}\"", zone.name)?;
             writeln!(text, "    nodes: {}", zone.nodes)?;

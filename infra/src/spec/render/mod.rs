@@ -10,6 +10,9 @@ mod text;
 
 use super::Specification;
 
+/// Each zone keeps its own `nodes`, because scripts resize a cluster by editing those lines.
+const NODES_COMMENT: &str = "  # to resize, edit `nodes` below; it overrides `nodes_per_zone`";
+
 /// Returns the text of cluster.yaml.
 #[must_use]
 pub fn render(specification: &Specification) -> String {

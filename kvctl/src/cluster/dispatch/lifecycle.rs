@@ -7,7 +7,9 @@ use super::selection::require_admin_token;
 use super::unused_input::{check_given_token, warn_of_unused_settings};
 use crate::cluster::health::remote;
 use crate::cluster::layout::{LayoutOptions, Provider};
-use crate::cluster::options::{AdoptOptions, DownOptions, PlanOptions, ShareOptions, ToolOptions, UpOptions};
+use crate::cluster::options::{
+    AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
+};
 use crate::cluster::{aws, hosts, local};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,6 +32,18 @@ pub(crate) async fn plan(session: &Session, options: &PlanOptions) -> Result<Exi
         Provider::Hosts => hosts::plan(session, options).await,
         Provider::Aws => aws::plan(session, options).await,
     }
+}
+
+/// Runs one step of the Terraform engine.
+pub(crate) async fn terraform(session: &Session, options: &TerraformOptions) -> Result<Exit, CommandError> {
+    if matches!(
+        options.step,
+        TerraformStep::Variables { .. } | TerraformStep::Plan { .. } | TerraformStep::Apply { .. }
+    ) {
+        let layout = LayoutOptions::new(options.layout.file.as_deref(), Some(Provider::Aws));
+        warn_of_unused_settings(session, options.name.as_deref(), &layout);
+    }
+    aws::terraform(session, options).await
 }
 
 /// Creates, repairs or changes a cluster. After an interruption a second call resumes.

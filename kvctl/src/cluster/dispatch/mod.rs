@@ -16,7 +16,7 @@ mod unused_input;
 
 pub(crate) use catalog::{list, list_with_provider, rebuild_context, run_doctor_checks};
 pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, refresh_credentials};
-pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, status, up};
+pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, status, terraform, up};
 pub(crate) use operations::{
     drill, local_node_processes, logs, open_ssh_tunnels, open_tunnels, rolling_restart, shell, verify, with_ring_lock,
     with_ring_lock_if_free,
@@ -25,4 +25,4 @@ pub(crate) use selection::{ClusterArguments, check_selection, find_lock_holder};
 pub(crate) use template::{initial_specification, required_edit, specification_in_vpc};
 
 // Only AWS has these, so there is nothing to choose.
-pub(crate) use super::aws::{BackupBucket, BucketUpload, open_access, terraform};
+pub(crate) use super::aws::{BackupBucket, BucketUpload, open_access};

@@ -3,9 +3,11 @@
 //! Nothing here changes a cluster.
 
 use std::path::Path;
+use std::time::Duration;
 
 use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
+use infra::topology::Topology;
 
 use super::detect::detect_provider;
 use crate::cluster::aws_target::state_dirs::AwsClusterDirs;
@@ -13,8 +15,12 @@ use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::{aws, aws_target, hosts, local};
 use crate::context::{Contexts, DEFAULT_CLUSTER};
 use crate::error::CommandError;
+use crate::provider::local::observe::NodeClients;
+use crate::rolling::driver::LeaseRefused;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
+
+const LEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments that select a cluster. By default there are none, and the context decides.
 #[derive(Default)]
@@ -149,15 +155,43 @@ pub(super) fn require_admin_token(
     }
 }
 
+/// The command that holds a cluster's lock.
+#[derive(PartialEq, Eq)]
+pub(crate) struct LockHolder {
+    pub(crate) description: String,
+    /// Whether it holds only the nodes' maintenance lease.
+    pub(crate) is_lease: bool,
+}
+
 /// Describes the command that holds the cluster's lock. Any other problem is left for the waiting command to report.
-pub(crate) async fn find_lock_holder(session: &Session, arguments: &ClusterArguments<'_>) -> Option<String> {
-    let checked = async {
-        let cluster = resolve(session, arguments.name, &arguments.layout)?;
-        cluster.dir.check_unlocked()?;
-        if matches!(cluster.desired, Specification::Aws(_)) {
-            Box::pin(aws::check_unlocked(&session.detached(), arguments.name, &arguments.layout)).await?;
-        }
-        Ok::<(), CommandError>(())
+pub(crate) async fn find_lock_holder(session: &Session, arguments: &ClusterArguments<'_>) -> Option<LockHolder> {
+    let holder_in = |error: CommandError| {
+        error.is_contended().then(|| LockHolder { description: error.message().to_owned(), is_lease: false })
     };
-    checked.await.err().filter(CommandError::is_contended).map(|error| error.message().to_owned())
+    let cluster = resolve(session, arguments.name, &arguments.layout).ok()?;
+    if let Err(error) = cluster.dir.check_unlocked() {
+        return holder_in(error.into());
+    }
+    let refusal = match &cluster.desired {
+        Specification::Aws(_) => {
+            let checked = Box::pin(aws::check_unlocked(&session.detached(), arguments.name, &arguments.layout)).await;
+            return holder_in(checked.err()?);
+        }
+        Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
+        Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
+            // The nodes may be behind a jump host. Their tunnels stay open for the next call.
+            LeaseRefused::TooFew { .. } => {
+                Box::pin(hosts::open_for_context(session, &cluster.label, true)).await;
+                lease_refusal(&cluster.dir, machines.topology()).await?
+            }
+            held @ LeaseRefused::Held { .. } => held,
+        },
+    };
+    let LeaseRefused::Held { holder, .. } = refusal else { return None };
+    Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
+}
+
+/// Only the nodes know of a roll or a drill that runs from another state directory, or that was killed.
+async fn lease_refusal(dir: &ClusterDir, topology: &Topology) -> Option<LeaseRefused> {
+    NodeClients::with_timeout(dir, topology, LEASE_CHECK_TIMEOUT).ok()?.nodes(topology).check_lease().await.err()
 }

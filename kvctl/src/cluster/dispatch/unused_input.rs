@@ -20,7 +20,7 @@ use crate::session::Session;
 const DEFAULT_FILE: &str = "cluster.yaml";
 const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Warns of settings that `cluster up` or `cluster plan` will not use.
+/// Warns of settings that a command that plans or applies them will not use.
 pub(super) fn warn_of_unused_settings(session: &Session, name: Option<&str>, layout: &LayoutOptions) {
     if let Some(path) = &layout.file {
         // A pipe can be read only once.

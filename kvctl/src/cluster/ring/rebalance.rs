@@ -59,6 +59,8 @@ pub(crate) async fn run(
     if !obstacles.is_empty() && !request.accept_risk {
         return Err(obstacles_error(&obstacles, &ring));
     }
+    // Repeating the command is no general advice: `node replace` would look for another spare node.
+    session.interruption.set_abort_hint("the nodes finish a ring change by themselves; to follow it: kvctl ring show");
     session.ui.note(text);
     let progress = session.ui.progress();
     let deadline = options.timeout.map(|timeout| clock::monotonic_now() + timeout);

@@ -46,7 +46,7 @@ pub async fn acquire_or_renew(
     counted
 }
 
-fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
+pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
     let of = |desired: fn(&LeaseVote) -> bool| votes.iter().filter(|(_, vote)| desired(vote)).count();
     let voters = votes.len() - of(|vote| *vote == LeaseVote::Unaware);
     let granted = of(|vote| *vote == LeaseVote::Granted);

@@ -112,6 +112,13 @@ impl ClusterNodes {
         self.request_lease(lease, 0).await;
     }
 
+    /// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
+    /// grants nothing that could make another operator's request fail.
+    pub(crate) async fn check_lease(&self) -> Result<LeaseBasis, LeaseRefused> {
+        let unused = OperatorLease { id: "check".to_owned(), holder: "kvctl --lock-timeout".to_owned() };
+        lease::count_votes(&self.request_lease(&unused, 0).await)
+    }
+
     async fn request_lease(&self, lease: &OperatorLease, seconds: u32) -> Vec<(NodeName, LeaseVote)> {
         let request = LeaseRequest { id: lease.id.clone(), holder: lease.holder.clone(), seconds };
         let request = &request;

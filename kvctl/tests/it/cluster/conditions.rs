@@ -151,7 +151,8 @@ fn up_moves_data_to_a_small_disk_only_if_the_risk_is_accepted() {
 #[test]
 #[ignore = "deep: health"]
 fn compact_names_a_full_disk_and_reclaims_it_after_deletes() {
-    let mut bed = ConditionTestBed::new();
+    let mut bed =
+        ConditionTestBed { local: super::runbook_fixes::cluster_with_a_key(), children: Vec::new(), mount: None };
     bed.give_a1_a_small_disk();
     bed.local.succeeds("cluster up");
     let is_healthy = |status: &Value| (status["verdict"] == "healthy").then_some(());

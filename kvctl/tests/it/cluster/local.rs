@@ -17,12 +17,13 @@ use serde_json::{Value, json};
 use crate::command::{KvctlOutput, TestHome};
 
 /// The timeout of `eventually`.
-const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A cluster named `local`, perhaps not started yet.
+/// A cluster, usually named `local` and perhaps not started yet.
 pub(crate) struct LocalTestCluster {
     home: TestHome,
     ports: [u16; 3],
+    name: &'static str,
 }
 
 impl LocalTestCluster {
@@ -30,7 +31,7 @@ impl LocalTestCluster {
     pub(crate) fn new() -> Self {
         let daemon = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
         assert!(daemon.is_file(), "there is no {}; build it: cargo build -p kvnode", daemon.display());
-        Self { home: TestHome::new(), ports: free_ports() }
+        Self { home: TestHome::new(), ports: free_ports(), name: "local" }
     }
 
     /// Starts a three-node cluster.
@@ -38,6 +39,16 @@ impl LocalTestCluster {
         let local = Self::new();
         local.succeeds(&local.first_up());
         local
+    }
+
+    /// Starts and selects a three-node cluster `stage`, beside a one-node cluster that has the default name.
+    pub(crate) fn beside_the_default_cluster() -> Self {
+        let mut stage = Self::new();
+        stage.succeeds(&format!("{} --zones a --replicas 1 --accept-zone-outage", stage.first_up()));
+        stage.name = "stage";
+        stage.ports = free_ports();
+        stage.succeeds(&format!("{} stage", stage.first_up()));
+        stage
     }
 
     /// Starts six nodes in three zones.
@@ -55,7 +66,7 @@ impl LocalTestCluster {
 
     /// Returns the cluster's state directory.
     pub(crate) fn dir(&self) -> PathBuf {
-        self.home.cluster_dir()
+        self.home.cluster_dir().with_file_name(self.name)
     }
 
     /// Returns a path in the test's temporary directory.
@@ -136,7 +147,7 @@ impl LocalTestCluster {
     pub(crate) fn credentials(&self) -> (Vec<String>, Vec<u8>, String) {
         let contexts = std::fs::read(self.home.path().join("state/contexts.json")).expect("readable");
         let contexts: Value = serde_json::from_slice(&contexts).expect("a document");
-        let context = &contexts["contexts"]["local"];
+        let context = &contexts["contexts"][self.name];
         let endpoints = context["endpoints"].as_array().expect("endpoints").iter();
         let endpoints = endpoints.filter_map(|endpoint| endpoint.as_str().map(str::to_owned)).collect();
         let read = |key: &str| std::fs::read(context[key].as_str().expect("a path")).expect("readable");
@@ -151,7 +162,7 @@ impl LocalTestCluster {
             serde_json::from_slice(&std::fs::read(path).expect("readable")).expect("a document")
         };
         let mut contexts = read(&path);
-        let mut context = contexts["contexts"]["local"].clone();
+        let mut context = contexts["contexts"][self.name].clone();
         let endpoint = context["endpoints"].as_array().expect("endpoints").iter().find(|endpoint| {
             // Zone a is 127.0.1, its first node 127.0.1.1.
             let mut letters = node.bytes();
@@ -190,6 +201,9 @@ impl LocalTestCluster {
 impl Drop for LocalTestCluster {
     fn drop(&mut self) {
         let down = self.run("cluster down --delete-data --yes --grace 10s");
+        if self.name != "local" {
+            self.run("cluster down local --delete-data --yes --grace 10s");
+        }
         let left = self.processes();
         left.iter().for_each(|pid| kill_process(*pid));
         assert!(std::thread::panicking() || left.is_empty(), "{left:?} were left behind by: {down}");

@@ -4,6 +4,7 @@
 //! next to the `kvctl` under test. Its own behaviour is tested in `kvnode/tests`.
 
 mod audit;
+mod background;
 mod conditions;
 mod containers;
 mod credentials;

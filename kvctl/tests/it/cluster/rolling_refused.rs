@@ -29,7 +29,7 @@ fn command_lines(pids: &BTreeMap<String, u32>) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Takes the lease on every node as another operator, or releases it if `seconds` is 0.
-fn set_foreign_lease(local: &LocalTestCluster, seconds: u32) {
+pub(super) fn set_foreign_lease(local: &LocalTestCluster, seconds: u32) {
     let (endpoints, ca_pem, token) = local.credentials();
     let client = Client::new(&Config::new(endpoints, ca_pem, Some(token))).expect("a context that works");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

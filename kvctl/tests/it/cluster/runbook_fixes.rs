@@ -1,4 +1,5 @@
-//! Causes the fault of each local runbook on three nodes, and runs the commands of its fix as they are printed.
+//! Causes the fault of each local runbook on three nodes, and runs the commands of its fix as they are printed. A second
+//! cluster runs beside it, and must stay as it is.
 //!
 //! `conditions` has the faults that need root or libfaketime: a full disk and a wrong clock. `keys::backup_files`
 //! follows the runbook for restores.
@@ -38,12 +39,24 @@ pub(super) fn follow(local: &LocalTestCluster, runbook: &str, heading: &str) {
     let mut shell = Command::new("bash");
     shell.args(["-o", "pipefail", "-c", &script]).current_dir(local.path(""));
     shell.env_clear().env("PATH", path).env("KVCTL_STATE_DIR", local.path("state"));
+    let before = describe_default_cluster(local);
     assert!(shell.status().expect("bash runs").success());
     transcript::assert_results(&steps, results.path());
+    assert_eq!(describe_default_cluster(local), before, "{runbook} changed the other cluster");
+    assert_eq!(local.json(0, "context show")["name"], "stage");
 }
 
-fn cluster_with_a_key() -> LocalTestCluster {
-    let local = LocalTestCluster::started();
+/// The process, the ring and the keys of the cluster that a command would fall back to.
+fn describe_default_cluster(local: &LocalTestCluster) -> String {
+    let pid = local.json(0, "cluster status local")["nodes"][0]["pid"].as_u64().expect("a running node");
+    let epoch = local.json(0, "--context local ring show")["ring"]["epoch"].as_u64().expect("an epoch");
+    format!("pid {pid}, epoch {epoch}, keys {}", local.succeeds("--context local kv list"))
+}
+
+pub(super) fn cluster_with_a_key() -> LocalTestCluster {
+    let local = LocalTestCluster::beside_the_default_cluster();
+    // The runbook for a full disk deletes this prefix.
+    local.succeeds("--context local kv put bulk/other kept");
     local.succeeds("kv put canary alive --consistency all");
     local
 }
@@ -104,6 +117,16 @@ fn store_lost_rebuilds_the_node() {
     let local = cluster_with_a_key();
     lose_disks(&local, &["b1"]);
     follow(&local, "store-lost.md", "Fix");
+    assert_recovers(&local);
+}
+
+#[test]
+#[ignore = "deep: health"]
+fn node_failing_rebuilds_a_node_whose_files_are_gone() {
+    let local = cluster_with_a_key();
+    fs::remove_dir_all(local.dir().join("a1/data")).expect("a data directory");
+    eventually("a1 notices", || local.run("cluster status").stdout.contains("the data files of a1 are gone"));
+    follow(&local, "node-failing.md", "Lost files");
     assert_recovers(&local);
 }
 

@@ -1,64 +1,29 @@
 //! SIGINT, SIGTERM and SIGHUP stop every command in the same way, and `--lock-timeout` waits for another command.
 //!
 //! A signal is sent when the command shows that it is at work, rather than after a time.
+//! The tables for other providers are in `hosts/signals.rs`, `aws/state/lock.rs` and `aws/terraform/interruption.rs`.
 
 use std::fs::{self, File};
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 
-use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGTERM};
 
+use super::background::{BackgroundKvctl, SIGNALS};
 use super::drills::is_stopped;
-use super::local::{LocalTestCluster, eventually};
+use super::local::{LocalTestCluster, POLL_TIMEOUT, eventually};
 use super::lock::signal;
+use super::rolling_refused::set_foreign_lease;
 
-const SIGNALS: [Signal; 3] = [SIGINT, SIGTERM, SIGHUP];
-
-/// A kvctl in the background, with its output in a file. It is killed on drop.
-struct BackgroundKvctl<'a> {
-    local: &'a LocalTestCluster,
-    child: Child,
+fn start(local: &LocalTestCluster, line: &str) -> BackgroundKvctl {
+    spawn(local, local.command(line).stdin(Stdio::piped()))
 }
 
-impl<'a> BackgroundKvctl<'a> {
-    fn start(local: &'a LocalTestCluster, line: &str) -> Self {
-        Self::spawn(local, local.command(line).stdin(Stdio::piped()))
-    }
-
-    fn spawn(local: &'a LocalTestCluster, command: &mut Command) -> Self {
-        let output = File::create(local.path("output")).expect("a file");
-        command.stdout(output.try_clone().expect("a handle")).stderr(output);
-        Self { local, child: command.spawn().expect("kvctl runs") }
-    }
-
-    fn output(&self) -> String {
-        fs::read_to_string(self.local.path("output")).expect("readable")
-    }
-
-    fn has_locked(&self) -> bool {
-        fs::read_to_string(self.local.dir().join("lock")).is_ok_and(|pid| pid.trim() == self.child.id().to_string())
-    }
-
-    fn wait(&mut self) -> ExitStatus {
-        // Unlike `wait`, this keeps standard input open.
-        eventually("kvctl ends", || self.child.try_wait().expect("a child").is_some());
-        self.child.wait().expect("a child")
-    }
-
-    #[track_caller]
-    fn stop_with(&mut self, sent: Signal) {
-        signal(self.child.id(), sent);
-        let status = self.wait();
-        let is_expected =
-            if sent == SIGINT { status.code() == Some(130) } else { status.signal() == Some(sent as i32) };
-        assert!(is_expected, "{sent}: {status}: {}", self.output());
-    }
+fn spawn(local: &LocalTestCluster, command: &mut Command) -> BackgroundKvctl {
+    BackgroundKvctl::spawn(command, local.path("output"), POLL_TIMEOUT)
 }
 
-impl Drop for BackgroundKvctl<'_> {
-    fn drop(&mut self) {
-        drop((self.child.kill(), self.child.wait()));
-    }
+fn has_locked(local: &LocalTestCluster, pid: u32) -> bool {
+    fs::read_to_string(local.dir().join("lock")).is_ok_and(|holder| holder.trim() == pid.to_string())
 }
 
 /// Whether the process has started the thread of its command, which follows its signal handlers.
@@ -73,6 +38,15 @@ enum Progress {
     Printed(&'static str),
     Started,
     NodeCutOff,
+    RingChanging,
+}
+
+/// The state of c1 while a command runs, so that the command cannot finish first.
+#[derive(PartialEq)]
+enum Obstacle {
+    None,
+    Paused,
+    Killed,
 }
 
 struct SignalCase {
@@ -80,33 +54,37 @@ struct SignalCase {
     progress: Progress,
     /// A part of the last message.
     advice: &'static str,
-    /// The command that the message leads to. Without one, the cluster must be healthy as it is.
-    next: Option<&'static str>,
-    /// Whether c1 is paused meanwhile, so that the command cannot finish first.
-    pauses_node: bool,
+    /// The commands that the message leads to. Without any, the cluster must be healthy as it is.
+    next: &'static [&'static str],
+    obstacle: Obstacle,
 }
 
 const AGAIN: &str = "run the same command again";
 
 const fn case(line: &'static str, progress: Progress, advice: &'static str) -> SignalCase {
-    SignalCase { line, progress, advice, next: None, pauses_node: false }
+    SignalCase { line, progress, advice, next: &[], obstacle: Obstacle::None }
 }
 
-const CASES: [SignalCase; 9] = [
+const CASES: [SignalCase; 10] = [
     SignalCase {
-        next: Some("rolling-restart --abandon"),
+        next: &["rolling-restart --abandon"],
         ..case("rolling-restart --dwell 0s -o jsonl", Progress::Printed("\"drain\""), "\"exit_code\":130")
     },
     case("drill partition c --for 60s --margin 0s -c 1", Progress::NodeCutOff, "nodes are repaired"),
-    SignalCase { next: Some("cluster up"), pauses_node: true, ..case("cluster up", Progress::Locked, AGAIN) },
-    SignalCase { next: Some("cluster up"), ..case("cluster down", Progress::Locked, AGAIN) },
+    SignalCase { next: &["cluster up"], obstacle: Obstacle::Paused, ..case("cluster up", Progress::Locked, AGAIN) },
+    SignalCase { next: &["cluster up"], ..case("cluster down", Progress::Locked, AGAIN) },
     SignalCase {
-        next: Some("certs rotate-keyring"),
-        pauses_node: true,
+        next: &["certs rotate-keyring"],
+        obstacle: Obstacle::Paused,
         ..case("certs rotate-keyring", Progress::Locked, AGAIN)
     },
-    SignalCase { pauses_node: true, ..case("repair", Progress::Started, AGAIN) },
-    SignalCase { pauses_node: true, ..case("compact", Progress::Started, AGAIN) },
+    SignalCase { obstacle: Obstacle::Paused, ..case("repair", Progress::Started, AGAIN) },
+    SignalCase { obstacle: Obstacle::Paused, ..case("compact", Progress::Started, AGAIN) },
+    SignalCase {
+        next: &["ring abort", "cluster up", "node undrain c2"],
+        obstacle: Obstacle::Killed,
+        ..case("node drain c2 --accept-risk", Progress::RingChanging, "to follow it: kvctl ring show")
+    },
     case("bench --keys 10 -c 1 --duration 60s", Progress::Started, AGAIN),
     // This one is blocked in a read of standard input.
     case("restore -", Progress::Started, AGAIN),
@@ -114,25 +92,29 @@ const CASES: [SignalCase; 9] = [
 
 #[test]
 fn each_signal_stops_each_command_without_a_held_lock_or_a_drained_node() {
-    let local = LocalTestCluster::started();
+    let local = LocalTestCluster::new();
+    fs::write(local.path("four.yaml"), "zones: [{name: a}, {name: b}, {name: c, nodes: 2}]").expect("written");
+    local.succeeds(&format!("{} -f four.yaml", local.first_up()));
     for sent in SIGNALS {
         for case in &CASES {
             let what = format!("{sent} to {}", case.line);
             let c1 = local.pids()["c1"];
-            let paused = case.pauses_node.then_some(c1);
+            local.kill((case.obstacle == Obstacle::Killed).then_some(&c1));
+            let paused = (case.obstacle == Obstacle::Paused).then_some(c1);
             paused.inspect(|pid| signal(*pid, Signal::SIGSTOP));
-            let mut kvctl = BackgroundKvctl::start(&local, case.line);
+            let mut kvctl = start(&local, case.line);
             eventually(&what, || match case.progress {
-                Progress::Locked => kvctl.has_locked(),
+                Progress::Locked => has_locked(&local, kvctl.child.id()),
                 Progress::Printed(text) => kvctl.output().contains(text),
                 Progress::NodeCutOff => is_stopped(c1),
+                Progress::RingChanging => local.run("ring show -o json").stdout.contains("\"to\""),
                 Progress::Started => has_started(kvctl.child.id()),
             });
             kvctl.stop_with(sent);
             paused.inspect(|pid| signal(*pid, Signal::SIGCONT));
             assert!(kvctl.output().contains(case.advice), "{what}: {}", kvctl.output());
             assert!(!local.run("node list").stdout.contains("drain"), "{what}");
-            if let Some(next) = case.next {
+            for next in case.next {
                 local.exits(0, next);
             }
             eventually(&what, || local.run("cluster status").exit == 0);
@@ -152,7 +134,11 @@ fn each_signal_ends_a_prompt_and_changes_nothing() {
             let mut command = local.command(line);
             command.stdin(terminal.slave.try_clone().expect("a handle")).stderr(terminal.slave);
             fs::write(local.path("output"), "").expect("written");
-            let mut kvctl = BackgroundKvctl { local: &local, child: command.spawn().expect("kvctl runs") };
+            let mut kvctl = BackgroundKvctl {
+                log: local.path("output"),
+                timeout: POLL_TIMEOUT,
+                child: command.spawn().expect("kvctl runs"),
+            };
             drop(command);
             let mut screen = File::from(terminal.master);
             read_until(&mut screen, &["To continue, type", "[y/N]"]);
@@ -188,7 +174,7 @@ fn sigterm_stops_kvctl_as_process_1() {
         return testkit::skip("kvctl as process 1 needs user and PID namespaces");
     }
     let local = LocalTestCluster::new();
-    let mut parent = BackgroundKvctl::spawn(&local, &mut wrapped_put(&local, &unshare));
+    let mut parent = spawn(&local, &mut wrapped_put(&local, &unshare));
     let children = format!("/proc/{0}/task/{0}/children", parent.child.id());
     let kvctl = || fs::read_to_string(&children).ok()?.trim().parse::<u32>().ok();
     eventually("kvctl starts", || kvctl().is_some_and(has_started));
@@ -199,7 +185,7 @@ fn sigterm_stops_kvctl_as_process_1() {
 #[test]
 fn sighup_stays_ignored_under_nohup() {
     let local = LocalTestCluster::new();
-    let mut kvctl = BackgroundKvctl::spawn(&local, &mut wrapped_put(&local, &["nohup"]));
+    let mut kvctl = spawn(&local, &mut wrapped_put(&local, &["nohup"]));
     eventually("kvctl starts", || has_started(kvctl.child.id()));
     signal(kvctl.child.id(), SIGHUP);
     kvctl.stop_with(SIGTERM);
@@ -213,7 +199,7 @@ fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
     assert!(local.exits(1, "cluster down --lock-timeout 100ms").contains("not free within --lock-timeout"));
     assert!(local.exits(2, "lock name --lock-timeout 1s -- true").contains("use --wait"));
     let start_waiting = |line: &str| {
-        let kvctl = BackgroundKvctl::start(&local, &format!("{line} --lock-timeout 5m"));
+        let kvctl = start(&local, &format!("{line} --lock-timeout 5m"));
         eventually(line, || kvctl.output().contains("waiting for the lock"));
         kvctl
     };
@@ -224,4 +210,13 @@ fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
     drop(lock);
     assert!(waiting.iter_mut().all(|kvctl| kvctl.wait().success()));
     assert_eq!(local.json(0, "token list").as_array().map(Vec::len), Some(3));
+
+    let pids = local.pids();
+    set_foreign_lease(&local, 600);
+    assert!(local.exits(13, "cluster down --lock-timeout 100ms").contains("ann, moving house"));
+    let mut roll = start_waiting("rolling-restart --node a1 --dwell 0s");
+    assert_eq!(local.pids(), pids);
+    set_foreign_lease(&local, 0);
+    assert!(roll.wait().success(), "{}", roll.output());
+    assert_ne!(local.pids()["a1"], pids["a1"]);
 }
