@@ -1,10 +1,25 @@
-//! `verify sg-rules --all-groups` on an account without a cluster, and on a Terraform plan.
+//! `verify sg-rules --all-groups` on an account without a cluster, and on a Terraform plan. Allow-lists are
+//! also tried on a cluster.
 
 use super::formats::sarif_errors;
 use super::{deny_rule, finding_ids, parse_report};
 use crate::harness::AwsTestBed;
 
 const LIVE: &str = "verify sg-rules --all-groups --region us-east-1";
+const ALLOW_LIST: &str = "denied:\n- {from: internet, to: '*', reason: only the web is public, \
+    except: [{protocol: tcp, ports: 443}, {from: 8.8.8.0/24, protocol: tcp, ports: 22}]}\n";
+
+fn admit(bed: &AwsTestBed, group: &str, port: &str, block: &str) {
+    let source = if block.contains(':') { "Ipv6Ranges.1.CidrIpv6" } else { "IpRanges.1.CidrIp" };
+    let rule = [
+        ("GroupId", group),
+        ("IpPermissions.1.IpProtocol", "tcp"),
+        ("IpPermissions.1.FromPort", port),
+        ("IpPermissions.1.ToPort", port),
+        (&format!("IpPermissions.1.{source}"), block),
+    ];
+    bed.client().ec2("AuthorizeSecurityGroupIngress", &rule).xml();
+}
 
 /// Creates a group that opens SSH, and an interface with a public address that uses it. Returns the ids of
 /// the subnet's route table, which has no route to the internet yet, and of the internet gateway.
@@ -19,14 +34,7 @@ fn create_public_ssh_group(bed: &AwsTestBed) -> (String, String) {
     let named = [("GroupName", "bastion"), ("GroupDescription", "bastion"), ("VpcId", vpc.as_str())];
     let group = client.ec2("CreateSecurityGroup", &named).value("groupId");
     for half in ["0.0.0.0/1", "128.0.0.0/1"] {
-        let rule = [
-            ("GroupId", group.as_str()),
-            ("IpPermissions.1.IpProtocol", "tcp"),
-            ("IpPermissions.1.FromPort", "22"),
-            ("IpPermissions.1.ToPort", "22"),
-            ("IpPermissions.1.IpRanges.1.CidrIp", half),
-        ];
-        client.ec2("AuthorizeSecurityGroupIngress", &rule).xml();
+        admit(bed, &group, "22", half);
     }
     let interface = client.ec2("CreateNetworkInterface", &[("SubnetId", &subnet), ("SecurityGroupId.1", &group)]);
     let address = client.ec2("AllocateAddress", &[("Domain", "vpc")]).value("allocationId");
@@ -86,4 +94,44 @@ fn a_plan_is_checked_with_waivers_baselines_and_sarif() {
 
     bed.kvctl("verify nacls --all-groups").exits(2);
     bed.kvctl("verify sg-rules --all-groups --from terraform-state plan.json").exits(2);
+}
+
+#[test]
+fn an_allow_list_applies_to_an_account_and_to_a_cluster() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let write = |more: &str| {
+        std::fs::write(
+            bed.file("cluster.yaml"),
+            format!("provider: aws\nclient_cidrs: [10.0.0.0/8]\n{ALLOW_LIST}{more}"),
+        )
+        .expect("written");
+    };
+    write("rules: [{group: nodes, ports: 9000, peer: 8.8.8.0/24, description: exporter}]\n");
+    let refused = bed.kvctl("cluster up -f cluster.yaml --yes");
+    assert!(refused.exits(2).stderr.contains("of group nodes allows this traffic"), "{refused}");
+    write("");
+    bed.kvctl("cluster up -f cluster.yaml --yes").exits(0);
+    std::fs::write(bed.file("policy.yaml"), ALLOW_LIST).expect("written");
+    let account = format!("{LIVE} -f policy.yaml");
+    // The cluster's list comes from its saved specification.
+    let cluster = "verify sg-rules";
+    let count_denied_rules = |line: &str, exit| -> usize {
+        let report = parse_report(bed.kvctl(&format!("{line} -o json")).exits(exit));
+        let findings = report["findings"].as_array().expect("findings").iter();
+        let denied =
+            findings.filter(|one| one["status"] == "fail" && one.to_string().contains("only the web is public"));
+        denied.map(|one| one["because"].as_array().expect("rules").len()).sum()
+    };
+    assert_eq!(count_denied_rules(cluster, 0), 0);
+
+    let group = bed.inventory().id("kvstore-dev-sg-lb").to_owned();
+    for (port, block) in [("443", "0.0.0.0/0"), ("443", "::/0"), ("22", "8.8.8.8/32"), ("5432", "10.9.0.0/16")] {
+        admit(&bed, &group, port, block);
+    }
+    // For the cluster these rules are still drift.
+    assert_eq!([count_denied_rules(&account, 0), count_denied_rules(cluster, 10)], [0, 0]);
+    for (port, block) in [("80", "0.0.0.0/0"), ("22", "8.8.8.0/23"), ("23", "8.8.8.0/24"), ("22", "2600::/64")] {
+        admit(&bed, &group, port, block);
+    }
+    assert_eq!([count_denied_rules(&account, 10), count_denied_rules(cluster, 10)], [4, 4]);
 }
