@@ -115,7 +115,7 @@ impl ClusterNodes {
     /// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
     /// grants nothing that could make another operator's request fail.
     pub(crate) async fn check_lease(&self) -> Result<LeaseBasis, LeaseRefused> {
-        let unused = OperatorLease { id: "check".to_owned(), holder: "kvctl --lock-timeout".to_owned() };
+        let unused = OperatorLease { id: "check".to_owned(), holder: "a waiting command".to_owned() };
         lease::count_votes(&self.request_lease(&unused, 0).await)
     }
 
