@@ -7,6 +7,8 @@
 
 #[path = "../machine/authority.rs"]
 mod authority;
+#[path = "../it/cluster/background.rs"]
+mod background;
 mod by_hand;
 mod changing;
 mod cluster;
@@ -22,6 +24,7 @@ mod load;
 mod needs;
 mod operator;
 mod remote;
+mod signals;
 mod steps;
 
 use cluster::HostsCluster;
@@ -115,4 +118,12 @@ fn hosts_are_added_and_replaced_under_load() {
     let mut cluster = HostsCluster::boot();
     cluster.grow();
     changing::hosts_are_added_replaced_and_removed(&cluster);
+}
+
+#[test]
+#[ignore = "deep: machines"]
+fn signals_stop_commands_on_hosts_and_a_second_operator_waits() {
+    if can_run() {
+        signals::run_all(&HostsCluster::boot());
+    }
 }

@@ -2,17 +2,22 @@
 //! cluster.
 
 use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use kvctl::bench::connection::LoadTarget;
 use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
 
+use crate::background::BackgroundKvctl;
 use crate::cluster::{EXTRA_NODES, HostsCluster, NODES};
 use crate::lab::{BRIDGE_ADDRESS, run};
 use crate::load::BackgroundLoad;
 
 /// The number of clients in the rolling restart guarantee.
 const CLIENTS: usize = 64;
+/// Enough for a rolling restart.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the name, zone and address of every node.
 fn nodes() -> impl Iterator<Item = [&'static str; 3]> {
@@ -51,14 +56,23 @@ impl<'a> HostsOperator<'a> {
 
     /// Runs kvctl inside the machines' network. The error contains its output.
     pub(crate) fn run(&self, line: &str) -> Result<String, String> {
+        self.cluster.lab.try_run_inside(&self.arguments(line).iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::run`], in the background. Each wrapper replaces itself, so the child is kvctl.
+    pub(crate) fn start(&self, line: &str, log: &str) -> BackgroundKvctl {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.cluster.lab.name]).args(self.arguments(line)).stdin(Stdio::null());
+        BackgroundKvctl::spawn(&mut command, self.cluster.file(log), BACKGROUND_TIMEOUT)
+    }
+
+    fn arguments(&self, line: &str) -> Vec<String> {
         let dir = self.cluster.file("");
         let dir = dir.to_str().expect("a plain path");
-        let variables = [format!("PATH={}", self.path), format!("HOME={dir}"), "KVCTL_STATE_DIR=s".to_owned()];
-        let mut args = vec!["env", "-C", dir, "-i"];
-        args.extend(variables.iter().map(String::as_str));
-        args.push(env!("CARGO_BIN_EXE_kvctl"));
-        args.extend(line.split(' '));
-        self.cluster.lab.try_run_inside(&args)
+        let path = format!("PATH={}", self.path);
+        let home = format!("HOME={dir}");
+        let start = ["env", "-C", dir, "-i", &path, &home, "KVCTL_STATE_DIR=s", env!("CARGO_BIN_EXE_kvctl")];
+        start.into_iter().chain(line.split(' ')).map(str::to_owned).collect()
     }
 
     /// Starts clients inside the machines' network, with kvctl's credentials.

@@ -29,7 +29,7 @@ fn list_secrets(bed: &AwsTestBed) -> Vec<Value> {
     all["SecretList"].as_array().expect("a list").clone()
 }
 
-fn read_record(client: EmulatorClient) -> Value {
+pub(crate) fn read_record(client: EmulatorClient) -> Value {
     client.s3("GET", &format!("{BUCKET}/state.json"), "").json()
 }
 

@@ -1,5 +1,6 @@
-//! Ctrl-C or a kill during an apply loses no completed work, and the next run converges.
+//! A signal or a kill during an apply loses no completed work, and the next run converges.
 
+use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -7,6 +8,7 @@ use nix::unistd::Pid;
 
 use super::kit::{DOWN, TerraformTestBed, UP, child_pids, wait};
 use crate::network::reference_lines;
+use crate::state::read_record;
 
 /// The timeout after Ctrl-C, during which Terraform finishes its running operations.
 const GRACEFUL_EXIT_TIMEOUT: Duration = Duration::from_secs(180);
@@ -17,23 +19,29 @@ fn signal(process: u32, signal: Signal) {
 
 #[test]
 #[ignore = "deep: terraform"]
-fn ctrl_c_stops_apply_cleanly_and_up_resumes() {
+fn signals_stop_terraform_without_a_held_lock_and_the_command_resumes() {
     let Some(lab) = TerraformTestBed::start() else { return };
-    let mut kvctl = lab.start_until(UP, "CreateNatGateway", 1);
-    signal(kvctl.id(), Signal::SIGINT);
-    assert_eq!(wait(&mut kvctl, GRACEFUL_EXIT_TIMEOUT), Some(130));
-    let output = lab.started_output();
-    assert!(
-        output.contains("terraform apply was interrupted") && output.contains("to continue: kvctl cluster up"),
-        "{output}"
-    );
-    assert_eq!(lab.lock(), None, "{output}");
-    let run = lab.kvctl(UP);
-    run.exits(0);
-    lab.inventory().assert_lines(&reference_lines(), &run);
-    let run = lab.kvctl(DOWN);
-    run.exits(0);
-    lab.inventory().assert_lines(&[], &run);
+    let up = [("CreateVpc", Signal::SIGHUP), ("CreateNatGateway", Signal::SIGINT)];
+    let down = [("TerminateInstances", Signal::SIGTERM)];
+    for (line, stops, advice, result) in [
+        (UP, &up[..], "to continue: kvctl cluster up", reference_lines()),
+        (DOWN, &down[..], "to continue: kvctl cluster down", Vec::new()),
+    ] {
+        for &(action, sent) in stops {
+            let mut kvctl = lab.start_until(line, action, 1);
+            signal(kvctl.id(), sent);
+            let code = wait(&mut kvctl, GRACEFUL_EXIT_TIMEOUT);
+            let output = lab.started_output();
+            let expected = if sent == Signal::SIGINT { (Some(130), None) } else { (None, Some(sent as i32)) };
+            assert_eq!((code, kvctl.wait().expect("it has ended").signal()), expected, "{output}");
+            assert!(output.contains("terraform apply was interrupted") && output.contains(advice), "{output}");
+            assert_eq!(lab.lock(), None, "{output}");
+            assert!(read_record(lab.bed.client())["lock"].is_null(), "{output}");
+        }
+        let run = lab.kvctl(line);
+        run.exits(0);
+        lab.inventory().assert_lines(&result, &run);
+    }
 }
 
 #[test]
