@@ -1,4 +1,4 @@
-"""Starts the emulator like its launcher, but runs a retried call only once, and corrects two answers about instances."""
+"""Starts the emulator like its launcher, but runs a retried call once, and corrects two answers about instances."""
 
 import sys
 from typing import Any

@@ -1,5 +1,5 @@
-//! Causes the fault of each local runbook on three nodes, and runs the commands of its fix as they are printed. A second
-//! cluster runs beside it, and must stay as it is.
+//! Causes the fault of each local runbook on three nodes, and runs the commands of its fix as they are printed.
+//! A second cluster runs beside it, and must stay as it is.
 //!
 //! `conditions` has the faults that need root or libfaketime: a full disk and a wrong clock. `keys::backup_files`
 //! follows the runbook for restores.

@@ -219,7 +219,7 @@ fn plan_of_opentofu_is_partial_if_it_lacks_an_instance() {
     );
 }
 
-/// A block of a plan's configuration, whose `count` is not a constant. `"var"` stands for an argument that is none either.
+/// A block of a configuration whose `count` is not constant. Neither is an argument with the value `"var"`.
 fn counted_block(address: &str, arguments: &Value) -> Value {
     let expression = |value: &Value| {
         if value == "var" { json!({"references": ["var.x"]}) } else { json!({"constant_value": value}) }
