@@ -2,7 +2,7 @@
 # Tests the Helm chart in infra/kubernetes, with programs from conda-forge.
 #
 #   chart          renders it with many values, without a cluster; part of `make test-all`
-#   deep           packs target/debug into an image, starts a control plane and runs all steps (root)
+#   deep           packs target/debug and the last release into images, starts a control plane and runs all steps (root)
 #   serve          only starts the control plane, and keeps it running until Ctrl-C
 #   image          packs target/debug again, for the pods that start from now on
 #   steps NAME...  runs steps of tests/chart_steps.py against that control plane
@@ -21,6 +21,14 @@ export PATH="$directory/cluster/bin:$PATH" KUBECONFIG="$directory/run/kubeconfig
 
 install_helm_3() { conda_install "$directory/helm" kubernetes-helm=3.14.4; }
 pack_image() { IMAGE_ONLY=1 sh .ci/dist.sh target/debug "$directory/image"; }
+# The last release packs its own image. A shallow clone lacks it, and the steps that need it are left out.
+pack_previous() {
+    previous=$(sh .ci/previous.sh)
+    rm -f "$directory/previous-chart"
+    [ -n "$previous" ] || return 0
+    IMAGE_ONLY=1 sh "$previous/source/.ci/dist.sh" "$previous" "$directory/previous-image"
+    ln -s "$previous/source/infra/kubernetes" "$directory/previous-chart"
+}
 enter() {
     namespaces=/proc/$(cat "$directory/pid")/ns
     [ -e "$namespaces/../root$KUBECONFIG" ] || { echo "no control plane is running; start one: sh $0 serve" >&2; exit 1; }
@@ -42,6 +50,7 @@ deep | serve)
     install_helm_3
     conda_install "$directory/cluster" kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0
     pack_image
+    pack_previous
     set --
     # shellcheck disable=SC2086
     [ "$command" = serve ] || set -- $bounded "$python" "$tests/chart_steps.py"

@@ -33,7 +33,7 @@ describe() {
 }
 describe localhost/built >"$work/built"
 describe "$(builder pull --quiet "oci-archive:$(echo "$dist"/kvnode-*.oci.tar)")" >"$work/packed"
-grep -q '^var/lib/kvnode drwx------ 65532:65532$' "$work/built"
+grep -q '^var/lib/kvnode drwxr-xr-x 65532:65532$' "$work/built"
 diff "$work/packed" "$work/built"
 
 builder push --quiet localhost/built "oci:$work/layout"

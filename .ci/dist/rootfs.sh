@@ -34,4 +34,5 @@ echo "kvnode:x:$user:" >"$root/etc/group"
 echo "hosts: files dns" >"$root/etc/nsswitch.conf"
 chmod -R u=rwX,go=rX "$root" "$data"
 chmod 1777 "$root/tmp"
-chmod 0700 "$data/var/lib/"*
+# Every user id must be able to enter the working directory. A node makes it private before it stores data there.
+chmod 0700 "$data/var/lib/kvnode-authority"

@@ -29,6 +29,7 @@ ring:
 # Further settings from `kvnode --help`, such as {storage-engine: fjall, log-format: json}.
 settings: {}
 
+# The manual explains how to grow the volumes of an installation.
 persistence:
   size: 10Gi
   # The default is the cluster's default class. It needs volumeBindingMode: WaitForFirstConsumer.
@@ -64,6 +65,7 @@ gossip:
 
 # Each token is generated into the Secret NAME-token-KEY, or read from the key `token` of its `existingSecret`.
 # The chart adds `admin` and, if it needs them, `backup` and `metrics`.
+# A replaced token stays valid for its `graceSeconds`: by default 86400 with an `existingSecret`, and otherwise 0.
 #   shop: {role: write, prefix: shop/, rate: 100, pacing: true, expires: "2030-01-31"}
 tokens: {}
 
@@ -127,7 +129,7 @@ extraEnv: []
 # The default prefers a different machine for each pod.
 affinity: {}
 
-# For the pods of Jobs, backups and `helm test`.
+# For the pods of Jobs, the reconciler, backups and `helm test`.
 jobs:
   podLabels: {}
   podAnnotations: {}
@@ -152,6 +154,7 @@ tolerations: []
 priorityClassName: ""
 
 # NAME, the start of every object's name. The default is the release's name. It cannot be changed later.
+# Set it if this chart is a dependency, to a name that the application's objects do not have.
 fullnameOverride: ""
 commonLabels: {}
 clusterDomain: cluster.local

@@ -43,7 +43,7 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 {{- $root := first . -}}
 metadata:
   labels:
-    {{- include "kvstore.releaseSelector" $root | nindent 4 }}
+    {{- include "kvstore.storeSelector" $root | nindent 4 }}
     app.kubernetes.io/component: {{ last . }}
     {{- with merge dict ($root.Values.jobs.podLabels | default dict) ($root.Values.commonLabels | default dict) }}
     {{- toYaml . | nindent 4 }}
@@ -57,7 +57,7 @@ spec:
   nodeSelector: {{ toJson . }}
   {{- end }}
   {{- /* A network plugin admits a new pod only after a delay, so retries must use the same pod. Hooks retry by themselves. */}}
-  restartPolicy: {{ has (last .) (list "test" "backup" "restore") | ternary "OnFailure" "Never" }}
+  restartPolicy: {{ get (dict "prepare" "Never" "rollout" "Never" "reconciler" "Always") (last .) | default "OnFailure" }}
 {{- end }}
 
 {{- define "kvstore.jobContainer" -}}
@@ -101,18 +101,29 @@ template:
   {{- include "kvstore.jobPod" . | nindent 2 }}
     serviceAccountName: {{ include "kvstore.name" $root }}-{{ last . }}
     containers:
-      - name: {{ last . }}
-        {{- include "kvstore.jobContainer" $root | nindent 8 }}
-        command: [kvctl, __helm-hook, {{ last . }}]
-        args:
-          - {{ include "kvstore.argument" (include "kvstore.release" $root | fromYaml | toJson) }}
+      {{- include "kvstore.hookContainer" . | nindent 6 }}
+{{- end }}
+
+{{/* Takes (list $ COMPONENT). The container of those Jobs and of the reconciler. */}}
+{{- define "kvstore.hookContainer" -}}
+{{- $root := first . }}
+{{- $release := include "kvstore.release" $root | fromYaml }}
+{{- if eq (last .) "prepare" }}{{ $_ := set $release "objects" (include "kvstore.checkedObjects" $root | fromJson) }}{{ end -}}
+- name: {{ last . }}
+  {{- include "kvstore.jobContainer" $root | nindent 2 }}
+  command: [kvctl, __helm-hook, {{ last . }}]
+  args:
+    - {{ include "kvstore.argument" (toJson $release) }}
+    {{- if include "kvstore.hasReconciler" $root }}
+    - --with-reconciler
+    {{- end }}
 {{- end }}
 
 {{/* Takes (list $ COMPONENTS). Jobs call the Kubernetes API and S3, whose addresses the chart cannot know. */}}
 {{- define "kvstore.jobPolicy" -}}
 podSelector:
   matchLabels:
-    {{- include "kvstore.releaseSelector" (first .) | nindent 4 }}
+    {{- include "kvstore.storeSelector" (first .) | nindent 4 }}
   matchExpressions:
     - {key: app.kubernetes.io/component, operator: In, values: {{ toJson (last .) }}}
 policyTypes: [Ingress, Egress]

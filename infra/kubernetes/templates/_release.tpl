@@ -4,13 +4,26 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
+{{/* Not empty unless the image is that of 0.4.0, which has no reconciler and labels no pods. */}}
+{{- define "kvstore.hasReconciler" -}}
+{{ if not (regexMatch `^v?0\.4\b` (toString .Values.image.tag)) }}true{{ end }}
+{{- end }}
+
 {{- define "kvstore.releaseSelector" -}}
 app.kubernetes.io/name: kvstore
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{- define "kvstore.nodeSelector" -}}
+{{/* A parent chart may have several stores in its release. */}}
+{{- define "kvstore.storeSelector" -}}
 {{ include "kvstore.releaseSelector" . }}
+{{- if and (not .Chart.IsRoot) (include "kvstore.hasReconciler" .) }}
+kvstore/cluster: {{ include "kvstore.name" . | quote }}
+{{- end }}
+{{- end }}
+
+{{- define "kvstore.nodeSelector" -}}
+{{ include "kvstore.storeSelector" . }}
 app.kubernetes.io/component: node
 {{- end }}
 
@@ -87,6 +100,7 @@ labels:
 {{- end }}
 {{- range $key, $token := $tokens }}
 {{- $_ := set $token "generate" (not $token.existingSecret) }}
+{{- $_ := set $token "graceSeconds" (dig "graceSeconds" (ternary 0 86400 $token.generate) $token | int) }}
 {{- $_ := set $token "secret" ($token.existingSecret | default (printf "%s-token-%s" (include "kvstore.name" $) $key)) }}
 {{- end }}
 {{- toJson $tokens }}
@@ -124,6 +138,30 @@ gossip:
 tokenFileSecret: {{ $name }}-tokens
 adminSecret: {{ (include "kvstore.tokens" . | fromJson).admin.secret | quote }}
 tokens: {{ include "kvstore.tokens" . }}
+{{- if not .Chart.IsRoot }}
+dependency:
+  name: {{ quote $name }}
+  path: {{ include "kvstore.dependencyPath" . | quote }}
+  {{- if include "kvstore.namesakes" . | fromJsonArray }}
+  nameConflict: {{ include "kvstore.nameRequest" . | quote }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The objects that take free-form values, by resource, for the prepare Job's dry run. */}}
+{{- define "kvstore.checkedObjects" -}}
+{{- $resources := dict "StatefulSet" "statefulsets" "Service" "services" "NetworkPolicy" "networkpolicies" "CronJob" "cronjobs" }}
+{{- $objects := dict }}
+{{- range list "statefulsets" "services" "network-policies" "backup" }}
+{{- range include (printf "%s/%s.yaml" $.Template.BasePath .) $ | splitList "\n---\n" }}
+{{- $object := fromYaml . }}
+{{- with get $resources ($object.kind | default "") }}
+{{- $_ := set $objects . (append (get $objects . | default list) $object) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- /* The zones are alike, and an argument is limited to 128 KiB. */}}
+{{- set $objects "statefulsets" (slice $objects.statefulsets 0 1) | toJson }}
 {{- end }}
 
 {{/* The nodes report a backup's age only after the first one, and only the chart knows that there should be one. */}}

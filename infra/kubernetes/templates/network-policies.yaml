@@ -16,7 +16,7 @@ spec:
         # The chart's Jobs. This entry also keeps the list from being empty, which would admit everybody.
         - podSelector:
             matchLabels:
-              {{- include "kvstore.releaseSelector" . | nindent 14 }}
+              {{- include "kvstore.storeSelector" . | nindent 14 }}
         {{- range concat (.Values.networkPolicy.clients | default list) (.Values.networkPolicy.monitoring | default list) }}
         - {{ toJson . }}
         {{- end }}
@@ -26,6 +26,10 @@ spec:
         - podSelector: {{ $nodes }}
     # The resolver may be a pod or a cache on the machine.
     - ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
+    # A policy sees the port of the resolver's pod, which on OpenShift is not that of its Service.
+    - ports: [{protocol: UDP, port: 5353}, {protocol: TCP, port: 5353}]
+      to:
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}
     {{- range .Values.networkPolicy.extraEgress }}
     - {{ toJson . }}
     {{- end }}
@@ -35,5 +39,5 @@ kind: NetworkPolicy
 metadata:
   {{- include "kvstore.metadata" (list . "-jobs") | nindent 2 }}
 spec:
-  {{- include "kvstore.jobPolicy" (list . (list "rollout" "backup" "restore" "test")) | nindent 2 }}
+  {{- include "kvstore.jobPolicy" (list . (list "rollout" "reconciler" "backup" "restore" "test")) | nindent 2 }}
 {{- end }}

@@ -12,7 +12,7 @@ annotations:
 {{- $name := print (include "kvstore.name" .) "-prepare" }}
 {{- $release := include "kvstore.release" . | fromYaml }}
 {{- $written := list $release.tokenFileSecret }}
-{{- $read := list $release.tls.secret $release.gossip.secret }}
+{{- $read := list $release.tls.secret $release.gossip.secret $release.tokenFileSecret }}
 {{- if $release.tls.generate }}
 {{- $written = append $written $release.tls.secret }}
 {{- $read = append $read $release.caSecret }}
@@ -35,6 +35,13 @@ rules:
   - {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: {{ toJson $read }}}
   - {apiGroups: [""], resources: [secrets], verbs: [patch], resourceNames: {{ toJson $written }}}
   - {apiGroups: [""], resources: [configmaps], verbs: [get, patch], resourceNames: [{{ $release.record }}]}
+  # For dry runs, which have no verb of their own.
+  {{- range $resource, $objects := include "kvstore.checkedObjects" . | fromJson }}
+  - {apiGroups: [{{ regexReplaceAll "/?v1$" (first $objects).apiVersion "" | quote }}], resources: [{{ $resource }}], verbs: [create]}
+  {{- end }}
+  {{- if $release.dependency }}
+  - {apiGroups: [""], resources: [pods], verbs: [patch], resourceNames: {{ toJson $release.nodes }}}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,7 +1,10 @@
 {{- /* The Job that runs after a revision is applied. Its permissions are no hooks, so it outlasts Helm's timeout. */}}
+{{- /* The reconciler shares them. */}}
 {{- $name := print (include "kvstore.name" .) "-rollout" }}
 {{- $metadata := include "kvstore.metadata" (list . "-rollout") }}
 {{- $release := include "kvstore.release" . | fromYaml }}
+{{- $read := list $release.tls.secret $release.gossip.secret $release.tokenFileSecret }}
+{{- range $release.tokens }}{{ $read = append $read .secret }}{{ end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -15,12 +18,10 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: {{ toJson $release.nodes }}}
-  - {apiGroups: [""], resources: [pods], verbs: [delete], resourceNames: {{ toJson $release.nodes }}}
+  - {apiGroups: [""], resources: [pods], verbs: [delete, patch], resourceNames: {{ toJson $release.nodes }}}
   - {apiGroups: [""], resources: [configmaps], verbs: [get, patch], resourceNames: [{{ $release.record }}]}
-  - apiGroups: [""]
-    resources: [secrets]
-    verbs: [get]
-    resourceNames: {{ list $release.tls.secret $release.gossip.secret $release.tokenFileSecret $release.adminSecret | toJson }}
+  - {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: {{ toJson $read }}}
+  - {apiGroups: [""], resources: [secrets], verbs: [patch], resourceNames: [{{ $release.tokenFileSecret }}]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

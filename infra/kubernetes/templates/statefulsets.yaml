@@ -21,9 +21,11 @@ spec:
   # RollingUpdate would restart all zones at once and ignore the disruption budget. The rollout Job evicts instead.
   updateStrategy: {type: OnDelete}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  # Kubernetes refuses any change here. It may match another store, but a StatefulSet owns only pods with its name.
   selector:
     matchLabels:
-      {{- include "kvstore.nodeSelector" . | nindent 6 }}
+      {{- include "kvstore.releaseSelector" . | nindent 6 }}
+      app.kubernetes.io/component: node
       kvstore/zone: {{ quote $zone }}
   template:
     metadata:
@@ -33,7 +35,8 @@ spec:
         {{- with merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with .Values.podAnnotations }}
+      {{- $path := ternary dict (dict "kvstore/dependency" (include "kvstore.dependencyPath" .)) .Chart.IsRoot }}
+      {{- with merge $path (.Values.podAnnotations | default dict) }}
       annotations: {{ toJson . }}
       {{- end }}
     spec:

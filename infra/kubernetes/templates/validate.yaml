@@ -19,6 +19,16 @@
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,42}[a-z0-9])?$" $name) }}
 {{- $problems = append $problems (printf "fullnameOverride: %q cannot name the chart's objects; set it to at most 44 of a-z, 0-9 and '-', starting with a letter" $name) }}
 {{- end }}
+{{- if include "kvstore.nameIsTaken" . }}
+{{- $problems = append $problems (include "kvstore.nameRequest" .) }}
+{{- end }}
+{{- with $path := include "kvstore.dependencyPath" . }}
+{{- /* Subcharts share no other object than .Release. */}}
+{{- with get $.Release (print "kvstore/" $name) }}
+{{- $problems = append $problems (printf "%s.fullnameOverride: the store %s is also named %s; give the new one another name" $path . $name) }}
+{{- end }}
+{{- $_ := set $.Release (print "kvstore/" $name) $path }}
+{{- end }}
 {{- range $zone, $_ := $zones }}
 {{- if gt (len (print $name "-" $zone)) 52 }}
 {{- $problems = append $problems (printf "fullnameOverride: the StatefulSet %s-%s has more than 52 characters; set a shorter name" $name $zone) }}
@@ -54,7 +64,7 @@
 {{- if not $token.role }}
 {{- $problems = append $problems (printf "tokens.%s.role: set it to metrics, read, write or admin" $key) }}
 {{- else if and (eq $key "admin") (or (ne $token.role "admin") $token.expires $token.rate) }}
-{{- $problems = append $problems "tokens.admin: the chart's Jobs use this token; set only its existingSecret" }}
+{{- $problems = append $problems "tokens.admin: the chart's Jobs use this token; set only its existingSecret and graceSeconds" }}
 {{- else if and $token.prefix (has $token.role (list "admin" "metrics")) }}
 {{- $problems = append $problems (printf "tokens.%s.prefix: only the roles read and write take a prefix" $key) }}
 {{- end }}

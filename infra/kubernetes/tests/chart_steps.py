@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import yaml
@@ -19,6 +19,7 @@ from kube import (
     HELM_3,
     HOST,
     LOGS,
+    PREVIOUS_CHART,
     RUN,
     ZONE_LABEL,
     ApiError,
@@ -26,18 +27,20 @@ from kube import (
     Object,
     api,
     make_certificate,
+    make_parent,
     name_of,
     run,
     wait_for,
 )
-from pod_network import SUBNET_FILE
+from pod_network import OPENSHIFT_DNS, SUBNET_FILE
 
 SHOP = "/api/v1/namespaces/shop"
 NODES = "app.kubernetes.io/component=node"
 SECOND_PODS = ("kv-a-1", "kv-b-1", "kv-c-1")
 # The prefix would change if the kubelet expanded it.
 ODD_PREFIX = "$$(KUBERNETES_SERVICE_PORT)"
-VALUES = {
+APPLICATION = Path(__file__).with_name("application.yaml")
+VALUES: Object = {
     "zones": ["a", "b", "c"],
     "persistence": {"size": "1Gi"},
     "settings": {"worker-threads": 1, "cache-size": "16MiB"},
@@ -138,6 +141,9 @@ def latest_log(job: str, container: str = "") -> str:
 
 
 def create_namespace(name: str) -> None:
+    """Replaces the namespace of an earlier step."""
+    kubectl(f"delete namespace {name} --ignore-not-found")
+    LEDGER.write_text("")
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     api("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
     deny = {"metadata": {"name": "deny"}, "spec": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}}
@@ -152,13 +158,131 @@ def run_job(cron_job: str) -> None:
     kubectl(f"wait job/{name} --for=condition=Complete --timeout=3m")
 
 
+def versions(kinds: str, field: str) -> Object:
+    """Returns a field of the metadata of all such objects, except for Helm's history."""
+    items = json.loads(kubectl(f"get {kinds} -l owner!=helm -o json"))["items"]
+    return {f"{it['kind']}/{name_of(it)}": it["metadata"][field] for it in items}
+
+
+def selected_pods(service: str) -> set[str]:
+    slices = json.loads(kubectl(f"get endpointslices -l kubernetes.io/service-name={service} -o json"))["items"]
+    return {endpoint["targetRef"]["name"] for it in slices for endpoint in it["endpoints"] or []}
+
+
+def token_statuses(token: str) -> set[int]:
+    """Reads the application's key from each node."""
+    statuses = set()
+    for pod in node_pods().values():
+        with closing(ServiceClient()) as client:
+            client.host = pod["status"]["podIP"]
+            client.token = token
+            statuses.add(client.call("GET", "/v1/kv/shop/schema?timeout=10s")[0])
+    return statuses
+
+
+def assert_image_of(chart: Path) -> None:
+    version = yaml.safe_load((chart / "Chart.yaml").read_text())["appVersion"]
+    assert {pod["spec"]["containers"][0]["image"] for pod in node_pods().values()} == {f"kvnode:{version}"}
+    assert version in kvctl("--version")
+
+
+@contextmanager
+def same_installation() -> Iterator[None]:
+    """Checks that a planned change keeps the objects, and so the address and the volumes, and also the credentials."""
+
+    def identity() -> Object:
+        secrets = {name: read_secret(name) for name in ("kv-tls", "kv-gossip", "kv-tokens")}
+        return versions("services,statefulsets,pvc,secrets", "uid") | secrets | {"id": fetch("/v1/ring")["cluster"]}
+
+    await_healthy()
+    before = identity()
+    with planned():
+        yield
+        await_healthy()
+    assert identity() == before
+
+
+def install_as_dependency() -> None:
+    """The application needs the store and provides its Secrets. DNS and the user ids are those of OpenShift."""
+    create_namespace("shop")
+    kubectl(f"create namespace {OPENSHIFT_DNS}")
+    tokens = {name: {"existingSecret": f"kv-token-{name}"} for name in ("admin", "shop")}
+    tokens["shop"] |= VALUES["tokens"]["shop"]
+    ids = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
+    store = VALUES | {"tokens": tokens, "gossip": {"existingSecret": "keyring"}, "podSecurityContext": ids}
+    secrets = {
+        "kv-token-admin": {"token": "x" * 32},
+        "kv-token-shop": {"token": "a" * 32},
+        "keyring": {"keyring": run("openssl", "rand", "-base64", "32")},
+    }
+    parent = make_parent(RUN, {"kvstore": store, "secrets": secrets}, APPLICATION.read_text())
+    kubectl("create service clusterip taken --tcp=80")
+    helm("install", "taken", parent, error="kvstore.fullnameOverride")
+    kubectl("delete service taken")
+    helm("install", "shop", parent, error="kvstore.fullnameOverride")
+    assert not versions("services,secrets", "uid")
+    helm("uninstall", "shop")
+    helm("install", "shop", parent, "--set=kvstore.fullnameOverride=kv", "--wait")
+    assert token_statuses("a" * 32) == {200}
+    assert [name.split("-")[0] for name in selected_pods("shop")] == ["shop"]
+    await_healthy()
+
+
+def rotate_existing_secret() -> None:
+    def upgrade_parent(values: str, *flags: str) -> None:
+        helm("upgrade", "shop", RUN / "shop", "--reset-then-reuse-values", "--wait", f"--set={values}", *flags)
+
+    pods = pod_ids()
+    first, second, third = (letter * 32 for letter in "abc")
+    # The load keeps the first token, while the application's new pod needs the second.
+    with planned():
+        upgrade_parent(f"secrets.kv-token-shop.token={second}")
+        assert token_statuses(second) == {200}
+        # A secrets manager runs no Helm command.
+        api("PATCH", f"{SHOP}/secrets/kv-token-shop", {"stringData": {"token": third}})
+        wait_for("the third token", lambda: token_statuses(third) == {200})
+        assert token_statuses(first) == token_statuses(second) == {200}
+    # The ordinary objects alone must revoke a token.
+    upgrade_parent(f"secrets.kv-token-shop.token={third},kvstore.tokens.shop.graceSeconds=0", "--no-hooks")
+    wait_for("the revocation", lambda: token_statuses(first) == token_statuses(second) == {401})
+    assert token_statuses(third) == {200} and pods == pod_ids()
+    assert all("kvstore/tokens" in pod["metadata"]["annotations"] for pod in node_pods().values())
+    kubectl(f"delete namespace {OPENSHIFT_DNS}")
+
+
+def upgrade_from_last_release() -> None:
+    create_namespace("shop")
+    helm("install", "kv", PREVIOUS_CHART, "--values=-", "--wait")
+    version = yaml.safe_load((PREVIOUS_CHART / "Chart.yaml").read_text())["appVersion"]
+    with same_installation():
+        upgrade(f"image.tag={version}")
+        assert_image_of(PREVIOUS_CHART)
+        upgrade("image.tag=")
+        assert_image_of(CHART)
+        helm("rollback", "kv", "1", "--wait")
+        assert_image_of(PREVIOUS_CHART)
+
+
+def upgrade_dependency_from_last_release() -> None:
+    create_namespace("shop")
+    helm("install", "kv", make_parent(RUN, {"kvstore": VALUES}, store=PREVIOUS_CHART), "--wait")
+    with same_installation():
+        helm("upgrade", "kv", make_parent(RUN, {"kvstore": VALUES}), "--wait")
+        assert_image_of(CHART)
+    parent = make_parent(RUN, {"kvstore": VALUES, "cache": VALUES | {"fullnameOverride": "cache"}})
+    with planned():
+        helm("upgrade", "kv", parent, "--wait")
+    for store in ("kv", "cache"):
+        assert selected_pods(store) == selected_pods(f"{store}-peers") == {f"{store}-{zone}-0" for zone in "abc"}
+    helm("upgrade", "kv", parent, "--set=cache.fullnameOverride=renamed", error="cache-a-0 is serving")
+
+
 def install() -> None:
     create_namespace("shop")
     refused = subprocess.run(
         ["kubectl", "-n", "shop", "run", "plain", "--image=kvnode"], capture_output=True, text=True
     )
     assert "violates PodSecurity" in refused.stderr, refused
-    LEDGER.write_text("")
     with ThreadPoolExecutor() as pool:
         installed = pool.submit(helm, "install", "kv", CHART, "--values=-", "--wait")
         wait_for("the first pod", lambda: installed.result() if installed.done() else node_pods())
@@ -241,6 +365,23 @@ def bad_upgrades() -> None:
         helm("rollback", "kv", str(revision))
     assert len(pods & pod_ids()) == 2
     await_healthy()
+
+
+def upgrades_that_cannot_be_applied() -> None:
+    def state() -> Object:
+        return versions("statefulsets,deployments,pdb", "generation") | versions(
+            "secrets,configmaps,services,pvc", "resourceVersion"
+        )
+
+    before = state()
+    for values, error in {
+        "persistence.size=2Gi": "delete statefulsets kv-a kv-b kv-c --cascade=orphan",
+        "podLabels.team=two words": "spec.template.labels",
+        "resources.limits.memory=2GB": "quantities must match",
+        "service.loadBalancerSourceRanges={office}": 'Service "kv" is invalid',
+    }.items():
+        upgrade(f"nodesPerZone=2,tokens.late.role=read,{values}", error=error)
+        assert state() == before, values
 
 
 def new_addresses() -> None:
@@ -341,7 +482,7 @@ def reinstall_with_helm_3() -> None:
 def change_volume_size() -> None:
     pods = pod_ids()
     with planned():
-        kubectl("delete statefulsets -l app.kubernetes.io/instance=kv --cascade=orphan")
+        kubectl("delete statefulsets kv-a kv-b kv-c --cascade=orphan")
         upgrade("persistence.size=2Gi")
     assert pods == pod_ids()
 
@@ -423,8 +564,13 @@ def rendered_manifests_with_cert_manager() -> None:
     kubectl("delete namespace gitops --wait=false")
 
 
+FROM_LAST_RELEASE = (upgrade_from_last_release, upgrade_dependency_from_last_release)
 STEPS = (
+    install_as_dependency,
+    rotate_existing_secret,
+    *(FROM_LAST_RELEASE if PREVIOUS_CHART.exists() else ()),
     install,
+    upgrades_that_cannot_be_applied,
     network_policy,
     upgrade_during_evictions,
     upgrade_while_a_zone_is_drained,

@@ -18,7 +18,7 @@ from pod_network import PodNetwork
 # All that act on the chart's objects. The node lifecycle controller would miss the kubelets' heartbeats.
 CONTROLLERS = (
     "statefulset,job,cronjob,disruption,endpointslice,garbagecollector,namespace,serviceaccount,root-ca-cert-publisher,"
-    "persistentvolume-binder,pvc-protection,pv-protection,clusterrole-aggregation"
+    "persistentvolume-binder,pvc-protection,pv-protection,clusterrole-aggregation,deployment,replicaset"
 )
 
 

@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import shutil
 import ssl
 import subprocess
 import threading
@@ -20,6 +21,7 @@ BUILD = PROJECT / "target/kubernetes"
 RUN = BUILD / "run"
 LOGS = BUILD / "logs"
 HELM_3 = BUILD / "helm/bin/helm"
+PREVIOUS_CHART = BUILD / "previous-chart"
 # The address of the control plane, of DNS and of every Kubernetes node.
 HOST = "10.244.0.1"
 API_SERVICE = "10.96.0.1"
@@ -60,6 +62,21 @@ def make_certificate(stem: Path, *extensions: str, issuer: Path | None = None) -
     else:
         command += ["-addext", "keyUsage=keyCertSign"]
     run(*command, *(word for extension in extensions for word in ("-addext", extension)))
+
+
+def make_parent(directory: Path, values: Object, template: str = "", store: Path = CHART) -> Path:
+    """Writes the chart `shop`. Each key of `values` that has zones becomes a dependency on the store."""
+    parent = directory / "shop"
+    shutil.rmtree(parent, ignore_errors=True)
+    shutil.copytree(store, parent / "charts/kvstore", ignore=shutil.ignore_patterns("tests"))
+    aliases = [key for key in values if "zones" in values[key]]
+    dependencies = [{"name": "kvstore", "version": "*", "alias": alias} for alias in aliases]
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
+    (parent / "Chart.yaml").write_text(json.dumps(chart))
+    (parent / "values.yaml").write_text(json.dumps(values))
+    (parent / "templates").mkdir()
+    (parent / "templates/application.yaml").write_text(template)
+    return parent
 
 
 @cache

@@ -48,6 +48,7 @@ class Kubelet:
         spawn(server.serve_forever)
 
     def admit(self, pod: Object) -> None:
+        self.network.update(pod)
         if "nodeName" in pod["spec"] and pod["metadata"]["uid"] not in self.started:
             self.started.add(pod["metadata"]["uid"])
             spawn(PodWorker(self, pod).run)
@@ -104,7 +105,8 @@ class PodWorker:
         if not self.is_deleted():
             self.address = self.pod["status"]["podIP"] = self.kubelet.network.attach(self.pod)
             search = f"{namespace_of(self.pod)}.svc.cluster.local svc.cluster.local cluster.local"
-            (self.directory / "resolv.conf").write_text(f"nameserver {HOST}\nsearch {search}\noptions ndots:5\n")
+            resolver = self.kubelet.network.resolver()
+            (self.directory / "resolv.conf").write_text(f"nameserver {resolver}\nsearch {search}\noptions ndots:5\n")
             (self.directory / "hosts").write_text(
                 f"127.0.0.1 localhost\n::1 localhost\n{self.address} {name_of(self.pod)}\n"
             )
@@ -134,20 +136,24 @@ class PodWorker:
         """Returns the last container that ran, and its exit code."""
         spec = self.pod["spec"]
         for container in spec.get("initContainers", []):
-            if code := self.supervise(container, "Pending"):
+            policy = "Never" if spec["restartPolicy"] == "Never" else "OnFailure"
+            if code := self.run_with_restarts(container, "Pending", policy):
                 return container, code
             self.report(container, {"terminated": {"exitCode": 0}}, "Pending")
         (container,) = spec["containers"]
+        return container, self.run_with_restarts(container, "Running", spec["restartPolicy"])
+
+    def run_with_restarts(self, container: Object, phase: str, policy: str) -> int:
         while True:
-            code = self.supervise(container, "Running")
-            if not {"Always": True, "OnFailure": code != 0, "Never": False}[spec["restartPolicy"]] or self.is_deleted():
-                return container, code
+            code = self.supervise(container, phase)
+            if not {"Always": True, "OnFailure": code != 0, "Never": False}[policy] or self.is_deleted():
+                return code
             self.restarts += 1
-            self.report(container, {"waiting": {"reason": "CrashLoopBackOff"}}, "Running")
+            self.report(container, {"waiting": {"reason": "CrashLoopBackOff"}}, phase)
             for _ in range(RESTART_DELAY_SECONDS):
                 time.sleep(1)
                 if self.is_deleted():
-                    return container, code
+                    return code
 
     def supervise(self, container: Object, phase: str) -> int:
         command = container_command(self.pod, container, self.directory)

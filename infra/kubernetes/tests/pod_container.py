@@ -64,15 +64,19 @@ def mount_commands(root: Path, directory: Path, container: Object) -> list[list[
 def container_command(pod: Object, container: Object, directory: Path) -> list[str]:
     """Returns the command that starts a container. Its script, NAME.sh, can also start others, like `kubectl exec`."""
     assert container.keys() <= KNOWN_FIELDS, container.keys() - KNOWN_FIELDS
-    (archive,) = (BUILD / "image").glob(container["image"].replace(":", "-") + "-*.oci.tar")
+    (archive,) = BUILD.glob("*image/" + container["image"].replace(":", "-") + "-*.oci.tar")
     with UNPACK_LOCK:
         root, image = unpack_image(archive, archive.stat().st_mtime_ns)
     variables, ids = declared_variables(pod, container), pod["spec"]["securityContext"]
     start = ["exec", "env", "-i", *image["Env"], "HOME=/", *(f"{name}={value}" for name, value in variables.items())]
     start += ["setpriv", "--no-new-privs", "--bounding-set=-all,+setuid,+sys_chroot,+dac_read_search"]
-    start += [f"--regid={ids['runAsGroup']}", f"--groups={ids['fsGroup']}"]
+    groups = [f"--regid={ids.get('runAsGroup', 0)}", f"--groups={ids['fsGroup']}"]
+    start += groups
     start += ["unshare", f"--root={root}", f"--wd={image['WorkingDir']}", f"--setuid={ids['runAsUser']}"]
-    inside = "\n".join(map(shlex.join, [*mount_commands(root, directory, container), start])) + ' "$@"'
+    # unshare enters the working directory as root, but a runtime may do so as the user.
+    enter = ["env", f"--chdir={root}", "setpriv", f"--reuid={ids['runAsUser']}", *groups]
+    enter += ["env", f"--chdir=.{image['WorkingDir']}", "true"]
+    inside = "\n".join(map(shlex.join, [*mount_commands(root, directory, container), enter, start])) + ' "$@"'
     outside = ["exec", "nsenter", f"--net=/run/netns/{pod['metadata']['uid']}"]
     outside += ["unshare", "--mount-proc", "--pid", "--fork", "sh", "-ec", inside, "sh"]
     script = directory / f"{container['name']}.sh"

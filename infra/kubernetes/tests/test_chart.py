@@ -3,12 +3,14 @@
 import json
 import re
 import subprocess
+import tempfile
 import tomllib
 import unittest
 from functools import cache
+from pathlib import Path
 
 import yaml
-from kube import CHART, HELM_3, PROJECT, ZONE_LABEL, Object, name_of, run, selects
+from kube import CHART, HELM_3, PROJECT, ZONE_LABEL, Object, make_parent, name_of, run, selects
 
 RULES = PROJECT / "playbooks/roles/prometheus/files/kvstore.rules.yml"
 ALL_OPTIONS = """
@@ -37,7 +39,17 @@ def template(values: str) -> subprocess.CompletedProcess[str]:
 
 @cache
 def render(values: str) -> list[Object]:
-    result = template(values)
+    return parse(template(values))
+
+
+def template_parent(release: str, values: Object, own: str = "", *flags: str) -> subprocess.CompletedProcess[str]:
+    with tempfile.TemporaryDirectory() as directory:
+        parent = make_parent(Path(directory), values, own)
+        command = [str(HELM_3), "template", release, str(parent), "--kube-version=1.30.0", *flags]
+        return subprocess.run(command, capture_output=True, text=True)
+
+
+def parse(result: subprocess.CompletedProcess[str]) -> list[Object]:
     assert result.returncode == 0, result.stderr
     return list(filter(None, yaml.safe_load_all(result.stdout)))
 
@@ -48,7 +60,7 @@ def specs(kind: str, values: str = "") -> dict[str, Object]:
 
 def pod_templates(values: str) -> dict[str, Object]:
     jobs = {name: spec["jobTemplate"]["spec"] for name, spec in specs("CronJob", values).items()}
-    owners = specs("StatefulSet", values) | specs("Job", values) | jobs
+    owners = specs("StatefulSet", values) | specs("Deployment", values) | specs("Job", values) | jobs
     bare = {name_of(it): it for it in render(values) if it["kind"] == "Pod"}
     return {name: spec["template"] for name, spec in owners.items()} | bare
 
@@ -96,7 +108,7 @@ class ChartTest(unittest.TestCase):
 
     def test_every_pod_is_restricted_and_has_the_common_values(self) -> None:
         pods, policies = pod_templates(ALL_OPTIONS), specs("NetworkPolicy", ALL_OPTIONS).values()
-        self.assertEqual(len(pods), 8)
+        self.assertEqual(len(pods), 9)
         for pod in pods.values():
             spec, labels = pod["spec"], pod["metadata"]["labels"]
             self.assertEqual(sum(selects(policy["podSelector"], labels) for policy in policies), 1)
@@ -120,7 +132,7 @@ class ChartTest(unittest.TestCase):
         rules = [rule for role in specs("Role", ALL_OPTIONS).values() for rule in role["rules"]]
         rules = [rule for rule in rules if "secrets" in rule["resources"] and rule["verbs"] != ["create"]]
         self.assertTrue(all(rule["resourceNames"] for rule in rules))
-        self.assertEqual([rule["resourceNames"] for rule in rules if rule["verbs"] != ["get"]], [["kv-tokens"]])
+        self.assertEqual([rule["resourceNames"] for rule in rules if rule["verbs"] != ["get"]], [["kv-tokens"]] * 2)
 
     def test_only_restores_get_the_admin_token_and_the_private_key(self) -> None:
         for name, expected in {"kv-backup": ["kv-token-backup"], "kv-restore": ["own-admin", "age"]}.items():
@@ -164,6 +176,53 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(release["startEmpty"], "0123")
         self.assertEqual(release["backups"], {"location": "the claim vault", "restoreJob": "kv-restore"})
         self.assertIn("kv-restore", specs("CronJob", values))
+
+    def test_the_hooks_input_is_also_in_an_ordinary_object(self) -> None:
+        (reconciler,) = (it for it in render(ALL_OPTIONS) if it["kind"] == "Deployment")
+        self.assertNotIn("annotations", reconciler["metadata"])
+        for key in ("args", "resources", "image"):
+            self.assertEqual(container("kv-reconciler")[key], container("kv-rollout")[key])
+
+    def test_only_provided_tokens_have_a_grace_period_by_default(self) -> None:
+        values = (
+            "tokens: {own: {role: read, existingSecret: a}, leak: {role: read, existingSecret: b, graceSeconds: 0}}"
+        )
+        tokens = json.loads(pod_templates(values)["kv-reconciler"]["spec"]["containers"][0]["args"][0])["tokens"]
+        self.assertEqual({key: it["graceSeconds"] for key, it in tokens.items()}, {"admin": 0, "own": 86400, "leak": 0})
+
+    def test_the_image_of_0_4_0_gets_no_reconciler(self) -> None:
+        for tag, expected in {"0.4.0": False, "v0.4.0-aws": False, "0.40.0": True}.items():
+            self.assertEqual("--with-reconciler" in str(render(f"image: {{tag: {tag}}}")), expected)
+
+    def test_a_dependency_asks_for_a_name_only_where_it_is_taken(self) -> None:
+        store: Object = {"zones": ["a", "b", "c"]}
+        helper = '{{ define "shop.fullname" }}{{ .Values.fullnameOverride | default .Release.Name }}{{ end }}'
+        self.assertIn("kvstore.fullnameOverride", template_parent("my-shop", {"kvstore": store}, helper).stderr)
+        self.assertIn("is also named kv", template_parent("kv", {"kvstore": store, "cache": store}).stderr)
+        for result in (
+            template_parent("shop", {"kvstore": store}),
+            template_parent("shop", {"kvstore": store}, helper, "--is-upgrade"),
+            template_parent("shop", {"kvstore": store | {"fullnameOverride": "shop"}}, helper),
+        ):
+            self.assertEqual([name_of(it) for it in parse(result) if it["kind"] == "Service"], ["shop", "shop-peers"])
+
+    def test_two_stores_of_one_release_select_only_their_own_pods(self) -> None:
+        def selectors(item: object) -> list[Object]:
+            if isinstance(item, dict):
+                return [item] if "app.kubernetes.io/instance" in item else selectors(list(item.values()))
+            return [found for each in item for found in selectors(each)] if isinstance(item, list) else []
+
+        stores = {name: yaml.safe_load(ALL_OPTIONS) | {"fullnameOverride": name} for name in ("kv", "cache")}
+        checked = set()
+        for it in parse(template_parent("shop", stores)):
+            if it["kind"] == "StatefulSet":
+                # Kubernetes would refuse the upgrade of an installation to another selector.
+                keys = {key.split("/")[1] for key in it["spec"].pop("selector")["matchLabels"]}
+                self.assertEqual(keys, {"name", "instance", "component", "zone"})
+            for labels in selectors(it.get("spec")):
+                self.assertEqual(labels["kvstore/cluster"], name_of(it).split("-")[0])
+                checked.add(it["kind"])
+        self.assertLessEqual({"Service", "PodDisruptionBudget", "NetworkPolicy", "PodMonitor", "StatefulSet"}, checked)
 
     def test_bad_values_are_named(self) -> None:
         for values, message in {

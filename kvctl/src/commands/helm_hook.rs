@@ -1,9 +1,9 @@
-//! `kvctl __helm-hook`: the hidden command that the Jobs of the Helm chart run.
+//! `kvctl __helm-hook`: the hidden command that the Jobs and the reconciler of the Helm chart run.
 //!
 //! The work is done by `cluster::kubernetes`.
 
-use crate::cluster::kubernetes::jobs;
 use crate::cluster::kubernetes::release::Release;
+use crate::cluster::kubernetes::{jobs, reconciler};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -15,23 +15,30 @@ pub struct HelmHookArgs {
     job: HookJob,
     /// The release, as JSON
     release: String,
+    /// The chart runs a reconciler
+    // A flag instead of a JSON field, so that an image without a reconciler fails before anything is changed.
+    #[arg(long)]
+    with_reconciler: bool,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum HookJob {
     Prepare,
     Rollout,
+    Reconciler,
 }
 
 pub(super) async fn run(session: &Session, args: &HelmHookArgs) -> Result<Exit, CommandError> {
-    let release: Release = serde_json::from_str(&args.release).map_err(|error| {
+    let mut release: Release = serde_json::from_str(&args.release).map_err(|error| {
         CommandError::usage("cannot read the chart's description of the release")
             .because(&error)
             .hint("use the chart and the image of the same version")
     })?;
+    release.has_reconciler = args.with_reconciler;
     match args.job {
         HookJob::Prepare => jobs::prepare(session, &release).await?,
         HookJob::Rollout => jobs::roll_out(session, &release).await?,
+        HookJob::Reconciler => reconciler::run(session, &release).await?,
     }
     session.ui.note("done");
     Ok(Exit::Ok)

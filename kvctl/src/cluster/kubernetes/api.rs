@@ -30,6 +30,11 @@ pub(super) struct KubernetesApi<'a> {
     pub(super) release: &'a Release,
 }
 
+struct Reply {
+    status: StatusCode,
+    document: Value,
+}
+
 /// The decoded contents of a Secret.
 pub(super) struct Secret {
     name: String,
@@ -84,6 +89,10 @@ impl<'a> KubernetesApi<'a> {
         self.find_secret(name).await?.ok_or_else(|| CommandError::failed(format!("the Secret {name} does not exist")))
     }
 
+    pub(super) async fn has_secret_key(&self, name: &str, key: &str) -> Result<bool, CommandError> {
+        Ok(self.find_secret(name).await?.is_some_and(|secret| secret.text(key).is_ok()))
+    }
+
     /// Creates an object from its `content`. It fails if the object exists, so only one of two Jobs succeeds.
     pub(super) async fn create(&self, resource: &str, name: &str, mut content: Value) -> Result<(), CommandError> {
         content["metadata"] = json!({"name": name, "labels": self.release.labels});
@@ -96,6 +105,34 @@ impl<'a> KubernetesApi<'a> {
         if merged.is_some() { Ok(()) } else { self.create(resource, name, content).await }
     }
 
+    /// Merges `metadata` into those pods of the desired nodes that exist.
+    pub(super) async fn patch_node_pods(&self, metadata: Value) -> Result<(), CommandError> {
+        let patch = json!({"metadata": metadata});
+        for name in &self.release.nodes {
+            self.send(Method::PATCH, &format!("pods/{name}"), Some(&patch)).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if an object has an invalid field. Kubernetes validates a new object before it notices that the name is taken.
+    /// Quotas and admission policies do not count, because they may treat Helm's update differently from this dry run.
+    pub(super) async fn validate(&self, resource: &str, object: &Value) -> Result<(), CommandError> {
+        let path = format!("{resource}?dryRun=All");
+        let Reply { status, document } = self.exchange(&Method::POST, &path, Some(object)).await?;
+        let reason = document["message"].as_str().unwrap_or_default();
+        let is_invalid = match status {
+            StatusCode::UNPROCESSABLE_ENTITY => document["details"]["causes"][0]["field"].is_string(),
+            // Only the text distinguishes a value that does not parse from a webhook's refusal.
+            StatusCode::BAD_REQUEST => reason.contains("cannot be handled as"),
+            _ => false,
+        };
+        if is_invalid {
+            return Err(CommandError::usage(format!("Kubernetes would refuse this revision: {reason}"))
+                .hint("nothing was changed; correct the values"));
+        }
+        Ok(())
+    }
+
     /// Sends a request for a path within the namespace. Returns `None` if the object does not exist.
     pub(super) async fn send(
         &self,
@@ -103,7 +140,25 @@ impl<'a> KubernetesApi<'a> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Option<Value>, CommandError> {
-        let group = if path.starts_with("statefulsets") { "apis/apps/v1" } else { "api/v1" };
+        let Reply { status, document } = self.exchange(&method, path, body).await?;
+        let exit = match status {
+            _ if status.is_success() => return Ok(Some(document)),
+            StatusCode::NOT_FOUND => return Ok(None),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::Credentials,
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Exit::Usage,
+            _ => Exit::Error,
+        };
+        let reason = document["message"].as_str().unwrap_or(status.as_str());
+        Err(CommandError::new(exit, format!("Kubernetes refused {method} {path}: {reason}")))
+    }
+
+    async fn exchange(&self, method: &Method, path: &str, body: Option<&Value>) -> Result<Reply, CommandError> {
+        let group = match path.split(['/', '?']).next() {
+            Some("statefulsets") => "apis/apps/v1",
+            Some("cronjobs") => "apis/batch/v1",
+            Some("networkpolicies") => "apis/networking.k8s.io/v1",
+            _ => "api/v1",
+        };
         let url = format!("https://{}/{group}/namespaces/{}/{path}", self.server, self.release.namespace);
         // The kubelet replaces the token while a long Job runs.
         let mut request = self.http.request(method.clone(), url).bearer_auth(read_account_file("token")?.trim());
@@ -116,16 +171,7 @@ impl<'a> KubernetesApi<'a> {
         };
         let response = request.send().await.map_err(failed)?;
         let status = response.status();
-        let document: Value = response.json().await.map_err(failed)?;
-        let exit = match status {
-            _ if status.is_success() => return Ok(Some(document)),
-            StatusCode::NOT_FOUND => return Ok(None),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::Credentials,
-            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Exit::Usage,
-            _ => Exit::Error,
-        };
-        let reason = document["message"].as_str().unwrap_or(status.as_str());
-        Err(CommandError::new(exit, format!("Kubernetes refused {method} {path}: {reason}")))
+        Ok(Reply { status, document: response.json().await.map_err(failed)? })
     }
 }
 

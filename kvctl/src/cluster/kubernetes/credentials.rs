@@ -6,18 +6,16 @@
 use certificates::lifetime::CertificateFacts;
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest};
 use kvnode_api::credentials::fingerprint;
-use kvnode_api::tokens::{self, Entry, Role, Terms, Token, TokenHash, Tokens};
+use kvnode_api::tokens::Token;
 use kvnode_runtime::clock;
 use serde_json::json;
 
 use super::api::{KubernetesApi, Secret};
-use super::release::{Release, TokenSpec};
+use super::release::Release;
+use super::token_file::{self, TokenFileWriter, TokenSecrets};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::state::secrets;
-
-/// Nodes store a fast hash of each token, which does not protect a short one.
-const MIN_TOKEN_LENGTH: usize = 32;
 
 /// Creates what is missing and renews what is due. `formed` means that a cluster already depends on the Secrets.
 pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), CommandError> {
@@ -26,11 +24,19 @@ pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), 
         refuse_replacement(api.release, &gossip.secret, formed)?;
         api.create("secrets", &gossip.secret, json!({"stringData": {"keyring": secrets::new_gossip_key()?}})).await?;
     }
-    api.secret(&gossip.secret).await?.text("keyring")?;
+    generate_tokens(api).await?;
+    let mut tokens = TokenSecrets::read(api).await;
+    // A parent chart creates or corrects its Secrets only after this Job. The rollout Job then checks them.
+    if api.release.dependency.is_none() {
+        api.secret(&gossip.secret).await?.text("keyring")?;
+        tokens.problem.take().map_or(Ok(()), Err)?;
+    }
+    // Bad limits must fail before the certificate is replaced.
+    token_file::next_entries(&api.release.tokens, &tokens, &[], 0)?;
     if api.release.tls.generate {
         ensure_certificate(api, formed).await?;
     }
-    ensure_tokens(api).await
+    TokenFileWriter::default().update(api, &tokens).await
 }
 
 /// A node that restarted with a new CA or gossip key would be cut off from the others.
@@ -81,42 +87,13 @@ fn is_current(tls: &Secret, inputs: &str) -> bool {
     tls.text("inputs").ok() == Some(inputs) && facts.is_some_and(|facts| !facts.is_due(now))
 }
 
-async fn ensure_tokens(api: &KubernetesApi<'_>) -> Result<(), CommandError> {
-    let mut entries = Vec::new();
+async fn generate_tokens(api: &KubernetesApi<'_>) -> Result<(), CommandError> {
     for (name, spec) in &api.release.tokens {
         let secret = &spec.source.secret;
         if spec.source.generate && api.find_secret(secret).await?.is_none() {
-            let token = Token::from_random(parse_role(name, spec)?, secrets::random_bytes()?);
+            let token = Token::from_random(token_file::parse_role(name, spec)?, secrets::random_bytes()?);
             api.create("secrets", secret, json!({"stringData": {"token": token.secret_text()}})).await?;
         }
-        let entry = token_entry(name, spec, api.secret(secret).await?.text("token")?)?;
-        if let Some(other) = entries.iter().find(|other: &&Entry| other.hash == entry.hash) {
-            let message = format!("tokens.{name} and tokens.{} are the same token", other.owner());
-            return Err(CommandError::usage(message).hint("give each its own Secret"));
-        }
-        entries.push(entry);
     }
-    let text = tokens::text(&entries);
-    Tokens::parse(&text).map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
-    api.merge("secrets", &api.release.token_file_secret, json!({"stringData": {"tokens": text}})).await
-}
-
-fn parse_role(name: &str, spec: &TokenSpec) -> Result<Role, CommandError> {
-    let unknown = || CommandError::usage(format!("tokens.{name}.role: {}", tokens::LineError::Role));
-    Role::from_name(&spec.role).ok_or_else(unknown)
-}
-
-pub(super) fn token_entry(name: &str, spec: &TokenSpec, token: &str) -> Result<Entry, CommandError> {
-    let token = token.trim();
-    if token.len() < MIN_TOKEN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(CommandError::usage(format!(
-            "the token in the Secret {} needs at least {MIN_TOKEN_LENGTH} ASCII characters and no spaces",
-            spec.source.secret
-        )));
-    }
-    // A date that has passed must not block later upgrades, so it is not compared with today's.
-    let expiry = tokens::parse_expiry(spec.expires.as_deref().unwrap_or("never"), 0)
-        .map_err(|_| CommandError::usage(format!("tokens.{name}.expires: expected a date such as 2030-01-31")))?;
-    let entry = Entry::limited(parse_role(name, spec)?, name, spec.prefix.as_bytes(), TokenHash::of(token.as_bytes()));
-    Ok(entry.with_terms(Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true))))
+    Ok(())
 }

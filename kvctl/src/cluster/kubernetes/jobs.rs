@@ -11,9 +11,10 @@ use serde_json::json;
 
 use super::api::KubernetesApi;
 use super::observe::{self, NodeConnector, ObservedPod, ObservedRelease};
-use super::release::Release;
+use super::release::{CLUSTER_LABEL, Release};
 use super::steps::{self, Step};
-use super::{credentials, record};
+use super::token_file::TokenFileWriter;
+use super::{credentials, preflight, record};
 use crate::cluster::ring::change::describe_change;
 use crate::cluster::ring::receivers;
 use crate::cluster::ring::resize::RING_CHANGE_TIMEOUT;
@@ -24,7 +25,7 @@ use crate::session::Session;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of one iteration, with a line for the log.
-enum Outcome {
+pub(super) enum Outcome {
     Advanced(String),
     Waiting(String),
     Done,
@@ -37,14 +38,8 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     repeat(session, release, async || {
         let previous = record::load(&api).await?;
         cancels_growth |= steps::cancels_growth(release, &previous);
-        let ring = previous.ring;
-        let afresh =
-            format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
-        ring.iter().try_for_each(|ring| steps::check_values(release, ring)).map_err(|error| error.hint(afresh))?;
-        if ring.is_none() {
-            steps::check_first_installation(release, &observe::list_pods(&api, &[]).await?)?;
-        }
-        credentials::ensure(&api, ring.is_some()).await?;
+        preflight::check(&api, &previous).await?;
+        credentials::ensure(&api, previous.ring.is_some()).await?;
         record::save_desired(&api).await.map(|()| Outcome::Done)
     })
     .await?;
@@ -55,23 +50,43 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     }
     let mut executor = StepExecutor::new(&api);
     repeat(session, release, async || {
-        // cert-manager issues a certificate only after this Job, which needs it only to remove nodes.
-        let keeps_nodes = record::load(&api).await?.ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes));
-        if keeps_nodes && api.find_secret(&release.tls.secret).await?.is_none_or(|tls| tls.text("ca.crt").is_err()) {
-            return Ok(Outcome::Done);
+        let outcome = shrink(&mut executor).await?;
+        if let (Outcome::Done, Some(dependency)) = (&outcome, &release.dependency) {
+            // The Services and policies are about to select this label, which the pods of chart 0.4.0 lack.
+            api.patch_node_pods(json!({"labels": {CLUSTER_LABEL: dependency.name}})).await?;
         }
-        let nodes = NodeConnector::load(&api).await?;
-        let observed = observe::observe(&api, &nodes).await?;
-        executor.execute(steps::next_shrink_step(release, &observed)?, &nodes, &observed).await
+        Ok(outcome)
     })
     .await
+}
+
+async fn shrink(executor: &mut StepExecutor<'_>) -> Result<Outcome, CommandError> {
+    let api = executor.api;
+    let release = api.release;
+    // cert-manager or a parent chart may create these Secrets after this Job, which needs them only to remove nodes.
+    let can_connect = api.has_secret_key(&release.tls.secret, "ca.crt").await?
+        && api.has_secret_key(&release.admin_secret, "token").await?;
+    if !can_connect && record::load(api).await?.ring.is_none_or(|ring| ring.nodes.is_subset(&release.nodes)) {
+        return Ok(Outcome::Done);
+    }
+    let nodes = NodeConnector::load(api).await?;
+    let observed = observe::observe(api, &nodes).await?;
+    executor.execute(steps::next_shrink_step(release, &observed)?, &nodes, &observed).await
 }
 
 /// Forms or grows the ring, replaces the outdated pods, and waits until all nodes serve with the current Secrets.
 pub(crate) async fn roll_out(session: &Session, release: &Release) -> Result<(), CommandError> {
     let api = KubernetesApi::from_pod(release)?;
     let mut executor = StepExecutor::new(&api);
+    let mut token_file = TokenFileWriter::default();
     repeat(session, release, async || {
+        // The prepare Job may still be running under `kubectl apply`, and only it can create the token file.
+        api.secret(&release.token_file_secret).await?;
+        if release.has_reconciler {
+            token_file.refresh(&api).await?;
+        }
+        // An evicted pod would not start again without it.
+        api.secret(&release.gossip.secret).await?.text("keyring")?;
         let nodes = NodeConnector::load(&api).await?;
         let observed = observe::observe(&api, &nodes).await?;
         match steps::next_rollout_step(release, &observed)? {
@@ -99,9 +114,7 @@ async fn repeat(
                 line
             }
             Ok(Outcome::Waiting(reason)) => format!("waiting: {reason}"),
-            Err(error) if error.exit() == Exit::Error => {
-                format!("waiting: {}", error.render().trim_start_matches("error: ").trim_end())
-            }
+            Err(error) if error.exit() == Exit::Error => describe_failure(&error),
             Err(error) => return Err(error),
         };
         let limit = release.progress_deadline_seconds;
@@ -117,7 +130,11 @@ async fn repeat(
     }
 }
 
-struct StepExecutor<'a> {
+pub(super) fn describe_failure(error: &CommandError) -> String {
+    format!("waiting: {}", error.render().trim_start_matches("error: ").trim_end())
+}
+
+pub(super) struct StepExecutor<'a> {
     api: &'a KubernetesApi<'a>,
     /// Since when an eviction has been safe without interruption.
     safe_since: Option<Instant>,
@@ -125,11 +142,11 @@ struct StepExecutor<'a> {
 }
 
 impl<'a> StepExecutor<'a> {
-    fn new(api: &'a KubernetesApi<'a>) -> Self {
+    pub(super) fn new(api: &'a KubernetesApi<'a>) -> Self {
         Self { api, safe_since: None, has_changed_ring: false }
     }
 
-    async fn execute(
+    pub(super) async fn execute(
         &mut self,
         step: Step<'_>,
         nodes: &NodeConnector,

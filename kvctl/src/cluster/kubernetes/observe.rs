@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::api::KubernetesApi;
 use super::record::{self, ReleaseRecord};
+use super::release::{CLUSTER_LABEL, Release};
 use crate::error::CommandError;
 use crate::provider::nodes::credentials::loaded_fingerprint;
 
@@ -93,13 +94,17 @@ impl NodeConnector {
 }
 
 pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> Result<ObservedRelease, CommandError> {
+    let record = record::load(api).await?;
     let sets = api.list("statefulsets").await?;
     let is_reconciled = sets.iter().all(|set| set["status"]["observedGeneration"] == set["metadata"]["generation"]);
     let mut pods = list_pods(api, &sets).await?;
     let running = pods.iter_mut().filter(|pod| pod.is_running && pod.ip.is_some());
     join_all(running.map(|pod| nodes.fetch_ring(pod))).await.into_iter().collect::<Result<(), _>>()?;
-    let mut observed =
-        ObservedRelease { record: record::load(api).await?, pods, is_reconciled, conditions: None, is_copying: false };
+    // Nodes that were asked just before the reconciler formed and recorded their ring would seem to have lost it.
+    if record != record::load(api).await? {
+        return Err(CommandError::failed(format!("the ConfigMap {} has just changed", api.release.record)));
+    }
+    let mut observed = ObservedRelease { record, pods, is_reconciled, conditions: None, is_copying: false };
     if let Some((pod, _)) = observed.newest_ring() {
         let health = nodes.client(pod, QUERY_TIMEOUT)?.health().await.ok();
         observed.is_copying = health.iter().flat_map(|health| &health.transfers).any(|transfer| !transfer.stalled);
@@ -110,7 +115,16 @@ pub(super) async fn observe(api: &KubernetesApi<'_>, nodes: &NodeConnector) -> R
 
 /// Lists the pods without contacting their nodes. Only pods of the StatefulSets `sets` can be outdated.
 pub(super) async fn list_pods(api: &KubernetesApi<'_>, sets: &[Value]) -> Result<Vec<ObservedPod>, CommandError> {
-    Ok(api.list("pods").await?.iter().map(|pod| parse_pod(pod, sets)).collect())
+    let pods = api.list("pods").await?;
+    Ok(pods.iter().filter(|pod| !is_of_other_store(api.release, pod)).map(|pod| parse_pod(pod, sets)).collect())
+}
+
+/// A pod with another name alone belongs to this store before a rename, which must be noticed and refused.
+pub(super) fn is_of_other_store(release: &Release, pod: &Value) -> bool {
+    let Some(own) = &release.dependency else { return false };
+    let metadata = &pod["metadata"];
+    let path = metadata["annotations"]["kvstore/dependency"].as_str();
+    path.is_some_and(|path| path != own.path) && metadata["labels"][CLUSTER_LABEL] != own.name
 }
 
 fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {

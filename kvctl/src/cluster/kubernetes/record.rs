@@ -13,7 +13,7 @@ use serde_json::json;
 use super::api::KubernetesApi;
 use crate::error::CommandError;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ReleaseRecord {
     pub(super) desired: Option<BTreeSet<String>>,
     pub(super) ring: Option<RecordedRing>,

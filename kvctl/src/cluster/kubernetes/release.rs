@@ -8,13 +8,15 @@ use std::num::NonZeroU32;
 
 use serde::Deserialize;
 
+pub(super) const CLUSTER_LABEL: &str = "kvstore/cluster";
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Release {
     pub(super) namespace: String,
     /// The labels of the objects that the Jobs create.
     pub(super) labels: BTreeMap<String, String>,
-    /// The label selector of the StatefulSets and their pods.
+    /// The label selector of the StatefulSets and their pods. It also matches the release's other stores.
     pub(super) selector: String,
     /// The desired nodes. A node has the name of its pod.
     pub(super) nodes: BTreeSet<String>,
@@ -39,6 +41,25 @@ pub(crate) struct Release {
     pub(super) token_file_secret: String,
     pub(super) admin_secret: String,
     pub(super) tokens: BTreeMap<String, TokenSpec>,
+    pub(super) dependency: Option<Dependency>,
+    /// The objects that the prepare Job validates, by resource. One StatefulSet stands for all.
+    #[serde(default)]
+    pub(super) objects: BTreeMap<String, Vec<serde_json::Value>>,
+    /// False under the chart of 0.4.0, whose Jobs also lack the permissions to update the token file in place.
+    #[serde(skip)]
+    pub(crate) has_reconciler: bool,
+}
+
+/// A store that is part of another chart's release, which may have further stores.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Dependency {
+    /// The store's name, which its pods have in [`CLUSTER_LABEL`].
+    pub(super) name: String,
+    /// The store's place among the subcharts, which its pods have in the annotation `kvstore/dependency`.
+    pub(super) path: String,
+    /// The error for a new store, if the application's objects may have the same name.
+    pub(super) name_conflict: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -58,6 +79,7 @@ pub(super) struct SecretSource {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct TokenSpec {
     #[serde(flatten)]
     pub(super) source: SecretSource,
@@ -67,4 +89,7 @@ pub(super) struct TokenSpec {
     pub(super) expires: Option<String>,
     pub(super) rate: Option<NonZeroU32>,
     pub(super) pacing: Option<bool>,
+    /// How long a replaced token stays valid.
+    #[serde(default)]
+    pub(super) grace_seconds: u64,
 }

@@ -58,14 +58,20 @@ pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(),
     Ok(())
 }
 
-/// A renamed release finds no record, and would replace its running cluster with an empty one.
+/// Checks the name of a store without a record. A renamed one would replace its running cluster with an empty one.
 pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) -> Result<(), CommandError> {
+    if let Some(conflict) = release.dependency.as_ref().and_then(|dependency| dependency.name_conflict.as_ref())
+        && pods.is_empty()
+    {
+        return Err(refusal(conflict.clone()));
+    }
     let Some(pod) = pods.iter().find(|pod| pod.is_ready && !release.nodes.contains(&pod.name)) else { return Ok(()) };
     Err(refusal(format!(
         "{} is serving, but is in neither these values nor the ConfigMap {}",
         pod.name, release.record
     ))
-    .hint("restore the previous fullnameOverride, zones and nodesPerZone"))
+    .hint("restore the previous fullnameOverride, zones and nodesPerZone")
+    .hint("to add a second store to a release of chart 0.4.0, first upgrade without it"))
 }
 
 /// Whether the previous revision's rollout Job may be adding nodes that this revision omits.
@@ -137,6 +143,17 @@ pub(super) fn next_rollout_step<'a>(
         return Ok(silent.map_or(Step::ChangeRing { add, remove: Vec::new() }, Step::Wait));
     }
     Ok(eviction_step(release, observed))
+}
+
+/// The reconciler's next step: those of a rollout that start a cluster, and that cannot disturb a serving node.
+pub(super) fn next_startup_step<'a>(
+    release: &Release,
+    observed: &'a ObservedRelease,
+) -> Result<Step<'a>, CommandError> {
+    Ok(match next_rollout_step(release, observed)? {
+        step @ (Step::Wait(_) | Step::Bootstrap(_) | Step::Record(_) | Step::ForgetRing | Step::Delete(_)) => step,
+        Step::AwaitTransfer | Step::ChangeRing { .. } | Step::Evict(_) | Step::Done => Step::Done,
+    })
 }
 
 fn omitted_nodes_error(nodes: &[String]) -> CommandError {

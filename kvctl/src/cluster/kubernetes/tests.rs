@@ -2,15 +2,18 @@
 //!
 //! `infra/kubernetes/tests` runs the Jobs themselves against a real control plane.
 
-use kvnode_api::tokens::TokenHash;
+use kvnode_api::tokens::{Entry, TokenHash};
 use kvnode_api::types::{Condition, RingChangeDocument, RingDocument};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::credentials::token_entry;
-use super::observe::{ObservedPod, ObservedRelease};
+use super::observe::{ObservedPod, ObservedRelease, is_of_other_store};
+use super::preflight::check_volumes;
 use super::record::ReleaseRecord;
-use super::release::{Backups, Release};
-use super::steps::{Step, cancels_growth, check_first_installation, next_rollout_step, next_shrink_step};
+use super::release::{Backups, Dependency, Release};
+use super::steps::{
+    Step, cancels_growth, check_first_installation, next_rollout_step, next_shrink_step, next_startup_step,
+};
+use super::token_file::{TokenSecrets, next_entries};
 use crate::error::CommandError;
 use crate::provider::nodes::forecast::tests::{change, ring};
 
@@ -199,13 +202,124 @@ fn a_running_release_cannot_be_renamed() {
 }
 
 #[test]
+fn only_a_new_store_is_asked_for_another_name() {
+    let dependency = Dependency { name_conflict: Some("set a name".to_owned()), ..Dependency::default() };
+    let values = Release { dependency: Some(dependency), ..release(THREE) };
+    assert_eq!(check_first_installation(&values, &[]).expect_err("a conflict").message(), "set a name");
+    assert!(check_first_installation(&values, &cluster(THREE, THREE).pods).is_ok());
+}
+
+#[test]
+fn another_store_has_another_name_and_another_path() {
+    let dependency = Dependency { name: "kv".to_owned(), path: "kvstore".to_owned(), name_conflict: None };
+    let values = Release { dependency: Some(dependency), ..release(THREE) };
+    let is_other = |name, path| {
+        let metadata = json!({"labels": {"kvstore/cluster": name}, "annotations": {"kvstore/dependency": path}});
+        is_of_other_store(&values, &json!({"metadata": metadata}))
+    };
+    assert!(is_other("cache", "cache"));
+    assert!(!is_other("renamed", "kvstore") && !is_other("kv", "alias"));
+    assert!(!is_of_other_store(&values, &json!({"metadata": {}})));
+}
+
+#[test]
+fn the_reconciler_starts_a_cluster_but_neither_evicts_nor_resizes() {
+    check(next_startup_step(&release(FOUR), &cluster(THREE, FOUR)), "Done");
+    let mut observed = cluster(THREE, THREE);
+    observed.pods[0].is_outdated = true;
+    check(next_startup_step(&release(THREE), &observed), "Done");
+    edit_rings(&mut observed, |ring| (ring.epoch, ring.cluster) = (0, None));
+    check(next_startup_step(&release(THREE), &observed), "refuse: this release had a cluster");
+    observed.record.ring = None;
+    check(next_startup_step(&release(THREE), &observed), "Bootstrap");
+    observed.pods[0].is_ready = false;
+    check(next_startup_step(&release(THREE), &observed), "delete a0");
+    observed.record.desired = None;
+    check(next_startup_step(&release(THREE), &observed), "wait: the last prepare Job");
+}
+
+#[test]
+fn a_changed_claim_template_is_refused() {
+    let set = |name: &str, size: &str, class: Option<&str>| {
+        let claim = json!({"spec": {"storageClassName": class, "resources": {"requests": {"storage": size}}}});
+        json!({"metadata": {"name": name}, "spec": {"volumeClaimTemplates": [claim]}})
+    };
+    let upgrade = |from, to, class| {
+        let objects = [("statefulsets".to_owned(), vec![set("kv-a", to, class)])].into();
+        let existing = [set("cache-a", "7Gi", None), set("kv-a", to, class), set("kv-b", from, None)];
+        check_volumes(&Release { objects, ..release(&["kv-a-0", "kv-b-0"]) }, &existing)
+    };
+    for (stored, written) in [("1Gi", "1024Mi"), ("1536Mi", "1.5Gi"), ("1181116006400m", "1.1Gi"), ("1500k", "1.5M")] {
+        assert!(upgrade(stored, written, None).is_ok(), "{written}");
+    }
+    for (size, class) in [("2Gi", None), ("1G", None), ("1Gi", Some("fast"))] {
+        let refusal = upgrade("1Gi", size, class).expect_err("a change").render();
+        assert!(refusal.contains("size=1Gi") && refusal.contains("statefulsets kv-b --cascade=orphan"), "{refusal}");
+    }
+}
+
+/// Updates `file` from specifications whose `secret` is the letter that the token repeats. Describes each entry.
+fn update_tokens(file: &mut Vec<Entry>, specs: Value, now: u64) -> Vec<String> {
+    let values = Release { tokens: serde_json::from_value(specs).expect("tokens"), ..Release::default() };
+    let mut secrets = TokenSecrets::default();
+    for (name, spec) in &values.tokens {
+        secrets.problem = secrets.add(name, spec, &spec.source.secret.repeat(32)).err();
+    }
+    *file = next_entries(&values.tokens, &secrets, file, now).expect("entries");
+    assert_eq!(next_entries(&values.tokens, &secrets, file, now).expect("entries"), *file);
+    let describe = |entry: &Entry| {
+        let letter = (b'a'..=b'z').find(|letter| TokenHash::of(&[*letter; 32]) == entry.hash).expect("a known token");
+        let end = entry.terms().expires_at.map(|at| format!(" until {at}")).unwrap_or_default();
+        format!("{} {}{end}", entry.owner(), char::from(letter))
+    };
+    file.iter().map(describe).collect()
+}
+
+fn token(letter: &str, grace: u64) -> Value {
+    json!({"secret": letter, "generate": false, "role": "write", "graceSeconds": grace})
+}
+
+#[test]
+fn a_replaced_token_works_until_its_grace_period_ends() {
+    let mut file = Vec::new();
+    let mut rotate = |letter, grace, now| update_tokens(&mut file, json!({"shop": token(letter, grace)}), now);
+    assert_eq!(rotate("a", 100, 0), ["shop a"]);
+    assert_eq!(rotate("b", 100, 10), ["shop b", "shop.previous a until 110"]);
+    assert_eq!(rotate("c", 100, 20), ["shop c", "shop.previous b until 120", "shop.previous.previous a until 110"]);
+    assert_eq!(rotate("c", 100, 110), ["shop c", "shop.previous b until 120"]);
+    assert_eq!(rotate("b", 100, 111), ["shop b", "shop.previous c until 211"]);
+    assert_eq!(rotate("b", 0, 112), ["shop b"]);
+    assert_eq!(["c", "d", "e", "f", "g", "h", "i"].map(|it| rotate(it, 100, 113).len()), [2, 3, 4, 5, 6, 7, 7]);
+    assert!(update_tokens(&mut file, json!({}), 114).is_empty());
+}
+
+#[test]
+fn an_unusable_secret_keeps_its_token_and_delays_no_revocation() {
+    let mut file = Vec::new();
+    let mut update = |specs| update_tokens(&mut file, specs, 0);
+    assert_eq!(update(json!({"ops": token("a", 9), "shop": token("", 9)})), ["ops a"]);
+    assert_eq!(update(json!({"ops": token("a", 9), "shop": token("b", 9)})), ["ops a", "shop b"]);
+    assert_eq!(update(json!({"ops": token("b", 9), "shop": token("b", 9)})), ["ops a", "shop b"]);
+    assert_eq!(update(json!({"shop": token("", 9)})), ["shop b"]);
+}
+
+#[test]
 fn a_provided_token_is_trimmed_and_keeps_its_limits() {
-    let spec = json!({"secret": "s", "generate": false, "role": "write", "prefix": "shop/", "expires": "2001-01-31", "rate": 5});
-    let (spec, token) = (serde_json::from_value(spec).expect("a token"), "x".repeat(32));
-    let line = token_entry("shop", &spec, &format!("{token}\n")).expect("an entry").line();
-    assert_eq!(
-        line,
-        format!("write shop@shop/ {} expires=2001-01-31T00:00:00Z rate=5", TokenHash::of(token.as_bytes()))
-    );
-    assert!(token_entry("shop", &spec, "password").expect_err("too short").message().contains("the Secret s"));
+    let spec = json!({
+        "secret": "s", "generate": false, "role": "write", "prefix": "shop/", "expires": "2001-01-31", "rate": 5,
+        "graceSeconds": u32::MAX,
+    });
+    let values = Release { tokens: serde_json::from_value(json!({"shop": spec})).expect("tokens"), ..release(THREE) };
+    let mut secrets = TokenSecrets::default();
+    let short = secrets.add("shop", &values.tokens["shop"], "password").expect_err("too short");
+    assert!(short.message().contains("the Secret s"));
+    let mut file = Vec::new();
+    for letter in ["x", "y"] {
+        secrets.add("shop", &values.tokens["shop"], &(letter.repeat(32) + "\n")).expect("a token");
+        file = next_entries(&values.tokens, &secrets, &file, 0).expect("entries");
+    }
+    let line = |owner, letter| {
+        format!("write {owner}@shop/ {} expires=2001-01-31T00:00:00Z rate=5", TokenHash::of(&[letter; 32]))
+    };
+    assert_eq!(file.iter().map(Entry::line).collect::<Vec<_>>(), [line("shop", b'y'), line("shop.previous", b'x')]);
 }

@@ -1,0 +1,84 @@
+//! Refuses a revision that cannot be applied, before anything is changed.
+//!
+//! Helm applies objects one by one, and keeps those that Kubernetes accepted. A refused StatefulSet would leave a
+//! disruption budget for pods that never come, or pods that have already left the ring.
+
+use serde_json::Value;
+
+use super::api::KubernetesApi;
+use super::record::ReleaseRecord;
+use super::release::Release;
+use super::{observe, steps};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+
+pub(super) async fn check(api: &KubernetesApi<'_>, record: &ReleaseRecord) -> Result<(), CommandError> {
+    let release = api.release;
+    if let Some(ring) = &record.ring {
+        let afresh =
+            format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
+        steps::check_values(release, ring).map_err(|error| error.hint(afresh))?;
+    } else {
+        steps::check_first_installation(release, &observe::list_pods(api, &[]).await?)?;
+    }
+    check_volumes(release, &api.list("statefulsets").await?)?;
+    for (resource, objects) in &release.objects {
+        for object in objects {
+            api.validate(resource, object).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a change of the claim template in any of the existing StatefulSets `sets` that the revision keeps.
+pub(super) fn check_volumes(release: &Release, sets: &[Value]) -> Result<(), CommandError> {
+    let Some(wanted) = release.objects.get("statefulsets").and_then(|sets| sets.first()) else { return Ok(()) };
+    let wanted = ClaimTemplate::of(wanted);
+    let kept = sets.iter().filter(|set| release.nodes.contains(&format!("{}-0", name_of(set))));
+    let changed: Vec<&Value> = kept.filter(|set| !ClaimTemplate::of(set).matches(&wanted)).collect();
+    let Some(ClaimTemplate { size, class }) = changed.first().copied().map(ClaimTemplate::of) else { return Ok(()) };
+    let names: Vec<&str> = changed.into_iter().map(name_of).collect();
+    Err(CommandError::new(Exit::Refused, "Kubernetes cannot change the volumes of a StatefulSet; nothing was changed")
+        .hint(format!("to keep them, set persistence.size={size} and persistence.storageClass={class:?}"))
+        .hint(format!(
+            "to grow them, enlarge each claim, and upgrade again after: kubectl -n {} delete statefulsets {} --cascade=orphan",
+            release.namespace,
+            names.join(" ")
+        )))
+}
+
+fn name_of(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+struct ClaimTemplate<'a> {
+    size: &'a str,
+    class: &'a str,
+}
+
+impl<'a> ClaimTemplate<'a> {
+    fn of(set: &'a Value) -> Self {
+        let spec = &set["spec"]["volumeClaimTemplates"][0]["spec"];
+        Self {
+            size: spec["resources"]["requests"]["storage"].as_str().unwrap_or_default(),
+            class: spec["storageClassName"].as_str().unwrap_or_default(),
+        }
+    }
+
+    fn matches(&self, other: &ClaimTemplate<'_>) -> bool {
+        self.class == other.class && parse_quantity(self.size) == parse_quantity(other.size)
+    }
+}
+
+/// Returns a quantity in thousandths. Kubernetes rewrites `1.5Gi` as `1536Mi`, and `1.1Gi` as `1181116006400m`.
+fn parse_quantity(text: &str) -> Option<u128> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let power = |units: &[&str]| units.iter().zip(0u32..).find_map(|(it, power)| (*it == unit).then_some(power));
+    let scale = match power(&["", "Ki", "Mi", "Gi", "Ti", "Pi"]) {
+        Some(power) => 1000 * 1024u128.pow(power),
+        None => 1000u128.pow(power(&["m", "", "k", "M", "G", "T", "P"])?),
+    };
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    Some(digits.checked_mul(scale)?.div_ceil(10u128.checked_pow(fraction.len().try_into().ok()?)?))
+}

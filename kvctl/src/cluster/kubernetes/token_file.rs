@@ -1,0 +1,138 @@
+//! Derives the nodes' token file from the release's tokens and their Secrets.
+//!
+//! A replaced token stays valid as `NAME.previous` for its grace period, because its clients switch later than the nodes.
+//! A token whose Secret is unusable keeps its last hash, so it neither locks clients out nor delays a revocation.
+
+use std::collections::BTreeMap;
+
+use kvnode_api::tokens::{self, Entry, MAX_NAME, PREVIOUS_SUFFIX, Role, Terms, TokenHash, Tokens};
+use kvnode_runtime::clock;
+use serde_json::json;
+
+use super::api::KubernetesApi;
+use super::release::TokenSpec;
+use crate::error::CommandError;
+
+/// Nodes store a fast hash of each token, which does not protect a short one.
+const MIN_TOKEN_LENGTH: usize = 32;
+
+/// The contents of the tokens' Secrets.
+#[derive(Default)]
+pub(super) struct TokenSecrets {
+    /// The usable tokens, by name.
+    hashes: BTreeMap<String, TokenHash>,
+    /// The reason that some token is not among them.
+    pub(super) problem: Option<CommandError>,
+}
+
+impl TokenSecrets {
+    pub(super) async fn read(api: &KubernetesApi<'_>) -> Self {
+        let mut secrets = Self::default();
+        for (name, spec) in &api.release.tokens {
+            let secret = api.secret(&spec.source.secret).await;
+            if let Err(problem) = secret.and_then(|secret| secrets.add(name, spec, secret.text("token")?)) {
+                secrets.problem.get_or_insert(problem);
+            }
+        }
+        secrets
+    }
+
+    pub(super) fn add(&mut self, name: &str, spec: &TokenSpec, token: &str) -> Result<(), CommandError> {
+        let token = token.trim();
+        if token.len() < MIN_TOKEN_LENGTH || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(CommandError::usage(format!(
+                "the token in the Secret {} needs at least {MIN_TOKEN_LENGTH} ASCII characters and no spaces",
+                spec.source.secret
+            )));
+        }
+        let hash = TokenHash::of(token.as_bytes());
+        if let Some(other) = self.hashes.iter().find_map(|(other, it)| (*it == hash).then(|| other.clone())) {
+            // Either Secret may be the wrong one.
+            self.hashes.remove(&other);
+            let message = format!("tokens.{name} and tokens.{other} are the same token");
+            return Err(CommandError::usage(message).hint("give each its own Secret"));
+        }
+        self.hashes.insert(name.to_owned(), hash);
+        Ok(())
+    }
+}
+
+/// Writes the token file at first, and then only when a Secret changes or a grace period ends. It does not undo other
+/// changes of the file, which come from a later revision.
+#[derive(Default)]
+pub(super) struct TokenFileWriter {
+    pub(super) written: Option<Vec<Entry>>,
+}
+
+impl TokenFileWriter {
+    /// Reads the Secrets and updates the file. If it fails for one Secret, it has still applied the others.
+    pub(super) async fn refresh(&mut self, api: &KubernetesApi<'_>) -> Result<(), CommandError> {
+        let secrets = TokenSecrets::read(api).await;
+        self.update(api, &secrets).await?;
+        secrets.problem.map_or(Ok(()), Err)
+    }
+
+    pub(super) async fn update(&mut self, api: &KubernetesApi<'_>, secrets: &TokenSecrets) -> Result<(), CommandError> {
+        let release = api.release;
+        let now = clock::wall_micros() / 1_000_000;
+        if let Some(written) = &self.written
+            && next_entries(&release.tokens, secrets, written, now)? == *written
+        {
+            return Ok(());
+        }
+        let file = if release.has_reconciler { api.find_secret(&release.token_file_secret).await? } else { None };
+        let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
+        let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
+        let content = json!({"stringData": {"tokens": tokens::text(&entries)}});
+        api.merge("secrets", &release.token_file_secret, content).await?;
+        self.written = Some(entries);
+        Ok(())
+    }
+}
+
+/// Returns the entries that replace `stored` at `now`, in seconds since 1970. Each token's newest comes first.
+pub(super) fn next_entries(
+    specs: &BTreeMap<String, TokenSpec>,
+    secrets: &TokenSecrets,
+    stored: &[Entry],
+    now: u64,
+) -> Result<Vec<Entry>, CommandError> {
+    let is_in_a_secret = |entry: &Entry| secrets.hashes.values().any(|hash| *hash == entry.hash);
+    let mut entries = Vec::new();
+    for (name, spec) in specs {
+        let role = parse_role(name, spec)?;
+        let expiry = parse_expiry(name, spec)?;
+        let entry = |owner: &str, hash, expiry| {
+            let terms = Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true));
+            Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
+        };
+        let own = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
+        let mut earlier = own.filter(|old| !is_in_a_secret(old)).peekable();
+        let last_known = || earlier.next_if(|old| old.owner() == name).map(|old| old.hash);
+        let current = secrets.hashes.get(name).copied().or_else(last_known);
+        entries.extend(current.map(|hash| entry(name, hash, expiry)));
+        let grace_end = now.saturating_add(spec.grace_seconds);
+        let mut owner = name.clone();
+        for old in earlier {
+            let end = [expiry, old.terms().expires_at].into_iter().flatten().fold(grace_end, u64::min);
+            if end > now && owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME {
+                owner.push_str(PREVIOUS_SUFFIX);
+                entries.push(entry(&owner, old.hash, Some(end)));
+            }
+        }
+    }
+    Tokens::parse(&tokens::text(&entries))
+        .map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
+    Ok(entries)
+}
+
+pub(super) fn parse_role(name: &str, spec: &TokenSpec) -> Result<Role, CommandError> {
+    let unknown = || CommandError::usage(format!("tokens.{name}.role: {}", tokens::LineError::Role));
+    Role::from_name(&spec.role).ok_or_else(unknown)
+}
+
+fn parse_expiry(name: &str, spec: &TokenSpec) -> Result<Option<u64>, CommandError> {
+    // A date that has passed must not block later upgrades, so it is not compared with today's.
+    tokens::parse_expiry(spec.expires.as_deref().unwrap_or("never"), 0)
+        .map_err(|_| CommandError::usage(format!("tokens.{name}.expires: expected a date such as 2030-01-31")))
+}
