@@ -29,7 +29,7 @@
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
 #   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
-#   kubernetes  the Helm chart on a real control plane, under load (root)  20  infra/kubernetes, kvctl/src/cluster/kubernetes
+#   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/cluster/kubernetes
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
