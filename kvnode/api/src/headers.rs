@@ -14,6 +14,8 @@ pub const KV_EXPIRES: HeaderName = HeaderName::from_static("kv-expires");
 pub const KV_CONSISTENCY: HeaderName = HeaderName::from_static("kv-consistency");
 /// The idempotency key of a conditional write: a retry with the same key is applied only once.
 pub const KV_OPERATION: HeaderName = HeaderName::from_static("kv-operation");
+/// The standard idempotency key, for any write of keys. A version 7 UUID also supplies the issue time.
+pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Marks a batch as part of a prefix delete, for the audit log. The value is the prefix, percent-encoded like a key.
 pub const KV_DELETE_PREFIX: HeaderName = HeaderName::from_static("kv-delete-prefix");
 /// The version of a value or a deletion, which is a fencing token; see [`crate::version`].

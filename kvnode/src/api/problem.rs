@@ -60,6 +60,7 @@ kinds! {
     STALE_STATE = "stale-state", CONFLICT, "A newer Terraform state has been written";
     NOT_A_STATE = "not-a-state", CONFLICT, "The stored value is not a Terraform state";
     TOO_LARGE = "too-large", PAYLOAD_TOO_LARGE, "The body is too large";
+    OPERATION_REUSED = "operation-reused", UNPROCESSABLE_ENTITY, "The idempotency key belongs to another request";
     RATE_LIMITED = "rate-limited", TOO_MANY_REQUESTS, "The token has exceeded its rate limit";
     OVERLOADED = "overloaded", SERVICE_UNAVAILABLE, "The node is overloaded";
     QUORUM_UNAVAILABLE = "quorum-unavailable", SERVICE_UNAVAILABLE, "Not enough replicas responded";

@@ -31,7 +31,7 @@ pub(super) fn json(status: StatusCode, document: &impl Serialize) -> HttpRespons
     encoded_json(status, serde_json::to_vec(document).expect("invariant: API bodies serialize"))
 }
 
-/// A JSON response with status 200, in which `items` fill the document's first field, an empty array. Each item comes
+/// A JSON response with status 200, in which `items` fill the document's first array, which is empty. Each item comes
 /// with its value, and `item_bytes` estimates their size; see [`ItemWriter`].
 pub(super) async fn json_with_items<T: Serialize>(
     document: &impl Serialize,
@@ -39,7 +39,7 @@ pub(super) async fn json_with_items<T: Serialize>(
     item_bytes: usize,
 ) -> HttpResponse {
     let mut start = serde_json::to_vec(document).expect("invariant: API bodies serialize");
-    let array_end = start.iter().position(|byte| *byte == b']').expect("invariant: the first field is an array");
+    let array_end = start.iter().position(|byte| *byte == b']').expect("invariant: the document has an array");
     let rest = start.split_off(array_end);
     let mut body = ItemWriter::new(start, item_bytes + rest.len());
     for (item, value) in items {

@@ -59,6 +59,9 @@ pub enum ConditionalResult {
         /// The epoch under which the write ran.
         epoch: EpochNumber,
     },
+    /// The idempotency key belongs to a different request.
+    #[doc(hidden)]
+    KeyReused,
 }
 
 /// An operation of a batch that can share messages with the others.

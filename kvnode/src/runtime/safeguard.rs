@@ -50,6 +50,10 @@ pub enum Safeguard {
     Reproposal,
     /// Proposals remember idempotency keys.
     OperationIds,
+    /// The result of a conditional write is replayed only to a request with the same fingerprint.
+    Fingerprints,
+    /// The id of a write with an `Idempotency-Key` depends on the whole request.
+    RequestInId,
     /// Hints from before the GC horizon are dropped, unless the local replica still holds their record.
     FloorAtMerge,
     /// Leftover data of a partition that moved away is not used to validate hints, and is not pushed.

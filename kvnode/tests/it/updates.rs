@@ -201,3 +201,97 @@ async fn a_lock_keeps_its_results_and_its_versions_increase() {
     let versions = [&held, &renewed, &kept, &released, &next, &plain].map(|reply| reply.header("kv-version"));
     assert!(versions.is_sorted_by(|one, next| one < next && one.len() == next.len()), "{versions:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn different_write_with_the_same_operation_is_refused() {
+    let cluster = ProcessCluster::start().await;
+    let http = RetryingClient::new(&cluster);
+    http.send(0, "PUT /v1/kv/k", &[], "0").await;
+    let cases = [
+        [("PUT /v1/kv/k", "1"), ("PUT /v1/kv/k", "2")],
+        [("PUT /v1/kv/k", "1"), ("DELETE /v1/kv/k", "")],
+        [("PUT /v1/kv/k?ttl=1h", "1"), ("PUT /v1/kv/k?ttl=2h", "1")],
+        [("PUT /v1/kv/k?keep_ttl=true", "1"), ("PUT /v1/kv/k?keep_ttl=true", "2")],
+        [("POST /v1/kv/k?op=increment", ""), ("POST /v1/kv/k?op=increment&by=-1", "")],
+        [("POST /v1/kv/k?op=renew&ttl=2h", ""), ("POST /v1/kv/k?op=renew&ttl=1h", "")],
+    ];
+    for (number, [(line, body), (other_line, other_body)]) in cases.into_iter().enumerate() {
+        let name = format!("job-{number}");
+        let headers = [("if-match", "*"), ("kv-operation", name.as_str())];
+        let first = http.send(0, line, &headers, body).await;
+        for node in 0..3 {
+            assert_eq!(http.send(node, other_line, &headers, other_body).await.status, 422, "{other_line}");
+            assert_eq!(http.send(node, line, &headers, body).await.result(), first.result(), "{line}");
+        }
+        assert_eq!(http.send(0, "GET /v1/kv/k", &[], "").await.header("etag"), first.header("etag"));
+    }
+}
+
+/// All requests have the same key, so each must also be distinguished from the others.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_write_with_an_idempotency_key_is_applied_once() {
+    let cluster = ProcessCluster::start().await;
+    let http = RetryingClient::new(&cluster);
+    let headers = [("idempotency-key", "job-4711"), ("content-type", "application/json")];
+    let writes = [
+        ("DELETE /v1/kv/k", "", 204, None),
+        ("PUT /v1/kv/k", "1", 201, Some("1")),
+        ("PUT /v1/kv/k", "2", 204, Some("2")),
+        ("PUT /v1/kv/k?ttl=1h", "2", 204, Some("2")),
+        ("PUT /v1/kv/k?keep_ttl=true", "3", 204, Some("3")),
+        ("POST /v1/kv/k?op=increment", "", 200, Some("4")),
+        ("POST /v1/kv/k?op=increment&by=2", "", 200, Some("6")),
+        ("POST /v1/kv/k?op=renew&ttl=1h", "", 204, Some("6")),
+        ("POST /v1/kv/k?op=renew&ttl=1h1s", "", 204, Some("6")),
+        ("POST /v1/batch", r#"{"operations":[{"op":"renew","key":"k","ttl":"1h"}]}"#, 200, Some("6")),
+        ("POST /v1/batch", r#"{"operations":[{"op":"delete","key":"k"}]}"#, 200, None),
+        ("POST /v1/batch", r#"{"operations":[{"op":"put","key":"k","value":"Nw=="}]}"#, 200, Some("7")),
+    ];
+    let mut responses = Vec::new();
+    let mut etag = "none".to_owned();
+    for (line, body, status, value) in writes {
+        let response = http.send(0, line, &headers, body).await;
+        let read = http.send(0, "GET /v1/kv/k", &headers, "").await;
+        assert_eq!((response.status, (read.status == 200).then_some(read.body.as_str())), (status, value), "{line}");
+        assert_ne!(std::mem::replace(&mut etag, read.header("etag").to_owned()), etag, "{line}");
+        responses.push(response);
+    }
+    for ((line, body, ..), first) in writes.into_iter().zip(responses) {
+        let retry = http.send(1, line, &headers, body).await;
+        assert_eq!((retry.status, retry.result().2), (first.status, first.result().2), "{line}");
+        assert_eq!(retry.body.split("acks").next(), first.body.split("acks").next(), "{line}");
+    }
+    assert_eq!(http.send(2, "GET /v1/kv/k", &[], "").await.header("etag"), etag);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: upgrade"]
+async fn retries_cross_between_releases() {
+    let Ok(previous) = std::env::var("KVSTORE_PREVIOUS_KVNODE") else {
+        return testkit::skip("retries between releases need KVSTORE_PREVIOUS_KVNODE");
+    };
+    let mut cluster = ProcessCluster::prepare(3).await;
+    cluster.nodes[0].set_binary(Some(&previous));
+    cluster.start_all();
+    cluster.bootstrap().await;
+    cluster.await_ready().await;
+    let http = RetryingClient::new(&cluster);
+    http.send(0, "PUT /v1/kv/counter", &[], "0").await;
+    let writes = [(INCREMENT, ""), ("PUT /v1/kv/counter?ttl=1h", "1"), ("POST /v1/kv/counter?op=renew&ttl=2h", "")];
+    let send = async |node, number: usize| {
+        let (line, body) = writes[number % writes.len()];
+        http.send(node, line, &[("if-match", "*"), ("kv-operation", &number.to_string())], body).await
+    };
+    // The key stores 72 results, so the first ones move to the caches.
+    let mut results = Vec::new();
+    for number in 0..120 {
+        results.push(send(number / 10 % 3, number).await);
+    }
+    for node in 0..3 {
+        for (number, first) in results.iter().enumerate() {
+            let retry = send(node, number).await;
+            assert!(retry.status < 300, "{retry:?}");
+            assert_eq!((retry.header("etag"), &retry.body), (first.header("etag"), &first.body));
+        }
+    }
+}

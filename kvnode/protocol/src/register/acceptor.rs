@@ -99,9 +99,10 @@ impl Proposal {
     /// Removes the writes after `newest`, which all replicas have lost.
     #[must_use]
     pub fn without_writes_after(mut self, newest: Stamp) -> Self {
+        let mut history = UpdateHistory::from_proposal(&self, 0);
         self.decided.retain(|decided| !decided.took_place || decided.stamp <= newest);
         if history::history_item_count(&self.decided) > 0 {
-            let (mut history, at) = (UpdateHistory::from_proposal(&self, 0), history::proposal_time_micros(&self));
+            let at = history::proposal_time_micros(&self);
             history.remove_after(newest);
             history.store(&mut self, at);
         }
@@ -136,7 +137,12 @@ impl Proposal {
     /// Returns the outcome of an operation, if it is still retained.
     #[must_use]
     pub fn outcome_of(&self, id: OperationId) -> Option<RecordedOutcome> {
-        self.decided[history::history_item_count(&self.decided)..].iter().find(|decided| decided.id == id).copied()
+        self.outcomes().iter().find(|decided| decided.id == id).copied()
+    }
+
+    /// Returns the retained outcomes, without the items of the history.
+    pub(super) fn outcomes(&self) -> &[RecordedOutcome] {
+        &self.decided[history::history_item_count(&self.decided)..]
     }
 }
 

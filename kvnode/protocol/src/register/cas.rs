@@ -21,6 +21,7 @@ use super::super::id::{ClusterId, EpochNumber};
 use super::super::record::{Content, Record, Version};
 use super::super::stamp::Stamp;
 use super::acceptor::{Ballot, OperationId, Proposal, RETAINED_OUTCOMES, RecordedOutcome};
+use super::fingerprint::Fingerprint;
 use super::gc_horizon::GcHorizon;
 use super::history::EvictedResults;
 use super::result_cache::CachedResults;
@@ -112,7 +113,8 @@ pub enum CasOutcome {
     },
     /// Not applied: this version failed the condition.
     NotMet(Version),
-    /// Unknown: too many other writes followed, or may follow, for the outcome to be retained.
+    /// Unknown: too many other writes followed, or may follow, for the outcome to be retained. Or the retained outcome
+    /// is that of a different write with the same idempotency key.
     Forgotten,
     /// Not applied: a step reached too few replicas.
     Failed,
@@ -132,6 +134,7 @@ enum ProposalPurpose {
 #[derive(Debug)]
 pub struct Cas {
     change: CasWrite,
+    fingerprint: Fingerprint,
     ballot: Ballot,
     /// The GC horizon of the ballot's epoch.
     gc_horizon: GcHorizon,
@@ -193,6 +196,7 @@ impl Cas {
         let step = if change.earlier == PriorAttempt::None { CasStep::Read } else { CasStep::Prepare(ballot) };
         let is_unsettled = change.earlier != PriorAttempt::None;
         let cas = Self {
+            fingerprint: Fingerprint::of_write(&change),
             change,
             ballot,
             gc_horizon,
@@ -427,6 +431,7 @@ impl Cas {
         let latest = self.latest.as_ref()?;
         let decided = match (&self.batch, self.replayed) {
             (Some(batch), _) => batch.decided_in(latest)?.0,
+            (None, None) if self.purpose == ProposalPurpose::Finish && self.is_key_reused_in(latest) => return None,
             (None, None) => latest.outcome_of(self.change.id)?,
             (None, Some(UpdateResult { ending, stamp, .. })) => {
                 let found_value = ending != UpdateStatus::Created && stamp != Stamp::ZERO;

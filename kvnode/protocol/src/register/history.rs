@@ -4,19 +4,20 @@
 //! Entries are numbered. The history knows the highest issue time that it evicted, and which numbers it evicted within
 //! [`RETRY_WINDOW_SECONDS`]. `retries` decides from these whether a request is new. Release 0.2.0 must be able to read,
 //! store and send proposals, so the bytes travel as leading items of [`Proposal::decided`], which it takes for refusals
-//! of other writes. Release 0.3.0 ignores the last two fields, and writes zeros or nothing in their place.
+//! of other writes. Release 0.3.0 ignores everything after the entries, and release 0.4.0 the digests. They write
+//! zeros or nothing in their place.
 //!
 //! ```text
 //! first item   id MAGIC | stamp: time of the proposal, lineage, number of items that follow
-//! the others   36 bytes each, in id and stamp, of: last 8 | evicted 8 | stale 8 | spans 1, 12 each | entries 1, 74
-//! each
-//!              | mark 4 | untimed until 4
+//! the others   36 bytes each, in id and stamp, of: last 8 | evicted 8 | stale 8 | spans 1, 12 each | entries 1, 74 each
+//!              | mark 4 | untimed until 4 | a digest of 3 for each entry, and then for each outcome that the proposal lists
 //! ```
 
 use bytes::{Buf as _, BufMut};
 
 use super::super::stamp::Stamp;
 use super::acceptor::{OperationId, Proposal, RecordedOutcome};
+use super::fingerprint::RequestDigest;
 use super::retries::EARLIEST_SECONDS;
 use super::update::{UpdateId, UpdateResult, UpdateStatus};
 
@@ -35,6 +36,8 @@ const MAX_ISSUE_LEAD_SECONDS: u32 = 2;
 /// The value of `untimed_until` for a key that no older release has written. 0 means that the field is missing.
 const ALWAYS_TIMED: u32 = EARLIEST_SECONDS - 1;
 const ITEM_BYTES: usize = 36;
+/// Precedes a digest that takes the place of a time. No time before the year 2105 begins with this byte.
+const DIGEST_TAG: u8 = 0xff;
 const MAGIC: OperationId = OperationId(u128::from_be_bytes(*b"kvstore history1"));
 
 /// The result of one update that has an idempotency key.
@@ -47,6 +50,8 @@ pub struct HistoryEntry {
     /// The issue time of the request, or else the time of its proposal, in seconds since 1970.
     pub seconds: u32,
     pub verdict: UpdateResult,
+    #[doc(hidden)]
+    pub digest: RequestDigest,
 }
 
 /// The results that replicas must cache after a chosen proposal evicted recent entries.
@@ -79,6 +84,8 @@ pub(super) struct UpdateHistory {
     /// The evictions after `stale`, oldest first: a serial, and the latest time of the entries up to it.
     spans: Vec<(u64, u32)>,
     entries: Vec<HistoryEntry>,
+    /// The known digests of the conditional writes whose outcomes the proposal lists. These can outlast their entries.
+    pub(super) listed_digests: Vec<(OperationId, RequestDigest)>,
 }
 
 pub(super) fn micros_to_seconds(micros: u64) -> u32 {
@@ -106,7 +113,8 @@ impl UpdateHistory {
                     bytes.put_u128(item.id.0);
                     put_stamp(&mut bytes, item.stamp);
                 }
-                Self::decode(&mut bytes.as_slice(), head.stamp.writer)
+                let mut rest = bytes.as_slice();
+                Some(Self::decode(&mut rest, head.stamp.writer)?.with_digests(rest, proposal))
             });
         let mut history = stored.unwrap_or(Self { lineage, ..Self::default() });
         if proposal.count == 0 {
@@ -146,10 +154,32 @@ impl UpdateHistory {
         let count = bytes.try_get_u8().ok()?;
         let entries = (0..count).map(|_| HistoryEntry::decode(bytes)).collect::<Option<_>>()?;
         let (mark, untimed_until) = bytes.try_get_u32().ok().zip(bytes.try_get_u32().ok()).unwrap_or_default();
-        Some(Self { lineage, last, evicted, mark, untimed_until, stale, spans, entries })
+        Some(Self { lineage, last, evicted, mark, untimed_until, stale, spans, entries, listed_digests: Vec::new() })
     }
 
-    /// Replaces the history of a proposal.
+    fn with_digests(mut self, bytes: &[u8], proposal: &Proposal) -> Self {
+        let mut digests = bytes.as_chunks().0.iter().copied().map(RequestDigest);
+        for entry in &mut self.entries {
+            entry.digest = digests.next().unwrap_or_default();
+        }
+        let listed = proposal.outcomes().iter().map(|outcome| outcome.id).zip(digests);
+        self.listed_digests = listed.filter(|(_, digest)| *digest != RequestDigest::UNKNOWN).collect();
+        self
+    }
+
+    fn put_digests(&self, out: &mut Vec<u8>, proposal: &Proposal) {
+        let listed = proposal.outcomes().iter().map(|outcome| self.listed_digest(outcome.id));
+        let mut digests: Vec<_> = self.entries.iter().map(|entry| entry.digest).chain(listed).collect();
+        while digests.pop_if(|last| *last == RequestDigest::UNKNOWN).is_some() {}
+        out.extend(digests.iter().flat_map(|digest| digest.0));
+    }
+
+    pub(super) fn listed_digest(&self, id: OperationId) -> RequestDigest {
+        let found = self.listed_digests.iter().find(|(other, _)| *other == id);
+        found.map_or(RequestDigest::UNKNOWN, |(_, digest)| *digest)
+    }
+
+    /// Replaces the history of a proposal. Call it after every change to the outcomes, whose digests go by position.
     pub(super) fn store(&self, proposal: &mut Proposal, at_micros: u64) {
         let mut bytes = Vec::new();
         if self.last > 0 {
@@ -160,9 +190,10 @@ impl UpdateHistory {
                 bytes.put_u32(*seconds);
             }
             bytes.put_u8(u8::try_from(self.entries.len()).unwrap_or(u8::MAX));
-            self.entries.iter().for_each(|entry| entry.encode(&mut bytes));
+            self.entries.iter().for_each(|entry| entry.encode_with_time(&mut bytes, entry.seconds));
             bytes.put_u32(self.mark);
             bytes.put_u32(self.untimed_until);
+            self.put_digests(&mut bytes, proposal);
         }
         let count = bytes.len().div_ceil(ITEM_BYTES);
         bytes.resize(count * ITEM_BYTES, 0);
@@ -198,14 +229,14 @@ impl UpdateHistory {
         self.stale = self.spans.drain(..old).next_back().map_or(self.stale, |(serial, _)| serial);
     }
 
-    /// Adds results with their issue times. Returns what replicas must cache, if the key is busy enough to evict recent
+    /// Adds entries, and numbers them. Returns what replicas must cache, if the key is busy enough to evict recent
     /// entries.
-    pub(super) fn record(&mut self, results: &[(UpdateId, u32, UpdateResult)], now: u32) -> Option<EvictedResults> {
+    pub(super) fn record(&mut self, results: &[HistoryEntry], now: u32) -> Option<EvictedResults> {
         let count_before = self.entries.len();
-        for &(name, seconds, verdict) in results {
-            self.entries.retain(|entry| entry.name.slot != name.slot);
+        for result in results {
+            self.entries.retain(|entry| entry.name.slot != result.name.slot);
             self.last += 1;
-            self.entries.push(HistoryEntry { name, serial: self.last, seconds, verdict });
+            self.entries.push(HistoryEntry { serial: self.last, ..*result });
         }
         let is_old = |entry: &&HistoryEntry| entry.seconds.saturating_add(2 * RETRY_WINDOW_SECONDS) < now;
         let old =
@@ -249,11 +280,21 @@ impl HistoryEntry {
     /// The size of an encoded history entry, in bytes.
     pub const BYTES: usize = 74;
 
+    /// Encodes an entry for the result caches. They do not use its time, so a known digest takes that place, where the
+    /// caches of release 0.4.0 preserve it too.
     pub fn encode(&self, out: &mut impl BufMut) {
+        let time = match self.digest {
+            RequestDigest::UNKNOWN => self.seconds,
+            RequestDigest([first, second, third]) => u32::from_be_bytes([DIGEST_TAG, first, second, third]),
+        };
+        self.encode_with_time(out, time);
+    }
+
+    fn encode_with_time(&self, out: &mut impl BufMut, time: u32) {
         out.put_u128(self.name.slot);
         out.put_u64(self.name.sequence);
         out.put_u64(self.serial);
-        out.put_u32(self.seconds);
+        out.put_u32(time);
         self.verdict.encode(out);
     }
 
@@ -261,7 +302,11 @@ impl HistoryEntry {
     pub fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let name = UpdateId { slot: bytes.try_get_u128().ok()?, sequence: bytes.try_get_u64().ok()? };
         let (serial, seconds) = (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?);
-        Some(Self { name, serial, seconds, verdict: UpdateResult::decode(bytes)? })
+        let digest = match seconds.to_be_bytes() {
+            [DIGEST_TAG, digest @ ..] => RequestDigest(digest),
+            _ => RequestDigest::UNKNOWN,
+        };
+        Some(Self { name, serial, seconds, verdict: UpdateResult::decode(bytes)?, digest })
     }
 }
 
@@ -308,13 +353,16 @@ mod tests {
     use crate::record::{Content, Record};
     use crate::register::acceptor::RETAINED_OUTCOMES;
 
-    fn result(slot: u128, sequence: u64, issued: u32) -> [(UpdateId, u32, UpdateResult); 1] {
+    fn result(slot: u128, sequence: u64, seconds: u32) -> [HistoryEntry; 1] {
         let stamp = Stamp { time: 1, writer: 2, rmw: 3 };
-        [(
-            UpdateId { slot, sequence },
-            issued,
-            UpdateResult { ending: UpdateStatus::Replaced, stamp, step: 4, number: -5, expires_at: Some(6) },
-        )]
+        let verdict = UpdateResult { ending: UpdateStatus::Replaced, stamp, step: 4, number: -5, expires_at: Some(6) };
+        [HistoryEntry {
+            name: UpdateId { slot, sequence },
+            serial: 0,
+            seconds,
+            verdict,
+            digest: RequestDigest::UNKNOWN,
+        }]
     }
 
     #[test]
@@ -325,7 +373,10 @@ mod tests {
             let record = Record { stamp, content: Content::Tombstone };
             proposal = proposal.followed_by(record, OperationId(id), true, RETAINED_OUTCOMES).pinning_last();
             proposal = proposal.refusing(OperationId(id << 64), stamp, true, RETAINED_OUTCOMES);
-            history.record(&result(id, 0, number), 0);
+            let [_, digest @ ..] = number.to_be_bytes();
+            let digest = RequestDigest(digest);
+            history.record(&result(id, 0, number).map(|entry| HistoryEntry { digest, ..entry }), 0);
+            history.listed_digests = proposal.outcomes().iter().map(|outcome| (outcome.id, digest)).collect();
             history.store(&mut proposal, 9);
             assert!(proposal.decided.len() <= 255);
             assert_eq!((&UpdateHistory::from_proposal(&proposal, 0), proposal_time_micros(&proposal)), (&history, 9));

@@ -12,6 +12,8 @@ pub mod acceptor;
 pub mod cas;
 #[doc(hidden)]
 pub mod deciding_vote;
+#[doc(hidden)]
+pub mod fingerprint;
 pub mod gc_horizon;
 pub mod get;
 pub mod history;

@@ -228,13 +228,20 @@ pub use self::{CachedResults as Recalled, RecentResults as Memory, ResultQuery a
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::register::fingerprint::RequestDigest;
     use crate::register::update::{UpdateId, UpdateResult, UpdateStatus};
     use crate::stamp::Stamp;
 
     fn results(lineage: u64, from: u64, to: u64) -> EvictedResults {
         let verdict = UpdateResult::of(UpdateStatus::Created, Stamp::ZERO);
         let name = |serial: u64| UpdateId { slot: serial.into(), sequence: 0 };
-        let entries = (from + 1..=to).map(|serial| HistoryEntry { name: name(serial), serial, seconds: 9, verdict });
+        let entries = (from + 1..=to).map(|serial| HistoryEntry {
+            name: name(serial),
+            serial,
+            seconds: 9,
+            verdict,
+            digest: RequestDigest::UNKNOWN,
+        });
         EvictedResults { lineage, covers: (from, to), entries: entries.collect(), mark: u32::try_from(from).ok() }
     }
 
@@ -250,7 +257,7 @@ mod tests {
         assert_eq!(source.export(&proposal, Duration::ZERO), [], "a key without results has no lineage");
         let mut history = UpdateHistory::from_proposal(&Proposal::NONE, 7);
         let entry = results(7, 0, 1).entries[0];
-        history.record(&[(entry.name, entry.seconds, entry.verdict)], 0);
+        history.record(&[entry], 0);
         history.store(&mut proposal, 0);
 
         let mut receiver = RecentResults::default();

@@ -5,8 +5,9 @@
 //! Shrira and Wroclawski, "Efficient at-most-once messages based on synchronized clocks", 1991). A wrong time can
 //! make an outcome unknown, but cannot apply a request twice.
 
+use super::fingerprint::Fingerprint;
 use super::gc_horizon::GcHorizon;
-use super::history::{RETRY_WINDOW_SECONDS, UpdateHistory, micros_to_seconds};
+use super::history::{HistoryEntry, RETRY_WINDOW_SECONDS, UpdateHistory, micros_to_seconds};
 use super::result_cache::CachedResults;
 use super::update::{UpdateId, UpdateResult, UpdateStatus};
 use crate::stamp::Stamp;
@@ -57,6 +58,8 @@ pub enum RetryRule {
     ContiguousResults,
     /// A request is never new if tombstone GC may have dropped its result.
     IssueHorizon,
+    /// A result is replayed only to a request with the same fingerprint.
+    Fingerprints,
 }
 
 /// The result of looking for earlier attempts of a request.
@@ -89,9 +92,17 @@ pub(super) struct KnownResults<'a> {
 }
 
 impl KnownResults<'_> {
+    fn latest_entry(&self, slot: u128) -> Option<&HistoryEntry> {
+        self.recalled.find(slot).into_iter().chain(self.history.find(slot)).max_by_key(|entry| entry.name.sequence)
+    }
+
+    /// Whether the result under this name belongs to a different request.
+    pub(super) fn is_reused(&self, name: UpdateId, request: Fingerprint, now: Option<u32>) -> bool {
+        self.latest_entry(name.slot).is_some_and(|entry| entry.name == name && request.differs_from_stored(entry, now))
+    }
+
     pub(super) fn look_up(&self, name: UpdateId, issued: Option<IssueTime>) -> Lookup {
-        let entries = self.recalled.find(name.slot).into_iter().chain(self.history.find(name.slot));
-        match entries.max_by_key(|entry| entry.name.sequence) {
+        match self.latest_entry(name.slot) {
             Some(entry) if entry.name.sequence == name.sequence => return Lookup::Found(entry.verdict),
             Some(entry) if entry.name.sequence > name.sequence => return Lookup::Superseded,
             _ => {}

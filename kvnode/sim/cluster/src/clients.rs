@@ -1,6 +1,6 @@
 //! Clients of the REST API: reads, writes, conditional writes with retries, TTLs, batches and listings.
 //!
-//! Each request goes to a random node, whether it is up or not. A conditional write with an idempotency key is retried
+//! Each request goes to a random node, whether it is up or not. A write with an idempotency key is retried
 //! while its outcome is unknown, and is one operation in the history.
 
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use serde_json::json;
 use crate::history::{self, RecordedRead, RecordedWrite, WriteCondition, WriteId, WriteOutcome, record_observation};
 use crate::http::{Forgetting, SendFailure, SimRequest, SimResponse};
 use crate::plan::{NODE_NAMES, pick};
-use crate::retries::{Caller, Timing};
+use crate::retries::{Caller, Timing, happens};
 use crate::run::{Sim, sleep_millis};
 use crate::stores::parse_key;
 use crate::updates;
@@ -108,7 +108,8 @@ async fn write(sim: &Sim, caller: &mut Caller, key: &str, (conditional_percent, 
     let ttl = has_ttl.then(|| Duration::from_secs(pick(random, &[1, 2, 5, 20, 3600])));
     let pending_write = PendingWrite::begin(sim, key, is_delete, condition, ttl);
     let consistency = if random.random_ratio(workload.all_percent, 100) { "all" } else { "quorum" };
-    if condition == WriteCondition::None || !random.random_ratio(named_percent, 100) {
+    let may_be_named = condition != WriteCondition::None || happens(random, workload.standard_percent);
+    if !may_be_named || !random.random_ratio(named_percent, 100) {
         pending_write.send(caller.pick_node(), consistency, etag.as_deref()).await;
         return;
     }

@@ -78,6 +78,22 @@ impl SimRequest {
         self.line.contains("?op=") || self.line.contains("keep_ttl")
     }
 
+    /// Whether a write has neither a condition nor the form of an update.
+    pub(crate) fn is_plain(&self) -> bool {
+        !self.is_update() && !self.headers.contains("match: ")
+    }
+
+    pub(crate) fn has_standard_key(&self) -> bool {
+        self.headers.contains("idempotency-key: ")
+    }
+
+    /// Whether two writes of one key differ in more than their query.
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        self.line.split('?').next() != other.line.split('?').next()
+            || self.headers != other.headers
+            || self.body != other.body
+    }
+
     pub(crate) fn may_be_forgotten(&self, sim: &Sim) -> bool {
         match self.forgetting {
             Forgetting::Never => false,

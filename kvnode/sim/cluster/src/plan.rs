@@ -129,6 +129,9 @@ pub(crate) struct Workload {
     /// The shares of requests with an idempotency key that use a session, and whose first attempt a proxy holds back.
     pub(crate) session_percent: u32,
     pub(crate) held_percent: u32,
+    /// The shares of such requests that send `Idempotency-Key`, and that reuse the key of a different request by mistake.
+    pub(crate) standard_percent: u32,
+    pub(crate) reused_percent: u32,
     /// The proxy picks one of these delays. It also delivers all attempts when the faults end.
     pub(crate) hold_millis: &'static [u64],
     /// The `Kv-Issued` behaviours, assigned to clients in turn.
@@ -228,6 +231,8 @@ impl Plan {
             ttl_percent: pick(&mut random, &[0, 30, 90]),
             session_percent: pick(&mut random, &[0, 70]),
             held_percent: pick(&mut random, &[0, 10]),
+            standard_percent: if seed.is_multiple_of(3) { 0 } else { 40 },
+            reused_percent: if seed % 5 < 2 { 10 } else { 0 },
             hold_millis: &[2, 300, 3000, 15_000, 45_000, 600_000],
             timings: pick::<&[Timing]>(&mut random, &[&[Right], &[Right, Untimed], &[Right, Wrong, Untimed, Behind]]),
             watchers: pick(&mut random, &[0, 2, 2 + members]),

@@ -54,10 +54,12 @@ pub(crate) fn check(
         200 if is_batch => {
             response.json::<BatchResponse>().is_some_and(|batch| batch.results.iter().all(|it| it.status < 300))
         }
-        409 | 504 => request.may_be_forgotten(sim),
+        409 | 422 | 504 => request.may_be_forgotten(sim),
         _ => response.is_decided(),
     });
-    if !is_decided || took > BOUND {
+    // A plain write with an idempotency key is two conditional writes if its key has no value.
+    let bound = if request.is_plain() && request.has_standard_key() { 2 * BOUND } else { BOUND };
+    if !is_decided || took > bound {
         let (result, at) = (
             result.as_ref().map(|it| (it.status, it.json::<Problem>().map(|it| (it.kind, it.detail)))),
             time::age().as_secs_f64(),

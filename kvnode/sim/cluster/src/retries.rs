@@ -3,8 +3,12 @@
 //! An attempt that its client has given up can still arrive, from the proxy or from the socket of a paused node. All
 //! attempts that are decided must have the same result. Clients of release 0.3.0 send no issue time and are safe for
 //! only a minute, so the network discards their attempts after that.
+//!
+//! Some requests send `Idempotency-Key` instead, as a program without a library does. Some reuse the key of a different
+//! request by mistake, and a success must then still mean that they were applied.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -50,6 +54,31 @@ pub(crate) struct Caller {
     sequence: u64,
     /// The last `Kv-Time`, and when it arrived.
     cluster_time: (u64, Instant),
+    /// The last request for each key, unless its name has been used twice.
+    last_requests: BTreeMap<String, (SimRequest, RequestName)>,
+}
+
+/// The source of the headers that identify a request.
+#[derive(Clone, Copy)]
+struct RequestName {
+    form: NameForm,
+    sequence: u64,
+    issued: u64,
+    has_wrong_time: bool,
+    is_reused: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NameForm {
+    Operation,
+    Session,
+    /// `Idempotency-Key`, with a UUID of version 7, or of version 4 if the client is untimed.
+    Standard,
+}
+
+/// Draws no number for a share of 0, so that an unused behaviour does not change a plan's other choices.
+pub(crate) fn happens(random: &mut StdRng, percent: u32) -> bool {
+    percent > 0 && random.random_ratio(percent, 100)
 }
 
 /// The state that the attempts of one request share.
@@ -71,6 +100,7 @@ impl Caller {
             id,
             sequence: 0,
             cluster_time: (Host::OUTSIDE.wall_micros() / 1_000_000, time::now()),
+            last_requests: BTreeMap::new(),
         }
     }
 
@@ -78,42 +108,95 @@ impl Caller {
         self.random.random_range(0..self.sim.plan.hosts)
     }
 
-    /// Adds the headers that identify a conditional write or an update.
-    fn name(&mut self, request: SimRequest) -> SimRequest {
+    fn cluster_seconds(&self) -> u64 {
+        self.cluster_time.0 + self.cluster_time.1.elapsed().as_secs()
+    }
+
+    fn new_name(&mut self, request: &SimRequest) -> RequestName {
         self.sequence += 1;
-        let (id, sequence) = (format!("client{}", self.id), self.sequence);
-        let has_session = self.random.random_ratio(self.session_percent, 100);
-        if has_session && request.is_update() {
-            return request.header("kv-operation", &id).header("kv-sequence", &sequence.to_string());
-        }
-        let request = request.header("kv-operation", &format!("{id}-{sequence}"));
-        if has_session && self.timing != Timing::Untimed {
-            request.header("kv-session", &format!("{id}:{sequence}"))
+        let form = if request.is_plain() || happens(&mut self.random, self.sim.plan.workload.standard_percent) {
+            NameForm::Standard
+        } else if self.random.random_ratio(self.session_percent, 100) {
+            NameForm::Session
         } else {
-            request
-        }
-    }
-
-    fn issue(&self, mut request: SimRequest, error_seconds: i64) -> SimRequest {
-        if self.timing == Timing::Untimed {
-            request.expires_at = Some(time::now() + UNTIMED_LIFETIME);
-            return request;
-        }
-        request.forgetting = if error_seconds == 0 { Forgetting::Never } else { Forgetting::Allowed };
-        let seconds = self.cluster_time.0 + self.cluster_time.1.elapsed().as_secs();
-        request.header("kv-issued", &seconds.saturating_add_signed(error_seconds).to_string())
-    }
-
-    /// Sends a request under a new idempotency key until its outcome is known or its time is up.
-    pub(crate) async fn send(&mut self, key: &str, request: SimRequest) -> Result<SimResponse, SendFailure> {
-        let (named, began) = (self.name(request), time::now());
+            NameForm::Operation
+        };
         let errors: &[i64] = match self.timing {
             Timing::Wrong => &[-3600, -45, -20, -3, 0, 1, 2, 30, 3600],
             Timing::Behind => &[-20],
             Timing::Untimed | Timing::Right => &[0],
         };
         let error_seconds = pick(&mut self.random, errors);
-        let mut request = self.issue(named.clone(), error_seconds);
+        let issued = self.cluster_seconds().saturating_add_signed(error_seconds);
+        RequestName { form, sequence: self.sequence, issued, has_wrong_time: error_seconds != 0, is_reused: false }
+    }
+
+    /// Returns a new name, or by mistake that of the client's last request for the key.
+    fn choose_name(&mut self, key: &str, request: &SimRequest) -> RequestName {
+        let name = self.new_name(request);
+        if let Some((last_request, last)) = self.last_requests.remove(key)
+            && request.differs_from(&last_request)
+            && (last.form == NameForm::Standard || !request.is_plain())
+            && happens(&mut self.random, self.sim.plan.workload.reused_percent)
+        {
+            self.sim.count("writes with a reused idempotency-key", (last.form == NameForm::Standard).into());
+            // The time is part of a UUID.
+            let issued = if last.form == NameForm::Standard { last.issued } else { name.issued };
+            return RequestName { issued, is_reused: true, ..last };
+        }
+        self.last_requests.insert(key.to_owned(), (request.clone(), name));
+        name
+    }
+
+    fn add_headers(&self, mut request: SimRequest, name: RequestName) -> SimRequest {
+        let RequestName { form, sequence, issued, .. } = name;
+        let is_timed = self.timing != Timing::Untimed;
+        if name.has_wrong_time || name.is_reused {
+            request.forgetting = Forgetting::Allowed;
+        }
+        if !is_timed {
+            request.expires_at = Some(time::now() + UNTIMED_LIFETIME);
+        }
+        let id = format!("client{}", self.id);
+        let operation = format!("{id}-{sequence}");
+        let request = match form {
+            NameForm::Standard => {
+                let millis = issued * 1000;
+                let version = if is_timed { 7 } else { 4 };
+                let uuid = format!(
+                    "{:08x}-{:04x}-{version}000-8{:03x}-{sequence:012x}",
+                    millis >> 16,
+                    millis & 0xffff,
+                    self.id
+                );
+                return request.header("idempotency-key", &uuid);
+            }
+            NameForm::Session if request.is_update() => {
+                request.header("kv-operation", &id).header("kv-sequence", &sequence.to_string())
+            }
+            NameForm::Session if is_timed => {
+                request.header("kv-operation", &operation).header("kv-session", &format!("{id}:{sequence}"))
+            }
+            NameForm::Session | NameForm::Operation => request.header("kv-operation", &operation),
+        };
+        if is_timed { request.header("kv-issued", &issued.to_string()) } else { request }
+    }
+
+    /// Only a reused `Kv-Operation` may be refused, unless a jump of a clock makes a TTL look different.
+    fn check_refusal_for_reuse(&self, request: &SimRequest, name: RequestName) {
+        if name.is_reused && name.form != NameForm::Standard {
+            self.sim.count("writes refused for a reused key", 1);
+        } else if !self.sim.plan.has_wrong_clock() || !request.line.contains("ttl=") {
+            self.sim.fail(Rule::HonestErrors, format!("{request} was refused as the reuse of a kv-operation"));
+        }
+    }
+
+    /// Sends a request with an idempotency key until its outcome is known or its time is up.
+    pub(crate) async fn send(&mut self, key: &str, unnamed: SimRequest) -> Result<SimResponse, SendFailure> {
+        let began = time::now();
+        let name = self.choose_name(key, &unnamed);
+        let mut request = self.add_headers(unnamed.clone(), name);
+        self.sim.count("writes without a condition but with an idempotency-key", unnamed.is_plain().into());
         let attempts =
             Rc::new(Attempts { sim: Rc::clone(&self.sim), key: key.to_owned(), first_result: OnceCell::new() });
         let mut may_be_applied = self.random.random_ratio(self.held_percent, 100);
@@ -133,7 +216,12 @@ impl Caller {
                     return Ok(response);
                 }
                 Ok(response) if response.body.contains("stale-request") && !may_be_applied => {
-                    request = self.issue(named.clone(), 0);
+                    let name = RequestName { issued: self.cluster_seconds(), has_wrong_time: false, ..name };
+                    request = self.add_headers(unnamed.clone(), name);
+                }
+                Ok(response) if response.status == 422 => {
+                    self.check_refusal_for_reuse(&request, name);
+                    return Ok(response);
                 }
                 Err(SendFailure::NotSent) => {}
                 _ => may_be_applied = true,

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 70] = [
+const ALL_SAFEGUARDS: [Safeguard; 72] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -30,6 +30,8 @@ const ALL_SAFEGUARDS: [Safeguard; 70] = [
     Safeguard::PromiseCheck,
     Safeguard::Reproposal,
     Safeguard::OperationIds,
+    Safeguard::Fingerprints,
+    Safeguard::RequestInId,
     Safeguard::FloorAtMerge,
     Safeguard::HintsOfReplicasOnly,
     Safeguard::TwoPhaseCollection,

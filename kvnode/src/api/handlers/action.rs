@@ -12,6 +12,8 @@ use crate::metrics::Operation;
 
 /// The path prefix before a key.
 pub(super) const KEY_PREFIX: &str = "/v1/kv/";
+/// The path of a watch. It begins with `/v1/kv`, because existing load balancers forward only such paths.
+pub(super) const WATCH_PATH: &str = "/v1/kv-watch";
 /// The path prefix before the name of a Terraform state.
 pub(super) const STATE_PREFIX: &str = "/v1/terraform/";
 
@@ -75,8 +77,9 @@ impl StateAction {
 }
 
 /// The routes without a path parameter. Each accepts either GET and HEAD, or POST.
-pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 25] = [
+pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 26] = [
     ("/v1/kv", ApiAction::List),
+    (WATCH_PATH, ApiAction::List),
     ("/v1/batch", ApiAction::Batch),
     ("/v1/cluster", ApiAction::Cluster),
     ("/v1/health", ApiAction::Health),

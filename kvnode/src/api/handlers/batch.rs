@@ -18,6 +18,7 @@ use http::StatusCode;
 use http::request::Parts;
 use kvnode_api::put;
 
+use self::idempotency::BatchRetries;
 use super::query::{self, DataQuery};
 use super::state::Api;
 use super::{audit, conditional, kv, media, outcome, scope};
@@ -42,7 +43,7 @@ const BODY_COPIES: usize = 3;
 const OPERATION_BYTES: usize = 4096;
 
 /// POST of a batch; role read if it only gets, else write.
-#[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data, super::openapi::Issued),
+#[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data, super::openapi::Retries),
     request_body = BatchRequest, responses(
     (status = 200, description = "The result of each operation", body = BatchResponse),
     (status = "default", response = super::openapi::ProblemAnswer))))]
@@ -55,11 +56,12 @@ pub(super) async fn batch<S: NodeService>(
     session: &ConnectionSession,
 ) -> Result<HttpResponse, ApiError> {
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
-    let issued = conditional::issue_time_of_batch(&parts.headers)?;
+    let retries = BatchRetries::parse(&parts.headers)?;
     let (shared, expected) = (&api.shared, body::expected_length(body, MAX_BATCH_BYTES)?);
     let deadline = query.admission_deadline(clock::monotonic_now());
     if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
-        return Err(conditional::adjust_overload_outcome(idempotency::may_have_idempotency_key(body).await, refused));
+        let may_be_retry = retries.standard_key.is_some() || idempotency::may_have_idempotency_key(body).await;
+        return Err(conditional::adjust_overload_outcome(may_be_retry, refused));
     }
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
@@ -78,7 +80,7 @@ pub(super) async fn batch<S: NodeService>(
         api.shared.access.require(Role::Write, &parts.headers)?;
     }
     let prefix = audit::mark_bulk_delete(parts, &request.operations)?;
-    let is_idempotent = request.operations.iter().any(has_idempotency_key);
+    let is_idempotent = request.operations.iter().any(|operation| retries.covers(operation));
     let shed = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
     shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(shed)?;
     // Check for room now: once the batch has run, its response must be sent, because it reports what was written.
@@ -92,12 +94,13 @@ pub(super) async fn batch<S: NodeService>(
     shared.reserve(&mut ticket, bytes, query.admission_deadline(now)).await.map_err(shed)?;
     shared.start_operation(&mut ticket, RequestCost::Bulk, now, query.admission_deadline(now)).await.map_err(shed)?;
     let options = kv::operation_options(&query, now);
-    let stages = run_small_operations(api, request.operations, issued, options, &mut ticket).await;
+    let stages = run_small_operations(api, request.operations, retries, options, &mut ticket).await;
     let results: Vec<BatchResult> = stream::iter(stages)
-        .map(|stage| match stage {
+        .enumerate()
+        .map(|(index, stage)| match stage {
             OperationStage::Done(result) => future::Either::Left(std::future::ready(result)),
             OperationStage::Waiting(operation) => {
-                future::Either::Right(Box::pin(run_operation(api, operation, issued, options)))
+                future::Either::Right(Box::pin(run_operation(api, operation, index, retries, options)))
             }
         })
         .buffered(BATCH_CONCURRENCY)
@@ -123,7 +126,7 @@ enum OperationStage {
 async fn run_small_operations<S: NodeService>(
     api: &Api<S>,
     operations: Vec<BatchOperation>,
-    issued: Option<u32>,
+    retries: BatchRetries,
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
 ) -> Vec<OperationStage> {
@@ -135,7 +138,7 @@ async fn run_small_operations<S: NodeService>(
             None => {
                 return operations
                     .into_iter()
-                    .map(|operation| OperationStage::Done(overloaded_result(api, operation)))
+                    .map(|operation| OperationStage::Done(overloaded_result(api, operation, retries)))
                     .collect();
             }
             room => room,
@@ -143,9 +146,9 @@ async fn run_small_operations<S: NodeService>(
     };
     let (mut items, mut shared, mut conditional, mut stages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
-        if is_conditional(&operation) {
+        if is_conditional(&operation, retries) {
             conditional.push(async move {
-                (index, OperationStage::Done(Box::pin(run_operation(api, operation, issued, options)).await))
+                (index, OperationStage::Done(Box::pin(run_operation(api, operation, index, retries, options)).await))
             });
         } else if let Some(item) = to_batch_item(api, &operation, ticket) {
             items.push(item);
@@ -165,12 +168,12 @@ async fn run_small_operations<S: NodeService>(
 }
 
 /// Whether it is a put or a delete with a condition or an idempotency key.
-fn is_conditional(operation: &BatchOperation) -> bool {
+fn is_conditional(operation: &BatchOperation, retries: BatchRetries) -> bool {
     match operation {
-        BatchOperation::Put { if_match, if_none_match, operation, .. } => {
-            if_match.is_some() || if_none_match.is_some() || operation.is_some()
+        BatchOperation::Put { if_match, if_none_match, .. } => {
+            if_match.is_some() || if_none_match.is_some() || retries.covers(operation)
         }
-        BatchOperation::Delete { if_match, operation, .. } => if_match.is_some() || operation.is_some(),
+        BatchOperation::Delete { if_match, .. } => if_match.is_some() || retries.covers(operation),
         BatchOperation::Get { .. } | BatchOperation::Renew { .. } => false,
     }
 }
@@ -213,18 +216,10 @@ fn to_batch_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, outc
 }
 
 /// Returns the result for an operation whose batch was not admitted before its deadline.
-fn overloaded_result<S: NodeService>(api: &Api<S>, operation: BatchOperation) -> BatchResult {
-    let refused =
-        conditional::adjust_overload_outcome(has_idempotency_key(&operation), ApiError::overloaded("operations"));
+fn overloaded_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, retries: BatchRetries) -> BatchResult {
+    let refused = conditional::adjust_overload_outcome(retries.covers(&operation), ApiError::overloaded("operations"));
     let (key, kind) = key_and_kind(operation);
     finish_operation(api, key, matches!(kind, Operation::Get), Err(refused))
-}
-
-fn has_idempotency_key(operation: &BatchOperation) -> bool {
-    matches!(
-        operation,
-        BatchOperation::Put { operation: Some(_), .. } | BatchOperation::Delete { operation: Some(_), .. }
-    )
 }
 
 /// Returns the worst-case memory for the values that these operations read.
@@ -247,9 +242,11 @@ fn enforce_value_limit(value_bytes: &mut usize, result: BatchResult) -> BatchRes
 async fn run_operation<S: NodeService>(
     api: &Api<S>,
     operation: BatchOperation,
-    issued: Option<u32>,
+    index: usize,
+    retries: BatchRetries,
     options: OperationOptions,
 ) -> BatchResult {
+    let BatchRetries { issued, standard_key } = retries.for_operation(index, &operation);
     let is_read = matches!(operation, BatchOperation::Get { .. });
     let (key, result) = match operation {
         BatchOperation::Get { key } => {
@@ -258,20 +255,30 @@ async fn run_operation<S: NodeService>(
         }
         BatchOperation::Put { key, value, content_type, content_encoding, ttl, if_match, if_none_match, operation } => {
             let (if_match, if_none_match) = (if_match.as_deref(), if_none_match.as_deref());
-            let conditions =
-                conditional::RawConditions { if_match, if_none_match, operation: operation.as_deref(), issued };
+            let conditions = conditional::RawConditions {
+                if_match,
+                if_none_match,
+                operation: operation.as_deref(),
+                issued,
+                standard_key,
+            };
             let kind = (content_type.as_deref(), content_encoding.as_deref());
             let value = parse_put_value(api, &value, kind, ttl.as_deref());
             let result = write(api, &key, value.map(Some), conditions, options).await;
             (key, result)
         }
         BatchOperation::Renew { key, ttl, if_match } => {
-            let result = Box::pin(renew::renew(api, &key, &ttl, if_match.as_deref(), options)).await;
-            (key, result.map(|wrote| write_result(&wrote, StatusCode::NO_CONTENT)))
+            let result = Box::pin(renew::renew(api, &key, &ttl, if_match.as_deref(), standard_key, options)).await;
+            let result = result.map(|renewed| BatchResult {
+                etag: Some(renewed.etag),
+                ..write_result(&renewed.wrote, StatusCode::NO_CONTENT)
+            });
+            (key, result)
         }
         BatchOperation::Delete { key, if_match, operation } => {
             let (if_match, operation) = (if_match.as_deref(), operation.as_deref());
-            let conditions = conditional::RawConditions { if_match, if_none_match: None, operation, issued };
+            let conditions =
+                conditional::RawConditions { if_match, if_none_match: None, operation, issued, standard_key };
             let result = write(api, &key, Ok(None), conditions, options).await;
             (key, result)
         }

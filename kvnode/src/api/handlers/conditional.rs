@@ -1,8 +1,10 @@
 //! Conditional writes over HTTP: `If-Match`, `If-None-Match: *` and the idempotency key (RFC 9110 section 13).
 //!
 //! A failed condition returns 412 with the current ETag. A condition that cannot be evaluated atomically with the write
-//! is rejected, never ignored. This file parses conditions; the node evaluates them.
+//! is rejected, never ignored. This file parses conditions; the node evaluates them. Only votes recognize a retry, so a
+//! plain write with an `Idempotency-Key` runs as conditional writes too.
 
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use kvnode_api::headers::{KV_ISSUED, KV_SEQUENCE, KV_SESSION};
 use protocol::key::Key;
@@ -10,10 +12,12 @@ use protocol::quorum::Consistency;
 use protocol::stamp::Stamp;
 use sha2::{Digest as _, Sha256};
 
-use super::issue_time;
+use super::idempotency_key::{self, IdempotencyKey};
+use super::issue_time::{self, Issued};
 use super::outcome::{self, format_etag, record_failure};
+use super::query::DataQuery;
 use super::state::Api;
-use crate::api::problem::{ApiError, CONDITIONAL_WRITE, INVALID_HEADER, RATE_LIMITED, UNCONFIRMED};
+use crate::api::problem::{ApiError, CONDITIONAL_WRITE, DEADLINE, INVALID_HEADER, RATE_LIMITED, UNCONFIRMED};
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
@@ -21,6 +25,7 @@ use crate::node::operation::{
     CasCondition, ConditionalResult, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId, WriteReceipt,
 };
 use crate::node::service::NodeService;
+use crate::runtime::clock;
 
 pub use kvnode_api::headers::KV_OPERATION;
 
@@ -32,9 +37,11 @@ const SESSION_SLOT: u128 = 4;
 /// A parsed write condition, with its idempotency key if there is one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ParsedCondition {
-    condition: CasCondition,
+    /// `None` for a plain write with an `Idempotency-Key`.
+    condition: Option<CasCondition>,
     id: Option<OperationId>,
-    issued: Option<u32>,
+    issued: Option<Issued>,
+    standard_key: Option<IdempotencyKey>,
     session: Option<UpdateId>,
     has_weak: bool,
 }
@@ -43,7 +50,8 @@ pub(super) struct ParsedCondition {
 pub(super) struct UpdateHeaders {
     pub(super) condition: Option<CasCondition>,
     pub(super) name: Option<UpdateId>,
-    pub(super) issued: Option<u32>,
+    pub(super) issued: Option<Issued>,
+    pub(super) standard_key: Option<IdempotencyKey>,
 }
 
 /// The conditions of a write as text, from headers or from an operation of a batch.
@@ -53,36 +61,36 @@ pub(super) struct RawConditions<'a> {
     pub(super) if_none_match: Option<&'a str>,
     pub(super) operation: Option<&'a str>,
     /// The request's issue time. It is ignored without `operation`.
-    pub(super) issued: Option<u32>,
+    pub(super) issued: Option<Issued>,
+    /// It is ignored with `operation`.
+    pub(super) standard_key: Option<IdempotencyKey>,
 }
 
-/// Parses the condition in the headers. Returns `None` for an unconditional write.
-pub(super) fn parse_write_headers(
-    headers: &HeaderMap,
-    consistency: Consistency,
-) -> Result<Option<ParsedCondition>, ApiError> {
+/// Parses the condition in the headers. Returns `None` for a write that needs no vote.
+pub(super) fn parse_write_headers(parts: &Parts, query: &DataQuery) -> Result<Option<ParsedCondition>, ApiError> {
+    let headers = &parts.headers;
     if headers.contains_key(KV_SEQUENCE) {
         return Err(invalid_condition("kv-sequence is only for increments, renewals and puts with keep_ttl")
             .with_hint("give this write a kv-operation of its own, and number it with kv-session"));
     }
-    let texts = raw_conditions_of(headers)?;
+    let texts = raw_conditions_of(parts, query)?;
     let session = single_header(headers, &KV_SESSION)?.map(parse_session).transpose()?;
-    if session.is_some() && texts.issued.is_none() {
+    if session.is_some() && (texts.operation.is_none() || texts.issued.is_none()) {
         return Err(invalid_condition("kv-session needs kv-operation and kv-issued"));
     }
-    Ok(parse(texts, consistency)?.map(|conditional| ParsedCondition { session, ..conditional }))
+    Ok(parse(texts, query.consistency)?.map(|conditional| ParsedCondition { session, ..conditional }))
 }
 
 /// Parses the issue time of a batch, which applies to all of its operations with an idempotency key.
-pub(super) fn issue_time_of_batch(headers: &HeaderMap) -> Result<Option<u32>, ApiError> {
+pub(super) fn issue_time_of_batch(headers: &HeaderMap) -> Result<Option<Issued>, ApiError> {
     if headers.contains_key(KV_SESSION) {
         return Err(invalid_condition("kv-session is only for a conditional write of a single key"));
     }
     issue_time_of(headers)
 }
 
-fn issue_time_of(headers: &HeaderMap) -> Result<Option<u32>, ApiError> {
-    single_header(headers, &KV_ISSUED)?.map(issue_time::parse).transpose()
+fn issue_time_of(headers: &HeaderMap) -> Result<Option<Issued>, ApiError> {
+    single_header(headers, &KV_ISSUED)?.map(Issued::parse).transpose()
 }
 
 fn parse_session(text: &str) -> Result<UpdateId, ApiError> {
@@ -101,16 +109,17 @@ fn parse_sequence(text: &str) -> Option<u64> {
 }
 
 /// Parses the condition and the idempotency key of an update, which may have either without the other.
-pub(super) fn parse_update_headers(headers: &HeaderMap, consistency: Consistency) -> Result<UpdateHeaders, ApiError> {
+pub(super) fn parse_update_headers(parts: &Parts, query: &DataQuery) -> Result<UpdateHeaders, ApiError> {
+    let headers = &parts.headers;
     if headers.contains_key(KV_SESSION) {
         return Err(invalid_condition("kv-session is only for conditional puts and deletes")
             .with_hint("an update takes its session id in kv-operation, and its number in kv-sequence"));
     }
-    if consistency == Consistency::One {
+    if query.consistency == Consistency::One {
         return Err(invalid_condition("an update needs a quorum, so it cannot be used with consistency=one"));
     }
-    let texts = raw_conditions_of(headers)?;
-    let condition = parse(RawConditions { operation: None, ..texts }, consistency)?.map(|parsed| parsed.condition);
+    let texts = raw_conditions_of(parts, query)?;
+    let condition = parse_condition(texts, query.consistency)?;
     let sequence = match single_header(headers, &KV_SEQUENCE)? {
         None => 0,
         Some(_) if texts.operation.is_none() => {
@@ -121,7 +130,7 @@ pub(super) fn parse_update_headers(headers: &HeaderMap, consistency: Consistency
         }
     };
     let name = texts.operation.map(hash_idempotency_key).transpose()?.map(|id| UpdateId { slot: id.0, sequence });
-    Ok(UpdateHeaders { condition, name, issued: texts.issued })
+    Ok(UpdateHeaders { condition, name, issued: texts.issued, standard_key: texts.standard_key })
 }
 
 fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, ApiError> {
@@ -135,7 +144,8 @@ fn single_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option
     }
 }
 
-fn raw_conditions_of(headers: &HeaderMap) -> Result<RawConditions<'_>, ApiError> {
+fn raw_conditions_of<'a>(parts: &'a Parts, query: &DataQuery) -> Result<RawConditions<'a>, ApiError> {
+    let headers = &parts.headers;
     if headers.contains_key(header::IF_UNMODIFIED_SINCE) {
         return Err(invalid_condition("dates cannot distinguish two writes in the same second")
             .with_hint("use if-match with an ETag"));
@@ -143,20 +153,37 @@ fn raw_conditions_of(headers: &HeaderMap) -> Result<RawConditions<'_>, ApiError>
     let (if_match, if_none_match) =
         (single_header(headers, &header::IF_MATCH)?, single_header(headers, &header::IF_NONE_MATCH)?);
     let (operation, issued) = (single_header(headers, &KV_OPERATION)?, issue_time_of(headers)?);
-    if issued.is_some() && operation.is_none() {
+    let standard_key = IdempotencyKey::of_request(parts, query)?;
+    if issued.is_some() && operation.is_none() && standard_key.is_none() {
         return Err(invalid_condition("kv-issued needs an idempotency key in kv-operation"));
     }
-    Ok(RawConditions { if_match, if_none_match, operation, issued })
+    Ok(RawConditions { if_match, if_none_match, operation, issued, standard_key })
 }
 
-/// Parses the condition of a write. Returns `None` for an unconditional write.
+/// Parses the condition of a write. Returns `None` for a write that needs no vote.
 pub(super) fn parse(texts: RawConditions<'_>, consistency: Consistency) -> Result<Option<ParsedCondition>, ApiError> {
+    let condition = parse_condition(texts, consistency)?;
+    if condition.is_none() && texts.operation.is_some() {
+        return Err(invalid_condition(
+            "only a conditional write or an update can have an idempotency key in kv-operation",
+        )
+        .with_hint("for a plain write, use the header idempotency-key"));
+    }
+    if condition.is_none() && (texts.standard_key.is_none() || consistency == Consistency::One) {
+        return Ok(None);
+    }
+    let has_weak = texts.if_match.is_some_and(outcome::has_weak_etag);
+    let id = texts.operation.map(hash_idempotency_key).transpose()?;
+    let standard_key = if id.is_some() { None } else { texts.standard_key };
+    Ok(Some(ParsedCondition { condition, id, issued: id.and(texts.issued), standard_key, session: None, has_weak }))
+}
+
+/// Parses `If-Match` and `If-None-Match`.
+pub(super) fn parse_condition(
+    texts: RawConditions<'_>,
+    consistency: Consistency,
+) -> Result<Option<CasCondition>, ApiError> {
     let condition = match (texts.if_match, texts.if_none_match) {
-        (None, None) if texts.operation.is_some() => {
-            return Err(invalid_condition(
-                "only a conditional write or an update can have an idempotency key; plain writes are not deduplicated",
-            ));
-        }
         (None, None) => return Ok(None),
         (Some(_), Some(_)) => return Err(invalid_condition("if-match and if-none-match cannot be used together")),
         (None, Some("*")) => CasCondition::Absent,
@@ -169,9 +196,7 @@ pub(super) fn parse(texts: RawConditions<'_>, consistency: Consistency) -> Resul
     if consistency == Consistency::One {
         return Err(invalid_condition("a condition needs a quorum, so it cannot be used with consistency=one"));
     }
-    let has_weak = texts.if_match.is_some_and(outcome::has_weak_etag);
-    let id = texts.operation.map(hash_idempotency_key).transpose()?;
-    Ok(Some(ParsedCondition { condition, id, issued: id.and(texts.issued), session: None, has_weak }))
+    Ok(Some(condition))
 }
 
 /// Adapts a refusal for lack of capacity. A 503 promises `not_applied`, which cannot be promised for a write with an
@@ -235,13 +260,22 @@ pub(super) async fn write_returning_expiry<S: NodeService>(
     value: Option<PutValue>,
     options: OperationOptions,
 ) -> Result<(WriteReceipt, Option<u64>), ApiError> {
-    let operation = if value.is_some() { Operation::Put } else { Operation::Delete };
-    let ParsedCondition { condition, id, issued, session, has_weak } = conditional;
-    issue_time::check(&api.node, &api.shared.time, issued)?;
-    let changed =
-        api.node.write_if_until(key, ConditionalWrite { condition, id, issued, session, value }, options).await;
-    match changed.map_err(|failed| record_failure(api, operation, &failed))? {
+    let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak } = conditional;
+    if let Some(standard_key) = standard_key {
+        id = Some(standard_key.with_part(value.as_ref().map_or(&[][..], |value| &value.bytes)).id);
+        issued = standard_key.issued;
+    }
+    let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
+    let is_plain = condition.is_none();
+    let write = ConditionalWrite { condition: condition.unwrap_or(CasCondition::Present), id, issued, session, value };
+    let result = if is_plain {
+        Box::pin(replace_or_create(api, key, write, options)).await
+    } else {
+        submit(api, key, write, options).await
+    };
+    match result? {
         (ConditionalResult::Wrote(wrote), expires_at) => Ok((wrote, expires_at)),
+        (ConditionalResult::KeyReused, _) => Err(outcome::reused_key_error()),
         (ConditionalResult::NotMet { current, epoch }, _) => {
             let detail = current.map_or("the key has no value", |_| "the key has another value");
             let refused = outcome::if_match_error(detail, has_weak && current.is_some()).with_epoch(epoch.0);
@@ -251,6 +285,40 @@ pub(super) async fn write_returning_expiry<S: NodeService>(
             })
         }
     }
+}
+
+async fn submit<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    write: ConditionalWrite,
+    options: OperationOptions,
+) -> Result<(ConditionalResult, Option<u64>), ApiError> {
+    let operation = if write.value.is_some() { Operation::Put } else { Operation::Delete };
+    api.node.write_if_until(key, write, options).await.map_err(|failed| record_failure(api, operation, &failed))
+}
+
+/// Applies a plain write at most once, by alternating between the conditions "present" and "absent" until one holds.
+///
+/// Each step has an id of its own, and its refusal is as final as its success. All attempts therefore take the same
+/// steps, and end at the one that was applied.
+async fn replace_or_create<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    mut step: ConditionalWrite,
+    options: OperationOptions,
+) -> Result<(ConditionalResult, Option<u64>), ApiError> {
+    while clock::monotonic_now() < options.deadline {
+        let result = submit(api, key.clone(), step.clone(), options).await?;
+        if !matches!(result, (ConditionalResult::NotMet { .. }, _)) {
+            return Ok(result);
+        }
+        step.id = step.id.map(|id| idempotency_key::derive_id(id, b"next step"));
+        step.condition =
+            if step.condition == CasCondition::Present { CasCondition::Absent } else { CasCondition::Present };
+    }
+    Err(ApiError::new(DEADLINE, "the write did not finish in time")
+        .with_outcome(Outcome::Unknown)
+        .with_hint("send the same request again, to any node"))
 }
 
 fn etag_header(stamp: Stamp) -> HeaderValue {
@@ -263,7 +331,7 @@ mod tests {
 
     fn check(if_match: Option<&str>, if_none_match: Option<&str>, expected: Result<Option<CasCondition>, &str>) {
         let parsed = parse(RawConditions { if_match, if_none_match, ..RawConditions::default() }, Consistency::Quorum);
-        let parsed = parsed.map(|found| found.map(|conditional| conditional.condition));
+        let parsed = parsed.map(|found| found.and_then(|conditional| conditional.condition));
         match (parsed, expected) {
             (Ok(found), Ok(expected)) => assert_eq!(found, expected),
             (Err(refused), Err(expected)) => {

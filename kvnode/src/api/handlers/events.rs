@@ -1,8 +1,11 @@
-//! `GET /v1/kv?watch`: streams the changes under a prefix, or of one key, as server-sent events.
+//! Watches: streams the changes under a prefix, or of one key, as server-sent events.
 //!
 //! Each change is a `put` or `delete` event in the format of a listed key, rendered once for each token. A client
 //! resumes on any node by sending an event's `id` as `Last-Event-ID` or `cursor`. [`NodeService`] decides which changes
 //! are reported and in what order.
+//!
+//! `GET /v1/kv-watch` is `GET /v1/kv?watch` for generated clients. OpenAPI needs a path for each operation, and those
+//! clients pass on only the data of an event, so there the data repeats the event's name as `type`.
 
 use std::sync::Arc;
 
@@ -13,16 +16,17 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use protocol::key::Key;
 use protocol::watch::WatchCursor;
 
+use super::action::WATCH_PATH;
 use super::auth::{self, AccessPolicy};
 use super::internal_keys::KeyVisibility;
 use super::query::{QueryError, for_each_parameter, invalid_value, key_after_prefix, parse_bytes, parse_flag};
 use super::state::Api;
-use super::{cursor, media, outcome};
+use super::{cursor, media, outcome, plus_sign};
 use crate::admission::{AdmissionRefusal, AdmissionTicket};
 use crate::api::item_json::{ItemWriter, estimate_item_bytes};
 use crate::api::key_text;
 use crate::api::limits::MAX_CONNECTION_WATCHES;
-use crate::api::problem::{ApiError, NO_RING, OLD_NODE, OVERLOADED, QUORUM_UNAVAILABLE};
+use crate::api::problem::{ApiError, INVALID_QUERY, NO_RING, OLD_NODE, OVERLOADED, QUORUM_UNAVAILABLE};
 use crate::api::response::{HttpResponse, ResponseEvents, with_content_type};
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::{Role, Terms, Tokens};
@@ -43,10 +47,10 @@ const RECONNECT_DELAY_MILLIS: u32 = 1000;
 /// An event up to this size is copied into one chunk with its id. A larger one stays shared between its watchers.
 const MAX_COPIED_EVENT_BYTES: usize = 1024;
 
-/// Whether a listing request has the `watch` parameter.
+/// Whether a listing request has the path or the parameter of a watch.
 pub(super) fn is_watch_request(parts: &Parts) -> bool {
     let pairs = parts.uri.query().unwrap_or_default().split('&');
-    pairs.into_iter().any(|pair| pair.split('=').next() == Some(WATCH))
+    parts.uri.path() == WATCH_PATH || pairs.into_iter().any(|pair| pair.split('=').next() == Some(WATCH))
 }
 
 /// Returns the prefix or key that a request watches.
@@ -94,7 +98,12 @@ fn read_cursor(name: &'static str, value: &str) -> Result<WatchCursor, QueryErro
     cursor::parse(value).ok_or_else(|| invalid_value(name, value, "the id of an event"))
 }
 
-/// Starts a watch, and returns its streaming response.
+/// Streams the current values and then the changes of a prefix or of one key.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/kv-watch", operation_id = "watchKeys", tag = "data",
+    params(super::openapi::watch::WatchKeys, super::openapi::PlusSign, super::openapi::watch::Resume), responses(
+    (status = 200, description = "Server-sent events, each with this data. The stream ends when the node stops; resume on any node with the last event id",
+     body = super::openapi::watch::WatchEvent, content_type = "text/event-stream"),
+    (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn watch<S: NodeService>(
     api: &Api<S>,
     parts: &Parts,
@@ -103,6 +112,12 @@ pub(super) async fn watch<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let query = parse_query(parts)?;
     let visibility = KeyVisibility::of(parts)?;
+    let has_types = parts.uri.path() == WATCH_PATH;
+    let has_plus_sign = parts.uri.query().is_some_and(|query| query.contains('+'));
+    if has_plus_sign && has_types {
+        return Err(ApiError::new(INVALID_QUERY, "a + in the query could be a space or a plus sign")
+            .with_hint("add plus=space if it is a space, or write %2B for a plus sign"));
+    }
     let mut response = with_content_type(StatusCode::OK, "text/event-stream", Bytes::new());
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
@@ -114,7 +129,8 @@ pub(super) async fn watch<S: NodeService>(
         WatchStart::Cursor(_) => String::new(),
         _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
     };
-    let hello = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}\n"));
+    let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
+    let hello = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"));
     let mut permit = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
     let Some(on_connection) = session.watches.enter(1) else {
         api.shared.metrics.shed(AdmissionRefusal::Watchers.name());
@@ -138,7 +154,7 @@ pub(super) async fn watch<S: NodeService>(
     });
     let texts = notices.then(render_unshared_change).flat_map(move |notice| {
         let _on_connection = &on_connection;
-        stream::iter(render_notice(notice).into_iter().filter(|text| !text.is_empty()))
+        stream::iter(render_notice(notice, has_types).into_iter().filter(|text| !text.is_empty()))
     });
     response.extensions_mut().insert(ResponseEvents::new(stream::iter([hello]).chain(texts)));
     Ok(response)
@@ -229,25 +245,41 @@ async fn render_unshared_change(notice: WatchNotice) -> WatchNotice {
     notice
 }
 
-/// Renders a notice as two chunks. The second may be empty.
-fn render_notice(notice: WatchNotice) -> [Bytes; 2] {
+/// Renders a notice as two chunks. One may be empty.
+fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
+    let marker = |name: &str| {
+        let field = if has_type { type_field(name) } else { String::new() };
+        format!("event: {name}\ndata: {{{field}}}\n\n")
+    };
     let whole = match notice {
-        WatchNotice::Reset => {
-            format!("id: {}\nevent: reset\ndata: {{}}\n\n", cursor::encode(&WatchCursor::NOWHERE)).into()
-        }
-        WatchNotice::Complete => Bytes::from_static(b"event: complete\ndata: {}\n\n"),
+        WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), marker("reset")).into(),
+        WatchNotice::Complete => marker("complete").into(),
         WatchNotice::Quiet(None) => Bytes::from_static(b":\n\n"),
         WatchNotice::Quiet(Some(cursor)) => format!(":\nid: {}\n\n", cursor::encode(&cursor)).into(),
-        WatchNotice::Changed { change, cursor: None } => Bytes::from_owner(RenderedChange(change)),
-        WatchNotice::Changed { change, cursor: Some(cursor) } => {
-            let (id, event) = (format!("id: {}\n", cursor::encode(&cursor)), RenderedChange(change));
-            if event.as_ref().len() > MAX_COPIED_EVENT_BYTES {
-                return [id.into(), Bytes::from_owner(event)];
+        WatchNotice::Changed { change, cursor } => {
+            let name = event_name(&change);
+            let mut head = cursor.map(|cursor| format!("id: {}\n", cursor::encode(&cursor))).unwrap_or_default();
+            let mut shared = Bytes::from_owner(RenderedChange(change));
+            if has_type {
+                let start = format!("event: {name}\ndata: {{");
+                shared = shared.slice(start.len()..);
+                head = format!("{head}{start}{},", type_field(name));
             }
-            [id.as_bytes(), event.as_ref()].concat().into()
+            if head.is_empty() || shared.len() > MAX_COPIED_EVENT_BYTES {
+                return [head.into(), shared];
+            }
+            [head.as_bytes(), &shared].concat().into()
         }
     };
     [whole, Bytes::new()]
+}
+
+fn type_field(name: &str) -> String {
+    format!(r#""type":"{name}""#)
+}
+
+fn event_name(change: &WatchedChange) -> &'static str {
+    if change.value.is_some() { "put" } else { "delete" }
 }
 
 /// Renders a change as an event without an id.
@@ -264,7 +296,7 @@ async fn render_change(change: &WatchedChange, may_yield: bool) -> Bytes {
         size: value.map(|value| value.bytes.len() as u64),
         expires_at: change.expires_at.and_then(times::moment),
     };
-    let name = if value.is_some() { "put" } else { "delete" };
+    let name = event_name(change);
     let value = value.map_or(&[][..], |value| &value.bytes);
     let event = ItemWriter::new(format!("event: {name}\ndata: ").into(), estimate_item_bytes(&change.key, value.len()));
     let mut event = if may_yield { event } else { event.without_yields() };

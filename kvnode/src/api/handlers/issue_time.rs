@@ -42,33 +42,65 @@ impl TimeHeader {
     }
 }
 
-/// Parses the value of `Kv-Issued`.
-pub(super) fn parse(text: &str) -> Result<u32, ApiError> {
-    text.parse().ok().filter(|seconds| *seconds >= EARLIEST_SECONDS && !text.starts_with('+')).ok_or_else(|| {
-        ApiError::new(INVALID_HEADER, "kv-issued is not a time in whole seconds since 1970")
-            .with_hint("use the kv-time header of a recent response")
-    })
+/// The issue time that a client sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Issued {
+    /// Seconds since 1970.
+    pub(super) seconds: u64,
+    pub(super) source: TimeSource,
 }
 
-/// Refuses an issue time that is too far from the node's clock. Call it after all waits for admission.
-pub(super) fn check(node: &impl NodeService, header: &TimeHeader, issued: Option<u32>) -> Result<(), ApiError> {
-    let Some(issued) = issued.filter(|_| Safeguard::IssueTimeRange.is_on()) else { return Ok(()) };
-    // The client takes its next issue time from this response.
-    check_range(issued.into(), node.now_micros() / MICROS_PER_SECOND).inspect_err(|_| header.clear())
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TimeSource {
+    /// `Kv-Issued`, which follows the cluster's clock.
+    Header,
+    /// A version 7 UUID in `Idempotency-Key`, which follows the client's clock.
+    Uuid,
 }
 
-fn check_range(issued: u64, now: u64) -> Result<(), ApiError> {
-    let detail = if issued > now + MAX_AHEAD_SECONDS {
-        format!("kv-issued is {} s ahead of this node's clock", issued - now)
-    } else if now > issued + u64::from(MAX_ISSUE_AGE_SECONDS) {
-        format!("kv-issued is {} s old; the limit is {MAX_ISSUE_AGE_SECONDS} s", now - issued)
+impl Issued {
+    /// Parses the value of `Kv-Issued`.
+    pub(super) fn parse(text: &str) -> Result<Self, ApiError> {
+        let seconds = text.parse::<u32>().ok().filter(|seconds| *seconds >= EARLIEST_SECONDS && !text.starts_with('+'));
+        seconds.map(|seconds| Self { seconds: seconds.into(), source: TimeSource::Header }).ok_or_else(|| {
+            ApiError::new(INVALID_HEADER, "kv-issued is not a time in whole seconds since 1970")
+                .with_hint("use the kv-time header of a recent response")
+        })
+    }
+}
+
+/// Returns the seconds of an issue time, unless it is too far from the node's clock. Call it after all waits for
+/// admission.
+pub(super) fn check(
+    node: &impl NodeService,
+    header: &TimeHeader,
+    issued: Option<Issued>,
+) -> Result<Option<u32>, ApiError> {
+    let Some(issued) = issued else { return Ok(None) };
+    if Safeguard::IssueTimeRange.is_on() {
+        // The client takes its next issue time from this response.
+        check_range(issued, node.now_micros() / MICROS_PER_SECOND).inspect_err(|_| header.clear())?;
+    }
+    Ok(Some(u32::try_from(issued.seconds).unwrap_or(u32::MAX)))
+}
+
+fn check_range(Issued { seconds, source }: Issued, now: u64) -> Result<(), ApiError> {
+    let (subject, fix) = match source {
+        TimeSource::Header => ("kv-issued", "send the request again with this response's kv-time"),
+        TimeSource::Uuid => {
+            ("the time in the UUID of idempotency-key", "correct the client's clock and use a new UUID")
+        }
+    };
+    let detail = if seconds > now + MAX_AHEAD_SECONDS {
+        format!("{subject} is {} s ahead of this node's clock", seconds - now)
+    } else if now > seconds + u64::from(MAX_ISSUE_AGE_SECONDS) {
+        format!("{subject} is {} s old; the limit is {MAX_ISSUE_AGE_SECONDS} s", now - seconds)
     } else {
         return Ok(());
     };
-    Err(ApiError::new(STALE_REQUEST, detail).with_outcome(Outcome::Unknown).with_hint(
-        "this attempt changed nothing; if every attempt got this error, send the request again with this response's \
-         kv-time, and otherwise read the key",
-    ))
+    let hint =
+        format!("this attempt changed nothing; if every attempt got this error, {fix}, and otherwise read the key");
+    Err(ApiError::new(STALE_REQUEST, detail).with_outcome(Outcome::Unknown).with_hint(hint))
 }
 
 #[cfg(test)]

@@ -16,8 +16,14 @@ pub(super) fn move_to_path(uri: &mut Uri) {
     let Some(position) = pairs.iter().position(|pair| pair.starts_with("key=")) else { return };
     // A query may contain `?`, which would end a path.
     let key = pairs.remove(position).replacen("key=", "", 1).replace('?', "%3F");
+    let target = format!("{KEY_PREFIX}{key}?{}", pairs.join("&"));
+    replace_target(uri, &target);
+}
+
+/// Replaces the path and the query, unless `target` is invalid.
+pub(super) fn replace_target(uri: &mut Uri, target: &str) {
     let mut parts = uri.clone().into_parts();
-    let Ok(target) = format!("{KEY_PREFIX}{key}?{}", pairs.join("&")).parse() else { return };
+    let Ok(target) = target.parse() else { return };
     parts.path_and_query = Some(target);
     if let Ok(rewritten) = Uri::from_parts(parts) {
         *uri = rewritten;

@@ -3,7 +3,7 @@
 //! This is the API's hot path, so it parses by hand, copies a value only once and builds few headers. Write conditions
 //! are parsed in `conditional`.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -22,7 +22,7 @@ use super::openapi;
 use super::outcome::{self, format_etag, record_failure};
 use super::query::{self, DataQuery};
 use super::state::Api;
-use super::{conditional, issue_time, media};
+use super::{conditional, idempotency_key, issue_time, media, plus_sign};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::MAX_SMALL_VALUE_BYTES;
@@ -33,8 +33,8 @@ use crate::api::types::{ExplainDocument, ExplainReplica, times};
 use crate::api::{KV_ACKS, KV_CONSISTENCY, KV_EPOCH, KV_EXPIRES, body, key_text};
 use crate::metrics::Operation;
 use crate::node::operation::{
-    KeyExplanation, OperationOptions, PutValue, ReadResult, UpdateEffect, UpdateReceipt, UpdateStatus, UpdateWrite,
-    WriteReceipt,
+    KeyExplanation, OperationOptions, PutValue, ReadResult, UpdateEffect, UpdateId, UpdateReceipt, UpdateStatus,
+    UpdateWrite, WriteReceipt,
 };
 use crate::node::service::NodeService;
 use crate::runtime::clock;
@@ -87,7 +87,10 @@ pub(super) async fn get<S: NodeService>(
     let got = api.node.get(key, options).await.map_err(|failed| record_failure(api, Operation::Get, &failed))?;
     // The value was read even if the response leaves it out.
     ticket.note_response(got.value.as_ref().map_or(0, |(_, value)| value.bytes.len()));
-    read_response(got, query.consistency, &parts.headers)
+    read_response(got, query.consistency, &parts.headers).map_err(|refused| match refused.kind() {
+        KEY_ABSENT if parts.uri.path().contains('+') => refused.with_hint(plus_sign::HINT),
+        _ => refused,
+    })
 }
 
 fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap) -> Result<HttpResponse, ApiError> {
@@ -134,7 +137,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
 }
 
 /// PUT of a key.
-#[cfg_attr(test, utoipa::path(put, path = "/v1/kv/{key}", operation_id = "putKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::TimeToLive, openapi::KeepTtl, openapi::WriteConditions, openapi::Issued, openapi::WriteSession, openapi::Sequence),
+#[cfg_attr(test, utoipa::path(put, path = "/v1/kv/{key}", operation_id = "putKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::TimeToLive, openapi::KeepTtl, openapi::WriteConditions, openapi::Retries, openapi::WriteSession, openapi::Sequence),
     request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
         description = "The value, at most 1 MiB. Any Content-Type is accepted and stored, as is Content-Encoding"),
     responses(
@@ -154,13 +157,10 @@ pub(super) async fn put<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::PUT)?;
-    let update =
-        query.keep_ttl.then(|| conditional::parse_update_headers(&parts.headers, query.consistency)).transpose()?;
-    let conditional =
-        if query.keep_ttl { None } else { conditional::parse_write_headers(&parts.headers, query.consistency)? };
+    let update = query.keep_ttl.then(|| conditional::parse_update_headers(parts, &query)).transpose()?;
+    let conditional = if query.keep_ttl { None } else { conditional::parse_write_headers(parts, &query)? };
     let content_type = media::from_headers(&parts.headers)?;
-    let shed =
-        |refused| conditional::adjust_overload_outcome(parts.headers.contains_key(conditional::KV_OPERATION), refused);
+    let shed = |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     let max = api.shared.limits.max_value_bytes;
     let expected = body::expected_length(body, max)?;
     api.shared.reserve(ticket, expected, query.admission_deadline(started)).await.map_err(shed)?;
@@ -173,9 +173,9 @@ pub(super) async fn put<S: NodeService>(
     ticket.add_upload(bytes.len());
     api.shared.start_operation(ticket, work, now, query.admission_deadline(now)).await.map_err(shed)?;
     let options = operation_options(&query, now);
-    if let Some(conditional::UpdateHeaders { condition, name, issued }) = update {
+    if let Some(headers) = update {
         let effect = UpdateEffect::Replace(Value { bytes, content_type, expires_at: None });
-        let write = UpdateWrite { name, issued, condition, effect, ttl: query.ttl };
+        let write = prepare_update(api, headers, effect, query.ttl)?;
         return Box::pin(execute_update(api, parts, key, write, options)).await;
     }
     let (value, failed) =
@@ -191,24 +191,44 @@ pub(super) async fn put<S: NodeService>(
     Ok(write_response(&receipt, (format_etag(receipt.stamp), expires_at), status, query.consistency))
 }
 
+/// Gives an update its id, and checks its issue time. Call it after all waits for admission.
+pub(super) fn prepare_update<S: NodeService>(
+    api: &Api<S>,
+    headers: conditional::UpdateHeaders,
+    effect: UpdateEffect,
+    ttl: Option<Duration>,
+) -> Result<UpdateWrite, ApiError> {
+    let conditional::UpdateHeaders { condition, mut name, mut issued, standard_key } = headers;
+    let (kind, value): (u128, &[u8]) = match &effect {
+        UpdateEffect::Increment(_) => (1, &[]),
+        UpdateEffect::Replace(value) => (2, &value.bytes),
+        UpdateEffect::Renew => (3, &[]),
+    };
+    if let Some(standard_key) = standard_key {
+        name = Some(UpdateId { slot: standard_key.with_part(value).id.0, sequence: 0 });
+        issued = standard_key.issued;
+    }
+    // An idempotency key that is reused for another kind of update must not return a result of the wrong kind.
+    let name = name.map(|name| UpdateId { slot: name.slot ^ kind, ..name });
+    let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
+    Ok(UpdateWrite { name, issued, condition, effect, ttl })
+}
+
 /// Executes an update and builds its response.
 pub(super) async fn execute_update<S: NodeService>(
     api: &Api<S>,
     parts: &Parts,
     key: Key,
-    mut write: UpdateWrite,
+    write: UpdateWrite,
     options: OperationOptions,
 ) -> Result<HttpResponse, ApiError> {
     let is_increment = matches!(write.effect, UpdateEffect::Increment(_));
-    // An idempotency key that is reused for another kind of update must not return a result of the wrong kind.
-    let kind = if is_increment { 1 } else { 2 + u128::from(write.effect == UpdateEffect::Renew) };
-    write.name.iter_mut().for_each(|name| name.slot ^= kind);
-    issue_time::check(&api.node, &api.shared.time, write.issued)?;
     let updated = api.node.update(key, write, options).await;
     let UpdateReceipt { verdict, wrote: receipt } =
         updated.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
-    let etag = outcome::update_etag_or_error(verdict, &parts.headers)
-        .map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
+    let if_match = parts.headers.get(header::IF_MATCH).and_then(|etags| etags.to_str().ok());
+    let etag =
+        outcome::update_etag_or_error(verdict, if_match).map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
     let status = match verdict.ending {
         UpdateStatus::Created => StatusCode::CREATED,
         _ if is_increment => StatusCode::OK,
@@ -223,7 +243,7 @@ pub(super) async fn execute_update<S: NodeService>(
 }
 
 /// DELETE of a key.
-#[cfg_attr(test, utoipa::path(delete, path = "/v1/kv/{key}", operation_id = "deleteKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::WriteConditions, openapi::Issued, openapi::WriteSession), responses(
+#[cfg_attr(test, utoipa::path(delete, path = "/v1/kv/{key}", operation_id = "deleteKey", tag = "data", params(openapi::KeyPath, openapi::Data, openapi::WriteConditions, openapi::Retries, openapi::WriteSession), responses(
     (status = 204, description = "Durable; the key has no value, whether or not it had one",
      headers(("etag" = String, description = "Version of the deletion, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
              ("kv-acks" = String, description = "Durability receipt: `replicas=3/3; zones=3`"))),
@@ -236,9 +256,8 @@ pub(super) async fn delete<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
-    let conditional = conditional::parse_write_headers(&parts.headers, query.consistency)?;
-    let shed =
-        |refused| conditional::adjust_overload_outcome(parts.headers.contains_key(conditional::KV_OPERATION), refused);
+    let conditional = conditional::parse_write_headers(parts, &query)?;
+    let shed = |refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused);
     api.shared
         .start_operation(ticket, RequestCost::Write, started, query.admission_deadline(started))
         .await

@@ -5,8 +5,6 @@
 //! everything stored with each key, for backup tools. `shape` reads the parameters `delimiter` and `count`, and `walk`
 //! serves them from several pages.
 
-#[cfg(test)]
-mod schema;
 mod shape;
 mod walk;
 
@@ -15,8 +13,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
+use http::HeaderValue;
 use http::request::Parts;
-use http::{HeaderValue, StatusCode};
 use kvnode_api::headers::KV_CLUSTER;
 use protocol::key::Key;
 use protocol::record::{Content, Record};
@@ -27,13 +25,13 @@ use self::walk::WalkResult;
 use super::internal_keys::KeyVisibility;
 use super::query::{ListParameters, QueryError, encode_cursor};
 use super::state::Api;
-use super::{media, outcome};
+use super::{media, outcome, plus_sign};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::item_json::estimate_item_bytes;
 use crate::api::limits::{MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS, MAX_RESPONSE_MEMORY_BYTES};
 use crate::api::problem::ApiError;
-use crate::api::response::{HttpResponse, header_value, json, json_with_items};
-use crate::api::types::{CommonPrefix, CountDocument, DelimitedListDocument, ListDocument, ListItem, times};
+use crate::api::response::{HttpResponse, header_value, json_with_items};
+use crate::api::types::{CommonPrefix, ListItem, times};
 use crate::api::{KV_EPOCH, key_text};
 use crate::metrics::Operation;
 use crate::node::operation::ListQuery;
@@ -49,10 +47,9 @@ const RESERVED_BYTES_PER_KEY: usize = 16 * Key::MAX_BYTES;
 const WORK_PER_KEY: usize = 64;
 
 /// GET of a page of keys.
-#[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys), responses(
-    (status = 200, description = "One page; follow `next` until it is absent. With `watch`, an event stream; `put` and `delete` events carry a page item",
-     content((Listing = "application/json"), (String = "text/event-stream")),
-     headers(("kv-epoch" = u64, description = "Ring epoch"), ("kv-cluster" = String, description = "Cluster id; not with `watch`"))),
+#[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys, super::openapi::PlusSign), responses(
+    (status = 200, description = "One page; follow `next` until it is absent", body = Listing,
+     headers(("kv-epoch" = u64, description = "Ring epoch"), ("kv-cluster" = String, description = "Cluster id"))),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn list<S: NodeService>(
     api: &Api<S>,
@@ -73,7 +70,8 @@ pub(super) async fn list<S: NodeService>(
         deadline: started + requested.timeout,
     };
     if requested.is_empty() {
-        return Ok(with_cluster_id(api, encode_listing(&shape, WalkResult::default(), fields, false).await));
+        let empty = encode_listing(&shape, WalkResult::default(), fields, requested.has_plus_sign).await;
+        return Ok(with_cluster_id(api, empty));
     }
     let item_bytes = RESERVED_BYTES_PER_KEY + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
     let admitted_by = started + requested.timeout / 2;
@@ -110,20 +108,35 @@ fn with_cluster_id<S: NodeService>(api: &Api<S>, mut response: HttpResponse) -> 
     response
 }
 
-/// The response: keys, keys and common prefixes if there is a `delimiter`, or a `count`.
+/// One page of a listing, in byte order; not a snapshot. All forms have this one type, for generated clients.
 #[derive(Serialize)]
-#[serde(untagged)]
-pub(super) enum Listing {
-    Keys(ListDocument),
-    Delimited(DelimitedListDocument),
-    Count(CountDocument),
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(super) struct Listing {
+    /// Only with `count`: the keys that this request counted. Add up the counts of all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    count: Option<u64>,
+    /// The live keys, except those under `prefixes`; empty with `count`.
+    items: Vec<ListItem>,
+    /// Only with `delimiter`: the common prefixes of the keys that have it after the prefix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    prefixes: Option<Vec<CommonPrefix>>,
+    /// Opaque; pass it as `cursor` for the next page. Absent at the end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    next: Option<String>,
+    /// A possible reason for an empty result, if the query looks like a mistake.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    hint: Option<String>,
 }
 
 /// Builds the response. `has_plus` is set if a bound contained a `+`, which may explain an empty result.
 async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
     let WalkResult { mut items, mut prefixes, count, next, .. } = found;
-    let is_empty = items.is_empty() && prefixes.is_empty() && count == 0 && next.is_none();
-    let hint = (is_empty && has_plus).then(|| "a + in the query is a plus sign; a space is %20".to_owned());
+    let is_empty = items.is_empty() && prefixes.is_empty() && count == 0;
+    let hint = (is_empty && has_plus).then(|| plus_sign::HINT.to_owned());
     let cut = fit_page(&mut items, fields);
     let bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
     let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
@@ -132,17 +145,9 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
     let next = cut.or(next).map(|key| encode_cursor(&key));
     let common =
         |prefix: Vec<u8>| CommonPrefix { prefix: key_text::encode(&prefix), text: String::from_utf8(prefix).ok() };
-    match shape {
-        ListingShape::Keys => {
-            json_with_items(&Listing::Keys(ListDocument { items: Vec::new(), next, hint }), items, bytes).await
-        }
-        ListingShape::Delimited(_) => {
-            let prefixes = prefixes.into_iter().map(common).collect();
-            let document = DelimitedListDocument { items: Vec::new(), prefixes, next, hint };
-            json_with_items(&Listing::Delimited(document), items, bytes).await
-        }
-        ListingShape::Count => json(StatusCode::OK, &Listing::Count(CountDocument { count, next, hint })),
-    }
+    let prefixes = matches!(shape, ListingShape::Delimited(_)).then(|| prefixes.into_iter().map(common).collect());
+    let count = (*shape == ListingShape::Count).then_some(count);
+    json_with_items(&Listing { count, items: Vec::new(), prefixes, next, hint }, items, bytes).await
 }
 
 /// The requested format of a listing's response.

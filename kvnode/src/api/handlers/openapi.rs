@@ -7,6 +7,7 @@ mod by_query;
 mod constraints;
 mod errors;
 mod head;
+pub(super) mod watch;
 
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{KnownFormat, ObjectBuilder, RefOr, Schema, SchemaFormat, Type};
@@ -161,11 +162,16 @@ pub(super) struct Sequence {
     kv_sequence: Option<String>,
 }
 
-/// The header that makes late retries safe.
+/// The headers that make retries safe.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only its derived description is used")]
-pub(super) struct Issued {
+pub(super) struct Retries {
+    /// A new UUID for each write, the same in every attempt: the write is then applied at most once, unless it has
+    /// `consistency=one`. The time in a version 7 UUID takes the place of `Kv-Issued`. With any other text, all attempts
+    /// must arrive within 60 s
+    #[param(rename = "Idempotency-Key", nullable = false)]
+    idempotency_key: Option<String>,
     /// With an idempotency key: the latest `Kv-Time` plus the whole seconds since, the same in every attempt. A time
     /// over 50 s old or over 1 s ahead gets 409 `stale-request`
     #[param(rename = "Kv-Issued", nullable = false, pattern = "^[1-3][0-9]{9}$")]
@@ -181,6 +187,17 @@ pub(super) struct WriteSession {
     /// a time, with increasing numbers, and the key stores only its last result
     #[param(rename = "Kv-Session", nullable = false, pattern = "^[!-~]{1,128}:[1-9][0-9]{0,17}$")]
     kv_session: Option<String>,
+}
+
+/// The query parameter for clients that encode a query like a form.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only its derived description is used")]
+pub(super) struct PlusSign {
+    /// `space`: a `+` in the query is a space. Always send it if your library encodes a space that way, as Go, Python and
+    /// `URLSearchParams` do
+    #[param(pattern = "^space$")]
+    plus: Option<String>,
 }
 
 /// Parameters of a listing.
@@ -200,7 +217,7 @@ pub(super) struct ListKeys {
     /// Maximum number of keys per page, 1 to 1000, or to 100 with values; 100 if absent
     #[param(minimum = 1, maximum = 1000)]
     limit: Option<u32>,
-    /// `next` from the previous page; with `watch`, the id of the event to resume after
+    /// `next` from the previous page
     #[param(
         max_length = 1367,
         pattern = "^([A-Za-z0-9_-]{4})*([A-Za-z0-9_-]{2}[AEIMQUYcgkosw048]|[A-Za-z0-9_-][AQgw])?$"
@@ -208,17 +225,20 @@ pub(super) struct ListKeys {
     cursor: Option<String>,
     /// `true`: include the values
     values: Option<bool>,
-    /// Group keys that contain these bytes after the prefix: the response is a `DelimitedListDocument`
+    /// Group keys that contain these bytes after the prefix, and return the groups as `prefixes`
     #[param(min_length = 1, max_length = 1024)]
     delimiter: Option<String>,
-    /// `true`: count the keys; the response is a `CountDocument`. Not with `limit`, `values`, `form` or `delimiter`
+    /// `true`: return only a `count` of the keys. Not with `limit`, `values`, `form` or `delimiter`
     count: Option<bool>,
-    /// Stream changes as server-sent events; can be combined only with `prefix` or `key`, `cursor` and `present`
+    /// Use `watchKeys` instead: the response is then an event stream, for whose end a generated client waits forever
+    #[deprecated]
     watch: Option<bool>,
     /// With `watch` and instead of `prefix`: watch exactly this key
+    #[deprecated]
     #[param(min_length = 1, max_length = 1024)]
     key: Option<String>,
     /// `false`: with `watch`, skip the current values and send only changes
+    #[deprecated]
     present: Option<bool>,
     /// Additional data to return for each key; `records` returns up to 1000 values per page
     #[param(inline)]
@@ -251,7 +271,7 @@ pub(super) struct WriteConditions {
     #[param(rename = "If-None-Match", nullable = false, pattern = r"^\*$")]
     if_none_match: Option<String>,
     /// Idempotency key of a conditional write or an update, 1 to 128 characters; a retry with the same key is applied
-    /// only once
+    /// only once, and a different request gets 422. It takes precedence over `Idempotency-Key`
     #[param(rename = "Kv-Operation", nullable = false, pattern = "^[!-~]([ -~]{0,126}[!-~])?$")]
     kv_operation: Option<String>,
     /// `lease`, with `If-Match`: renews or releases a lock ahead of the token's other requests
@@ -288,6 +308,7 @@ impl Modify for BearerToken {
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")),
     paths(
         super::kv::get, super::kv::put, super::kv::delete, super::update::post, super::list::list, super::batch::batch,
+        super::events::watch,
         super::cluster::cluster, super::cluster::ring, super::cluster::nodes, super::cluster::partitions,
         super::cluster::bootstrap, super::cluster::drain, super::cluster::undrain, super::cluster::lease,
         super::terraform::read, super::terraform::write, super::terraform::delete,
@@ -296,7 +317,8 @@ impl Modify for BearerToken {
         super::repair::reclaim, super::repair::reclaim_progress,
         super::probes::livez, super::probes::readyz, super::probes::metrics, super::probes::version, super::probes::openapi,
     ),
-    components(responses(ProblemAnswer), schemas(types::ExplainDocument)),
+    components(responses(ProblemAnswer),
+        schemas(types::ExplainDocument, types::ListDocument, types::DelimitedListDocument, types::CountDocument)),
     modifiers(&BearerToken, &TightenSchemas, &AddErrorResponses, &AddHeadOperation, &AddKeyInQueryPath),
     security(("token" = []))
 )]

@@ -2,11 +2,13 @@
 //!
 //! It imports no handler.
 
-use http::{HeaderMap, header};
+use http::header;
 use protocol::stamp::Stamp;
 
 use super::state::Api;
-use crate::api::problem::{ApiError, FORGOTTEN, KEY_ABSENT, NOT_A_NUMBER, OVERFLOW, PRECONDITION_FAILED};
+use crate::api::problem::{
+    ApiError, FORGOTTEN, KEY_ABSENT, NOT_A_NUMBER, OPERATION_REUSED, OVERFLOW, PRECONDITION_FAILED,
+};
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
@@ -58,18 +60,24 @@ pub(super) fn if_match_error(detail: &'static str, has_weak: bool) -> ApiError {
         .with_hint("a proxy that compresses responses, such as nginx, adds the W/; remove it, or turn compression off")
 }
 
+/// Returns the error for a request whose idempotency key belongs to a different one. The refusal is not stored, so it
+/// says nothing about other attempts, which may arrive when the replicas no longer have that request's result.
+pub(super) fn reused_key_error() -> ApiError {
+    ApiError::new(OPERATION_REUSED, "a different write to this key had the same kv-operation or session number")
+        .with_outcome(Outcome::Unknown)
+        .with_hint("this attempt changed nothing; give each write a new idempotency key, such as a UUID")
+}
+
 /// Returns the ETag of an applied update, or the error of a rejected one. A state that was replaced within its own
 /// batch gets an ETag with a fourth part, which matches nothing.
-pub(super) fn update_etag_or_error(
-    UpdateResult { ending, stamp, step, .. }: UpdateResult,
-    headers: &HeaderMap,
-) -> Result<String, ApiError> {
+pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>) -> Result<String, ApiError> {
+    let UpdateResult { ending, stamp, step, .. } = verdict;
     let etag = if step == 0 { format_etag(stamp) } else { format!("\"{stamp}-{step:x}\"") };
     Err(match ending {
         UpdateStatus::Created | UpdateStatus::Replaced => return Ok(etag),
         UpdateStatus::NotMet if stamp == Stamp::ZERO => if_match_error("the key has no value", false),
         UpdateStatus::NotMet => {
-            let is_weak = headers.get(header::IF_MATCH).is_some_and(|etags| etags.to_str().is_ok_and(has_weak_etag));
+            let is_weak = if_match.is_some_and(has_weak_etag);
             if_match_error("the key has another value", is_weak).with_header(header::ETAG, header_value(etag))
         }
         UpdateStatus::Absent => ApiError::new(KEY_ABSENT, "it was never written, was deleted or has expired"),
@@ -79,6 +87,7 @@ pub(super) fn update_etag_or_error(
         }
         UpdateStatus::Overflow => ApiError::new(OVERFLOW, "the sum does not fit a signed 64-bit integer")
             .with_hint("use a smaller increment, or put a new value"),
+        UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => reused_key_error(),
         UpdateStatus::Forgotten => {
             ApiError::new(FORGOTTEN, "the replicas do not know whether this update was already applied")
                 .with_outcome(Outcome::Unknown)

@@ -67,6 +67,7 @@ impl<S: NodeService> Api<S> {
         B::Error: Display,
     {
         let (mut parts, body) = request.into_parts();
+        super::plus_sign::decode_if_requested(&mut parts.uri);
         super::key_in_query::move_to_path(&mut parts.uri);
         self.respond_to(parts, &mut body.map_err(|error| error.to_string()), session).await
     }
@@ -182,8 +183,10 @@ impl<S: NodeService> Api<S> {
         }
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
         // A batch has not been read yet, and may hold a write with an idempotency key.
-        let may_have_idempotency_key = || {
-            parts.headers.contains_key(conditional::KV_OPERATION) || (action == ApiAction::Batch && role >= Role::Write)
+        let may_have_idempotency_key = || match action {
+            ApiAction::Put | ApiAction::Delete => super::idempotency_key::is_in(&parts.headers),
+            ApiAction::Batch => role >= Role::Write,
+            _ => false,
         };
         let shed = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
         let lease_account = is_lease.then(|| account.admit_lease(rate, clock::monotonic_now())).flatten();

@@ -9,18 +9,18 @@ use http::request::Parts;
 use super::openapi;
 use super::query::{self, DataQuery, PostOperation};
 use super::state::Api;
-use super::{conditional, kv};
+use super::{conditional, idempotency_key, kv};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::body::{self, RequestBody};
 use crate::api::problem::{ApiError, INVALID_BODY, INVALID_QUERY, TOO_LARGE};
 use crate::api::response::HttpResponse;
-use crate::node::operation::{UpdateEffect, UpdateWrite};
+use crate::node::operation::UpdateEffect;
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
 /// Increments or renews a key atomically.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/kv/{key}", operation_id = "updateKey", tag = "data",
-    params(openapi::KeyPath, openapi::Update, openapi::TimeToLive, openapi::Data, openapi::WriteConditions, openapi::Issued, openapi::Sequence),
+    params(openapi::KeyPath, openapi::Update, openapi::TimeToLive, openapi::Data, openapi::WriteConditions, openapi::Retries, openapi::Sequence),
     responses(
     (status = 200, description = "Durable; the number after the increment", body = String, content_type = "text/plain",
      headers(("etag" = String, description = "Version of the value, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
@@ -41,8 +41,7 @@ pub(super) async fn post<S: NodeService>(
     let key = kv::key_from_path(parts)?;
     let query = DataQuery::parse(parts.uri.query(), query::POST)?;
     let effect = parse_update_effect(&query)?;
-    let conditional::UpdateHeaders { condition, name, issued } =
-        conditional::parse_update_headers(&parts.headers, query.consistency)?;
+    let headers = conditional::parse_update_headers(parts, &query)?;
     body::read(body, 0).await.map_err(|refused| match refused.kind() {
         TOO_LARGE => {
             ApiError::new(INVALID_BODY, "an update has no body").with_hint("give the amount as by=N in the query")
@@ -51,8 +50,8 @@ pub(super) async fn post<S: NodeService>(
     })?;
     let now = clock::monotonic_now();
     let started = api.shared.start_operation(ticket, RequestCost::Write, now, query.admission_deadline(now)).await;
-    started.map_err(|refused| conditional::adjust_overload_outcome(name.is_some(), refused))?;
-    let write = UpdateWrite { name, issued, condition, effect, ttl: query.ttl };
+    started.map_err(|refused| conditional::adjust_overload_outcome(idempotency_key::is_in(&parts.headers), refused))?;
+    let write = kv::prepare_update(api, headers, effect, query.ttl)?;
     kv::execute_update(api, parts, key, write, kv::operation_options(&query, now)).await
 }
 

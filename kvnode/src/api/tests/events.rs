@@ -58,7 +58,43 @@ async fn a_watch_is_refused_like_any_request() {
     let refused = send_request(&api, "GET /v1/kv?watch", &limited, "").await.problem();
     assert_eq!(refused, "403 forbidden NotApplied: the token is only for keys that begin with shop/");
     assert_eq!(send_request(&api, "GET /v1/kv?watch&prefix=shop/a", &limited, "").await.status, StatusCode::OK);
+    assert_eq!(send_request(&api, "GET /v1/kv-watch?key=a", &limited, "").await.status, StatusCode::FORBIDDEN);
     node.state.lock().alone = true;
     let refused = send_request(&api, "GET /v1/kv?watch", &[], "").await.problem();
     assert_eq!(refused, "503 quorum-unavailable NotApplied: too few nodes are reachable to see every write");
+}
+
+#[tokio::test]
+async fn watch_path_repeats_the_event_name_in_the_data() {
+    let node = FakeNode::default();
+    let api = api(&node, Limits::default());
+    send_request(&api, "PUT /v1/kv/a/1", &[], "small").await;
+    send_request(&api, "PUT /v1/kv/a/2", &[], "large".repeat(1000)).await;
+    send_request(&api, "DELETE /v1/kv/a/3", &[], "").await;
+    let (_, mut expected) = watch(&node, "/v1/kv?watch&prefix=a/").await;
+    for (name, comma) in [("put", ","), ("delete", ","), ("complete", "")] {
+        let start = format!("event: {name}\ndata: {{");
+        expected = expected.replace(&start, &format!(r#"{start}"type":"{name}"{comma}"#));
+    }
+    assert_eq!(expected.matches(r#""type":"#).count(), 4);
+    assert_eq!(watch(&node, "/v1/kv-watch?prefix=a/").await.1, expected);
+}
+
+#[tokio::test]
+async fn plus_is_a_space_only_on_request_and_a_miss_says_so() {
+    let node = FakeNode::default();
+    let api = api(&node, Limits::default());
+    send_request(&api, "PUT /v1/kv/a%20b+c", &[], "hi").await;
+    for target in ["/v1/kv?watch&prefix=a+b%2B", "/v1/kv-watch?key=a+b%2Bc"] {
+        assert!(watch(&node, &format!("{target}&plus=space")).await.1.contains("a b+c"), "{target}");
+    }
+    assert!(watch(&node, "/v1/kv?watch&prefix=a+b").await.1.contains("plus=space"));
+    for (target, found) in
+        [("/v1/kv?prefix=a+b%2B", "a b+c"), ("/v1/kv/?key=a+b%2Bc", "hi"), ("/v1/kv-watch?key=a+b", "")]
+    {
+        let literal = send_request(&api, &format!("GET {target}"), &[], "").await;
+        assert!(literal.text().contains("plus=space"), "{target}");
+        let decoded = send_request(&api, &format!("GET {target}&plus=space"), &[], "").await;
+        assert!(decoded.status == StatusCode::OK && decoded.text().contains(found), "{target}");
+    }
 }

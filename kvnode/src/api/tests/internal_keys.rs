@@ -32,7 +32,7 @@ async fn every_form_of_listing_leaves_internal_keys_out() {
         assert_eq!(page(&api, query, &[]).await.0, VISIBLE, "{query}");
     }
     assert_eq!(page(&api, "prefix=terraform/a", &[]).await.0, ["terraform/a"]);
-    assert_eq!(send_request(&api, "GET /v1/kv?count", &[], "").await.text(), r#"{"count":6}"#);
+    assert_eq!(send_request(&api, "GET /v1/kv?count", &[], "").await.text(), r#"{"count":6,"items":[]}"#);
     let grouped = send_request(&api, "GET /v1/kv?prefix=terraform/&delimiter=-", &[], "").await.text();
     assert!(grouped.contains(r#""prefixes":[]"#), "{grouped}");
 }

@@ -17,8 +17,8 @@ async fn keys_are_grouped_and_counted() {
         r#"{"items":[],"prefixes":[{"prefix":"a/","text":"a/"}],"next":"YTA"}"#
     );
     assert_eq!(get("delimiter=/&prefix=b&end=a").await, r#"{"items":[],"prefixes":[]}"#);
-    assert_eq!(get("count&prefix=a/").await, r#"{"count":4}"#);
-    assert_eq!(get("count&cursor=YTA").await, r#"{"count":1}"#);
+    assert_eq!(get("count&prefix=a/").await, r#"{"count":4,"items":[]}"#);
+    assert_eq!(get("count&cursor=YTA").await, r#"{"count":1,"items":[]}"#);
     assert_eq!(get("count=false&prefix=z").await, r#"{"items":[]}"#);
 }
 

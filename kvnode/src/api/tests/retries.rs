@@ -1,4 +1,4 @@
-//! The headers of safe retries: `Kv-Time`, `Kv-Issued` and `Kv-Session`.
+//! The headers of safe retries: `Idempotency-Key`, `Kv-Time`, `Kv-Issued` and `Kv-Session`.
 //!
 //! The fake node's clock stands at 1 700 000 000 s.
 
@@ -91,4 +91,39 @@ async fn invalid_retry_headers_are_rejected() {
     ] {
         assert_problem(line, headers, "", &format!("400 conditional-write NotApplied: {detail}")).await;
     }
+}
+
+#[tokio::test]
+async fn uuid_from_a_wrong_clock_is_stale() {
+    for line in ["PUT /v1/kv/k", "DELETE /v1/kv/k", "PUT /v1/kv/k?keep_ttl=true", "POST /v1/kv/k?op=increment"] {
+        for (uuid, detail) in [
+            ("018bcfe4-6800-7000-8000-000000000001", "66 s old; the limit is 50 s"),
+            ("\"018bcfe6-6800-7000-8000-000000000001\"", "65 s ahead of this node's clock"),
+        ] {
+            let expected = format!("409 stale-request Unknown: the time in the UUID of idempotency-key is {detail}");
+            assert_problem(line, &[("idempotency-key", uuid)], "", &expected).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn advanced_headers_take_precedence_over_the_uuid() {
+    let uuid = ("idempotency-key", "018bcfe5-6000-7000-8000-000000000001");
+    for (headers, issued) in [
+        (&[CREATE, uuid][..], Some(1_699_999_997)),
+        (&[CREATE, uuid, ISSUED], Some(1_700_000_000)),
+        (&[CREATE, uuid, NAMED], None),
+    ] {
+        let node = FakeNode::default();
+        send_request(&api(&node, Limits::default()), "PUT /v1/kv/k", headers, "").await;
+        assert_eq!(node.state.lock().conditional_writes, [(issued, None)]);
+    }
+}
+
+#[tokio::test]
+async fn empty_idempotency_key_is_rejected_only_on_writes() {
+    let empty = [("idempotency-key", "")];
+    let expected = "400 invalid-header NotApplied: idempotency-key is empty or has several values";
+    assert_problem("PUT /v1/kv/k", &empty, "", expected).await;
+    assert_eq!(send_request(&api(&FakeNode::default(), Limits::default()), "GET /v1/kv", &empty, "").await.status, 200);
 }

@@ -31,12 +31,13 @@ use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
 /// Maps each safeguard that `protocol` implements to its retry rule.
-const RETRY_RULES: [(Safeguard, RetryRule); 5] = [
+const RETRY_RULES: [(Safeguard, RetryRule); 6] = [
     (Safeguard::RecordedRefusals, RetryRule::RecordedRefusals),
     (Safeguard::SessionKeepsTime, RetryRule::SessionKeepsTime),
     (Safeguard::EvictionMark, RetryRule::EvictionMark),
     (Safeguard::ContiguousResults, RetryRule::ContiguousResults),
     (Safeguard::IssueHorizon, RetryRule::IssueHorizon),
+    (Safeguard::Fingerprints, RetryRule::Fingerprints),
 ];
 
 /// Builds the result of a write whose condition does not hold for `version`.
@@ -110,6 +111,9 @@ impl Proposer {
                 Ok(UpdateReceipt { verdict, wrote: self.receipt(stamp, replaced) })
             }
             CasOutcome::NotMet(version) => Ok(not_met_result(&self.coordinator, &self.route, version)),
+            CasOutcome::Forgotten if cas.is_key_reused() => {
+                Ok(UpdateReceipt { verdict: UpdateResult::KEY_REUSED, wrote: self.receipt(Stamp::ZERO, false) })
+            }
             CasOutcome::Forgotten | CasOutcome::Failed => {
                 let verdict = cas
                     .verdict_below_mark()

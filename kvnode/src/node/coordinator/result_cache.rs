@@ -102,6 +102,7 @@ mod tests {
     fn news(count: u64) -> EvictedResults {
         let verdict = UpdateResult::of(UpdateStatus::Created, Stamp::ZERO);
         let entry = |serial: u64| HistoryEntry {
+            digest: protocol::register::fingerprint::RequestDigest::UNKNOWN,
             name: UpdateId { slot: serial.into(), sequence: 0 },
             serial,
             seconds: 9,

@@ -14,7 +14,7 @@ use protocol::register::ReplicaRefusal;
 use protocol::register::acceptor::OperationId;
 use protocol::register::cas::{CasWrite, PriorAttempt};
 use protocol::register::retries::{EARLIEST_SECONDS, IssueTime, Issuer};
-use protocol::register::update::{AtomicUpdate, UpdateStatus};
+use protocol::register::update::{AtomicUpdate, UpdateResult, UpdateStatus};
 use protocol::stamp::Stamp;
 
 use super::state::Coordinator;
@@ -58,6 +58,7 @@ pub(in crate::node) async fn write_if_until(
         run_with_retries(coordinator, &key, change.map(QueuedWrite::Change), has_idempotency_key, options).await?;
     let changed = match verdict.ending {
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
+        UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
         UpdateStatus::Forgotten => {
             let failure =
                 OperationFailure { kind: FailureKind::Deadline, may_be_applied: true, required: 0, received: 0 };

@@ -306,7 +306,13 @@ mod tests {
     fn samples() -> [UpdateMessage; 7] {
         let (name, verdict) =
             (UpdateId { slot: 1, sequence: 2 }, UpdateResult::of(UpdateStatus::Overflow, Stamp::ZERO));
-        let entries = vec![HistoryEntry { name, serial: 3, seconds: 4, verdict }];
+        let entries = vec![HistoryEntry {
+            name,
+            serial: 3,
+            seconds: 4,
+            verdict,
+            digest: protocol::register::fingerprint::RequestDigest::UNKNOWN,
+        }];
         let run = |effect| {
             let update = AtomicUpdate {
                 name: Some(name),

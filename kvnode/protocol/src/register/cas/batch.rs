@@ -3,9 +3,11 @@
 //! A batch takes the same steps as a conditional write and counts as one in the key's outcomes. Each attempt has an id
 //! of its own, because two attempts can read different values and so give different results.
 
+use super::results::NewResult;
 use super::{Cas, CasCondition, CasStep, CasWrite, PriorAttempt, ProposalPurpose};
 use crate::record::{Content, Record, Value, Version};
 use crate::register::acceptor::{Ballot, OperationId, Proposal, RecordedOutcome};
+use crate::register::fingerprint::Fingerprint;
 use crate::register::gc_horizon::GcHorizon;
 use crate::register::retries::{Issuer, KnownResults, Lookup};
 use crate::register::update::{AtomicUpdate, BatchKeyState, MAX_BATCH_UPDATES, UpdateId, UpdateResult, UpdateStatus};
@@ -16,6 +18,8 @@ const UNKNOWN_RESULT: UpdateResult = UpdateResult::of(UpdateStatus::Forgotten, S
 #[derive(Debug, Default)]
 pub(super) struct UpdateBatch {
     pub(super) updates: Vec<AtomicUpdate>,
+    /// The fingerprint of each update.
+    fingerprints: Vec<Fingerprint>,
     /// The value that was read last.
     value: Option<Value>,
     /// The results of each proposal made.
@@ -49,6 +53,7 @@ impl UpdateBatch {
         state: &mut BatchKeyState,
         known: &KnownResults<'_>,
         may_be_applied: bool,
+        now: Option<u32>,
     ) -> (Vec<UpdateResult>, Vec<(UpdateId, usize)>) {
         let (mut verdicts, mut named) = (Vec::<UpdateResult>::new(), Vec::<(UpdateId, usize)>::new());
         for (position, update) in self.updates.iter().enumerate() {
@@ -56,10 +61,15 @@ impl UpdateBatch {
                 verdicts.push(if may_be_applied { UNKNOWN_RESULT } else { state.apply(update) });
                 continue;
             };
+            let fingerprint = self.fingerprints[position];
             // A retry can wait in the same batch as its first attempt.
             let earlier = match named.iter().rfind(|(other, _)| other.slot == name.slot) {
+                Some((other, at)) if *other == name && fingerprint.differs_from(self.fingerprints[*at]) => {
+                    Some(UpdateResult::KEY_REUSED)
+                }
                 Some((other, at)) if other.sequence == name.sequence => Some(verdicts[*at]),
                 Some((other, _)) => (other.sequence > name.sequence).then_some(UNKNOWN_RESULT),
+                None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
                 None => self.earlier_result(position, name, known),
             };
             named.extend(earlier.is_none().then_some((name, position)));
@@ -89,7 +99,9 @@ impl Cas {
             session: None,
         };
         let (cas, _) = Self::start(change, ballot, floor);
-        (Self { batch: Some(UpdateBatch { updates, ..UpdateBatch::default() }), ..cas }, CasStep::Prepare(ballot))
+        let fingerprints = updates.iter().map(Fingerprint::of_update).collect();
+        let batch = UpdateBatch { updates, fingerprints, ..UpdateBatch::default() };
+        (Self { batch: Some(batch), ..cas }, CasStep::Prepare(ballot))
     }
 
     /// Supplies the record that [`CasStep::Read`] found.
@@ -119,7 +131,8 @@ impl Cas {
             BatchKeyState { value: batch.value.clone().filter(|_| is_live), read: version.stamp, base, steps: 0 };
         let history = self.history_of(&latest, now_micros);
         let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(&latest);
-        let (mut verdicts, named) = batch.apply(&mut state, &self.known_results(&history), may_be_applied);
+        let (mut verdicts, named) =
+            batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
         for verdict in verdicts.iter_mut().filter(|it| state.steps > 0 && (it.stamp, it.step) == (base, state.steps)) {
             (verdict.stamp, verdict.step) = (stamp, 0);
         }
@@ -135,7 +148,12 @@ impl Cas {
         }
         let results: Vec<_> = named
             .into_iter()
-            .map(|(name, position)| (name, batch.updates[position].issued, verdicts[position]))
+            .map(|(name, position)| NewResult {
+                name,
+                issued: batch.updates[position].issued,
+                fingerprint: batch.fingerprints[position],
+                verdict: verdicts[position],
+            })
             .collect();
         let Some(batch) = &mut self.batch else { return CasStep::Pause };
         if needs_no_vote {

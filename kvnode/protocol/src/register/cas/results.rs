@@ -6,7 +6,8 @@
 
 use super::{Cas, CasCondition, CasWrite, PriorAttempt, next_stamp};
 use crate::register::acceptor::Proposal;
-use crate::register::history::{EvictedResults, UpdateHistory, micros_to_seconds};
+use crate::register::fingerprint::{Fingerprint, RequestDigest};
+use crate::register::history::{EvictedResults, HistoryEntry, UpdateHistory, micros_to_seconds};
 use crate::register::result_cache::{CachedResults, ResultQuery};
 use crate::register::retries::{self, IssueTime, Issuer, KnownResults, Lookup, RetryRule};
 use crate::register::update::{UpdateId, UpdateResult};
@@ -19,8 +20,16 @@ pub(super) enum EarlierAttempts {
     Listed,
     /// The history or a replica's cache has this result.
     Recorded(UpdateResult),
-    /// An attempt may have been decided, but its result is gone.
+    /// An attempt may have been decided, but its result is gone, or a different request has its idempotency key.
     Forgotten,
+}
+
+/// The result of a request that a proposal decides for the first time.
+pub(super) struct NewResult {
+    pub(super) name: UpdateId,
+    pub(super) issued: Option<IssueTime>,
+    pub(super) fingerprint: Fingerprint,
+    pub(super) verdict: UpdateResult,
 }
 
 impl CasWrite {
@@ -97,6 +106,23 @@ impl Cas {
         }
     }
 
+    /// After `Outcome::Forgotten`, returns whether the idempotency key belongs to a different request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_key_reused(&self) -> bool {
+        self.latest.as_ref().is_some_and(|latest| self.is_key_reused_in(latest))
+    }
+
+    pub(super) fn is_key_reused_in(&self, latest: &Proposal) -> bool {
+        if self.fingerprint.digest == RequestDigest::UNKNOWN || self.disabled_rule == Some(RetryRule::Fingerprints) {
+            return false;
+        }
+        let history = self.history_of(latest, 0);
+        let is_reused = |name| self.known_results(&history).is_reused(name, self.fingerprint, self.confirmed_seconds);
+        history.listed_digest(self.change.id).differs_from(self.fingerprint.digest)
+            || self.change.history_name().is_some_and(is_reused)
+    }
+
     pub(super) fn history_of(&self, proposal: &Proposal, now_micros: u64) -> UpdateHistory {
         let mut history = UpdateHistory::from_proposal(proposal, self.ballot.proposer);
         history.advance_window(micros_to_seconds(now_micros));
@@ -117,6 +143,9 @@ impl Cas {
     }
 
     pub(super) fn earlier_attempts(&self, latest: &Proposal) -> EarlierAttempts {
+        if self.is_key_reused_in(latest) {
+            return EarlierAttempts::Forgotten;
+        }
         if latest.outcome_of(self.change.id).is_some() {
             return EarlierAttempts::Listed;
         }
@@ -160,11 +189,19 @@ impl Cas {
         now_micros: u64,
     ) {
         if self.time.is_some() {
+            let mut history = self.history_of(latest, now_micros);
+            if verdict.is_some() {
+                history.listed_digests.push((self.change.id, self.fingerprint.digest));
+            }
             let verdict =
                 verdict.filter(|it| it.ending.is_applied() || self.disabled_rule != Some(RetryRule::RecordedRefusals));
-            let result =
-                self.change.history_name().zip(verdict).map(|(name, verdict)| (name, self.change.issued, verdict));
-            self.record_results(self.history_of(latest, now_micros), result.as_slice(), proposal, now_micros);
+            let result = self.change.history_name().zip(verdict).map(|(name, verdict)| NewResult {
+                name,
+                issued: self.change.issued,
+                fingerprint: self.fingerprint,
+                verdict,
+            });
+            self.record_results(history, result.as_slice(), proposal, now_micros);
         }
     }
 
@@ -172,13 +209,13 @@ impl Cas {
     pub(super) fn record_results(
         &mut self,
         mut history: UpdateHistory,
-        results: &[(UpdateId, Option<IssueTime>, UpdateResult)],
+        results: &[NewResult],
         proposal: &mut Proposal,
         now_micros: u64,
     ) {
         let at = self.time.unwrap_or(now_micros);
-        let mut timed: Vec<(UpdateId, u32, UpdateResult)> = Vec::with_capacity(results.len());
-        for &(name, issued, verdict) in results {
+        let mut timed: Vec<HistoryEntry> = Vec::with_capacity(results.len());
+        for &NewResult { name, issued, fingerprint, verdict } in results {
             let time = match issued {
                 // The retry window of such a request starts with its proposal.
                 Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }) => arrival.max(micros_to_seconds(at)),
@@ -189,10 +226,12 @@ impl Cas {
                 }
             };
             // The entry also stands for those of its session that it replaces, which never reach the mark themselves.
-            let in_batch = timed.iter().rfind(|(other, ..)| other.slot == name.slot).map(|(_, time, _)| *time);
-            let replaced = in_batch.or_else(|| history.find(name.slot).map(|entry| entry.seconds));
+            let in_batch = timed.iter().rfind(|other| other.name.slot == name.slot);
+            let replaced = in_batch.or_else(|| history.find(name.slot)).map(|entry| entry.seconds);
             let replaced = replaced.filter(|_| self.disabled_rule != Some(RetryRule::SessionKeepsTime));
-            timed.push((name, time.max(replaced.unwrap_or(0)), verdict));
+            let seconds = time.max(replaced.unwrap_or(0));
+            let verdict = fingerprint.stored_result(verdict, self.confirmed_seconds);
+            timed.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
         }
         self.evicted_results = history.record(&timed, micros_to_seconds(now_micros));
         history.store(proposal, at);

@@ -2,6 +2,7 @@
 
 mod batches;
 mod retries;
+mod reused_keys;
 mod single_replica;
 
 use super::super::acceptor::{AcceptedProposal, MAX_PINNED_OUTCOMES};

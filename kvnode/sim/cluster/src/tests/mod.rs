@@ -42,6 +42,8 @@ const IDLE: Workload = Workload {
     ttl_percent: 0,
     session_percent: 0,
     held_percent: 0,
+    standard_percent: 0,
+    reused_percent: 0,
     hold_millis: &[600_000],
     timings: &[Timing::Right],
     watchers: 0,
@@ -116,6 +118,9 @@ fn a_sample_of_seeds_passes() {
         "expired values reclaimed",
         "tombstones dropped",
         "watch events",
+        "writes refused for a reused key",
+        "writes with a reused idempotency-key",
+        "writes without a condition but with an idempotency-key",
     ]);
     // One seed in ten drops tombstones, and any change to the daemon shifts which.
     for seed in 0..80 {

@@ -90,3 +90,22 @@ fn refuted_a_rolling_restart_that_loses_cached_results() {
     let steps = [vec![ExpectPrompt, Flood], rolling_restart(3), vec![SECOND]].concat();
     check_refuted(Safeguard::SavedResults, Rule::Prompt, &scripted_plan(workload, &steps));
 }
+
+#[test]
+fn refuted_a_result_replayed_to_a_different_write() {
+    let workload = Workload { held_percent: 0, reused_percent: 50, ..HELD_SWAPS };
+    check_refuted(Safeguard::Fingerprints, Rule::UniqueEtags, &scripted_plan(workload, &[SECOND]));
+}
+
+/// Fingerprints then refuse the write, but a program that reuses its `Idempotency-Key` worked with release 0.4.0.
+#[test]
+fn refuted_an_id_from_the_idempotency_key_alone() {
+    let workload = Workload { standard_percent: 100, reused_percent: 50, ..HELD_SWAPS };
+    check_refuted(Safeguard::RequestInId, Rule::HonestErrors, &scripted_plan(workload, &[SECOND]));
+}
+
+#[test]
+fn refuted_late_plain_writes_without_an_id() {
+    let workload = Workload { standard_percent: 100, conditional_percent: 0, ..HELD_SWAPS };
+    check_refuted(Safeguard::OperationIds, Rule::AtMostOnce, &scripted_plan(workload, &[SECOND]));
+}

@@ -1,14 +1,20 @@
-//! Detects whether a batch that is refused for lack of memory may contain a write with an idempotency key.
+//! Determines which writes of a batch have an idempotency key, also if the batch is refused for lack of memory.
 //!
 //! Such a write may be a retry of one that took effect, so its batch must not be refused as `not_applied`. The body of
 //! a refused request is read and discarded anyway; here it is searched on the way, one frame at a time.
 
 use std::time::Duration;
 
+use http::HeaderMap;
 use http_body_util::BodyExt as _;
 
 use crate::api::body::RequestBody;
+use crate::api::handlers::conditional;
+use crate::api::handlers::idempotency_key::IdempotencyKey;
+use crate::api::handlers::issue_time::Issued;
 use crate::api::limits::MAX_BATCH_BYTES;
+use crate::api::problem::ApiError;
+use crate::api::types::BatchOperation;
 use crate::runtime::clock;
 
 /// The field name of an idempotency key, and the prefixes of the JSON escapes that could spell it.
@@ -17,6 +23,46 @@ const PATTERNS: [&str; 3] = ["\"operation\"", "\\u006", "\\u007"];
 const OVERLAP_BYTES: usize = PATTERNS[0].len();
 /// How long to wait for the body of a batch that is being refused.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// The headers of a batch that make its retries safe.
+#[derive(Clone, Copy)]
+pub(super) struct BatchRetries {
+    /// The issue time of the operations that have a key of their own.
+    pub(super) issued: Option<Issued>,
+    /// The key of all other writes.
+    pub(super) standard_key: Option<IdempotencyKey>,
+}
+
+impl BatchRetries {
+    pub(super) fn parse(headers: &HeaderMap) -> Result<Self, ApiError> {
+        Ok(Self { issued: conditional::issue_time_of_batch(headers)?, standard_key: IdempotencyKey::parse(headers)? })
+    }
+
+    /// Whether the operation is a write with an idempotency key.
+    pub(super) fn covers(self, operation: &BatchOperation) -> bool {
+        match operation {
+            BatchOperation::Get { .. } => false,
+            BatchOperation::Put { operation: Some(_), .. } | BatchOperation::Delete { operation: Some(_), .. } => true,
+            _ => self.standard_key.is_some(),
+        }
+    }
+
+    /// Makes the standard key specific to one operation. The value of a put is added when it has been decoded.
+    pub(super) fn for_operation(self, index: usize, operation: &BatchOperation) -> Self {
+        let Some(key) = self.standard_key else { return self };
+        let (kind, fields) = match operation {
+            BatchOperation::Get { .. } => return self,
+            BatchOperation::Put { content_type, content_encoding, ttl, if_match, if_none_match, .. } => {
+                ("put", [content_type, content_encoding, ttl, if_match, if_none_match].map(Option::as_ref).to_vec())
+            }
+            BatchOperation::Delete { if_match, .. } => ("delete", vec![if_match.as_ref()]),
+            BatchOperation::Renew { ttl, if_match, .. } => ("renew", vec![Some(ttl), if_match.as_ref()]),
+        };
+        let key = key.with_part(format!("{index} {kind}").as_bytes());
+        let parts = fields.into_iter().map(|field| field.map_or(&[][..], String::as_bytes));
+        Self { standard_key: Some(parts.fold(key, IdempotencyKey::with_part)), ..self }
+    }
+}
 
 /// False only if the whole body arrived in time and has no idempotency key.
 pub(super) async fn may_have_idempotency_key(body: RequestBody<'_>) -> bool {

@@ -2,17 +2,19 @@
 //!
 //! The node reads the value and writes it back on the condition that the key is unchanged. A renewal is therefore
 //! linearizable with all other writes and never restores an older value. After a conflict it retries with the new
-//! value.
+//! value. A renewal with an idempotency key is an atomic update instead, whose result the replicas store.
 
 use http::header;
+use protocol::key::Key;
 
+use crate::api::handlers::idempotency_key::IdempotencyKey;
 use crate::api::handlers::state::Api;
 use crate::api::handlers::{conditional, kv, outcome};
 use crate::api::problem::{ApiError, DEADLINE, KEY_ABSENT};
 use crate::api::response::header_value;
 use crate::metrics::Operation;
 use crate::node::operation::{
-    CasCondition, ConditionalResult, ConditionalWrite, OperationOptions, PutValue, WriteReceipt,
+    CasCondition, ConditionalResult, ConditionalWrite, OperationOptions, PutValue, UpdateEffect, WriteReceipt,
 };
 use crate::node::service::NodeService;
 use crate::runtime::clock;
@@ -20,18 +22,43 @@ use crate::runtime::clock;
 /// The `If-Match` wildcard.
 const ANY_ETAG: &str = "*";
 
+pub(super) struct Renewed {
+    pub(super) etag: String,
+    pub(super) wrote: WriteReceipt,
+}
+
 pub(super) async fn renew<S: NodeService>(
     api: &Api<S>,
     key: &str,
     ttl: &str,
     if_match: Option<&str>,
+    standard_key: Option<IdempotencyKey>,
     options: OperationOptions,
-) -> Result<WriteReceipt, ApiError> {
+) -> Result<Renewed, ApiError> {
     let key = kv::parse_key(key)?;
     let desired = if_match.unwrap_or(ANY_ETAG);
-    // This only validates the condition. It is evaluated below.
     let texts = conditional::RawConditions { if_match: Some(desired), ..conditional::RawConditions::default() };
-    conditional::parse(texts, options.consistency)?;
+    let condition = conditional::parse_condition(texts, options.consistency)?;
+    if standard_key.is_none() {
+        let wrote = read_and_rewrite(api, key, ttl, desired, options).await?;
+        return Ok(Renewed { etag: outcome::format_etag(wrote.stamp), wrote });
+    }
+    let ttl = kvnode_api::put::parse_ttl(ttl, clock::wall_micros())?;
+    let headers = conditional::UpdateHeaders { condition, name: None, issued: None, standard_key };
+    let write = kv::prepare_update(api, headers, UpdateEffect::Renew, Some(ttl))?;
+    let updated = api.node.update(key, write, options).await;
+    let updated = updated.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?;
+    let etag = outcome::update_etag_or_error(updated.verdict, if_match);
+    Ok(Renewed { etag: etag.map_err(|refused| refused.with_epoch(updated.wrote.epoch.0))?, wrote: updated.wrote })
+}
+
+async fn read_and_rewrite<S: NodeService>(
+    api: &Api<S>,
+    key: Key,
+    ttl: &str,
+    desired: &str,
+    options: OperationOptions,
+) -> Result<WriteReceipt, ApiError> {
     while clock::monotonic_now() < options.deadline {
         let ttl = kvnode_api::put::parse_ttl(ttl, clock::wall_micros())?;
         let got = api.node.get(key.clone(), options).await;

@@ -2,9 +2,9 @@
 //!
 //! Generated clients need this form for keys such as `../x`, which URL libraries and load balancers rewrite in a path.
 
-use utoipa::Modify;
 use utoipa::openapi::path::{Operation, ParameterIn};
 use utoipa::openapi::{OpenApi, RefOr};
+use utoipa::{IntoParams as _, Modify};
 
 /// Adds the path. It must run after all modifiers that change the key operations.
 pub(super) struct AddKeyInQueryPath;
@@ -26,8 +26,9 @@ fn move_key_to_query(operation: &mut Operation) {
         Some("Use this for keys with a `.` or `..` segment, which clients remove from a path.".to_owned());
     for key in operation.parameters.iter_mut().flatten().filter(|parameter| parameter.name == "key") {
         key.parameter_in = ParameterIn::Query;
-        key.description = Some("The key, 1 to 1024 bytes, percent-encoded once; `+` is a plus sign".to_owned());
+        key.description = Some("The key, 1 to 1024 bytes, percent-encoded once; see `plus`".to_owned());
     }
+    operation.parameters.get_or_insert_default().extend(super::PlusSign::into_params(|| None));
     for response in operation.responses.responses.values_mut() {
         if let RefOr::T(response) = response {
             // The links refer to the key in the path, which this form does not have.

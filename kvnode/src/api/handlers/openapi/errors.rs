@@ -25,8 +25,8 @@ const BODY_STATUSES: &[u16] = &[408, 413, 501];
 fn specific_statuses(operation: &str) -> &'static [u16] {
     match operation {
         "getKey" => &[404, 412, 503, 504],
-        "putKey" | "deleteKey" => &[409, 412, 503, 504, 507],
-        "updateKey" => &[404, 409, 412, 503, 504, 507],
+        "putKey" | "deleteKey" => &[409, 412, 422, 503, 504, 507],
+        "updateKey" => &[404, 409, 412, 422, 503, 504, 507],
         "listKeys" => &[503, 504],
         "batch" => &[415, 503],
         "bootstrap" | "changeRing" | "forceRecovery" => &[409, 415, 503, 504],

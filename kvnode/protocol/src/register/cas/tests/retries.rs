@@ -137,7 +137,7 @@ fn conditional_writes_of_a_session_share_one_entry() {
     };
     (1..200).for_each(|sequence| assert!(matches!(replica.change(numbered(sequence)), CasOutcome::Applied { .. })));
     assert_eq!(replica.change(numbered(1)), CasOutcome::Forgotten);
-    assert_eq!(replica.acceptor.accepted.map(|accepted| accepted.proposal.decided.len()), Some(4 + 8));
+    assert_eq!(replica.acceptor.accepted.map(|accepted| accepted.proposal.decided.len()), Some(5 + 8));
 }
 
 #[test]

@@ -23,6 +23,7 @@ pub(super) struct SingleReplica {
     pub(super) prepares: usize,
     pub(super) floor: GcHorizon,
     pub(super) disabled_rule: Option<RetryRule>,
+    pub(super) pins_names: bool,
 }
 
 impl SingleReplica {
@@ -36,6 +37,7 @@ impl SingleReplica {
             prepares: 0,
             floor: GcHorizon::NONE,
             disabled_rule: None,
+            pins_names: false,
         }
     }
 
@@ -57,6 +59,9 @@ impl SingleReplica {
     }
 
     fn drive(&mut self, cas: &mut Cas, first: CasStep) -> CasOutcome {
+        if self.pins_names {
+            cas.pin_name();
+        }
         cas.set_time(self.now);
         cas.set_confirmed_time(Some(self.now));
         self.disabled_rule.into_iter().for_each(|rule| cas.disable_rule(rule));
