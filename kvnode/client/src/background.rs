@@ -1,4 +1,5 @@
-//! The short tasks that outlive a call: reading the list of nodes, probing failed endpoints, and cleanups.
+//! The short tasks that outlive a call: resolving names, reading the list of nodes, probing failed endpoints, and
+//! cleanups.
 //!
 //! Each task ends by its own deadline, and an idle client runs none. A cleanup frees a lock or a place in its queue
 //! after the future that wanted it was dropped.
@@ -12,7 +13,8 @@ use tokio::task::JoinHandle;
 
 use super::Client;
 use super::call::ApiCall;
-use super::endpoints::EndpointOrder;
+use super::endpoints::{Endpoint, EndpointOrder, LookupNeed, MIN_HEDGE_DELAY};
+use super::pools::host_name;
 use crate::clock;
 
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +32,30 @@ impl Client {
             cleanup.await;
             drop(running);
         }))
+    }
+
+    /// Looks up the addresses of the configured names. The known ones stay in use while the resolver is slow or fails.
+    pub(super) async fn resolve_if_due(&self) {
+        let now = clock::monotonic_now();
+        let need = self.table().begin_lookup(now);
+        if need == LookupNeed::NotDue {
+            return;
+        }
+        let mut lookups = Vec::new();
+        for url in &*self.endpoints {
+            let Some(host) = host_name(url) else { continue };
+            let url = url.clone();
+            let client = self.clone();
+            lookups.push(tokio::runtime::Handle::current().spawn(async move {
+                let pools = client.credentials.pools();
+                if let Some(Ok(addresses)) = clock::until(now + REFRESH_TIMEOUT, pools.look_up(&host)).await {
+                    client.table().set_addresses(&url, &addresses);
+                }
+            }));
+        }
+        if need == LookupNeed::BeforeCall {
+            clock::until(now + MIN_HEDGE_DELAY.min(self.timeout / 4), join_all(lookups)).await;
+        }
     }
 
     pub(super) fn refresh_if_due(&self) {
@@ -58,9 +84,9 @@ impl Client {
         }
     }
 
-    async fn probe_endpoint(&self, endpoint: &str) {
+    async fn probe_endpoint(&self, endpoint: &Endpoint) {
         let (started, call) = (clock::monotonic_now(), ApiCall::read("/readyz"));
-        let head = self.attempt(&format!("{endpoint}/readyz"), &call, started + self.timeout).await;
+        let head = self.attempt(endpoint, &call.path_and_query, &call, started + self.timeout).await;
         if head.is_ok_and(|response| response.status().is_success()) {
             self.table().record_response(endpoint, clock::monotonic_now() - started, 0);
         }

@@ -3,29 +3,23 @@
 //! The files are read again at most once a second while the client is in use, and at once after a refusal. A file that
 //! is missing, empty or malformed leaves the previous value in force. New certificates get new connections.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::{HeaderValue, Method, StatusCode, header};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
+use super::endpoints::Endpoint;
 use super::error::{INVALID_CERTIFICATE, root_cause};
-use super::{BuildError, Config, MAX_CONCURRENT_CALLS, Trust};
+use super::pools::{PoolKind, Pools};
+use super::{BuildError, Config, Trust};
 use crate::clock;
 
-/// The time allowed for connecting, including TLS, before the next endpoint is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Shorter than the server's idle timeout, so that the server never closes a connection just as a request is sent.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The credentials that a client and its clones share.
 pub(super) struct Credentials {
-    names: Vec<(String, IpAddr)>,
     state: Mutex<CredentialState>,
 }
 
@@ -43,18 +37,10 @@ struct FollowedFiles {
     next_reload: Instant,
 }
 
-/// Locks have connections of their own, so that a renewal needs no handshake while a burst of calls uses all others.
-#[derive(Clone, Copy)]
-pub(super) enum PoolKind {
-    Application,
-    Locks,
-}
-
 /// The connection pools and a token.
 #[derive(Clone)]
 struct Connector {
-    /// By [`PoolKind`].
-    pools: [reqwest::Client; 2],
+    pools: Arc<Pools>,
     authorization: Option<HeaderValue>,
     /// Increases when either of them is replaced.
     generation: u64,
@@ -63,9 +49,9 @@ struct Connector {
 impl Credentials {
     pub(super) fn new(config: &Config) -> Result<Self, BuildError> {
         let authorization = config.token.as_deref().map(parse_token).transpose()?;
-        let current = Connector { pools: build_pools(&config.ca_pem, &config.names)?, authorization, generation: 0 };
+        let current = Connector { pools: Pools::new(&config.ca_pem, &config.names)?, authorization, generation: 0 };
         let state = CredentialState { current, ca_pem: config.ca_pem.clone(), files: None };
-        Ok(Self { names: config.names.clone(), state: Mutex::new(state) })
+        Ok(Self { state: Mutex::new(state) })
     }
 
     pub(super) fn follow(&self, ca_file: &Path, token_file: &Path) {
@@ -82,23 +68,25 @@ impl Credentials {
         &self,
         pool: PoolKind,
         method: &Method,
-        url: &str,
+        endpoint: &Endpoint,
+        target: &str,
         complete: impl Fn(reqwest::RequestBuilder) -> reqwest::RequestBuilder,
     ) -> reqwest::Result<reqwest::Response> {
+        let url = format!("{}{target}", endpoint.url);
         let send_with = |connector: &Connector| {
-            let request = complete(connector.pools[pool as usize].request(method.clone(), url));
+            let request = complete(connector.pools.get(endpoint, pool)?.request(method.clone(), &url));
             let authorize = |request: reqwest::RequestBuilder, value| request.header(header::AUTHORIZATION, value);
-            connector.authorization.clone().into_iter().fold(request, authorize).send()
+            reqwest::Result::Ok(connector.authorization.clone().into_iter().fold(request, authorize).send())
         };
         let used = self.connector(false);
-        let result = send_with(&used).await;
+        let result = send_with(&used)?.await;
         let is_refused = match &result {
             Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
             Err(error) => error.is_connect() && root_cause(error).starts_with(INVALID_CERTIFICATE),
         };
         let reloaded = is_refused.then(|| self.connector(true)).filter(|new| new.generation != used.generation);
         match reloaded {
-            Some(connector) => send_with(&connector).await,
+            Some(connector) => send_with(&connector)?.await,
             None => result,
         }
     }
@@ -113,9 +101,13 @@ impl Credentials {
         format!("{cause}: the CA{} did not sign the server's certificate", setting.unwrap_or_default())
     }
 
+    pub(super) fn pools(&self) -> Arc<Pools> {
+        Arc::clone(&self.state().current.pools)
+    }
+
     fn connector(&self, was_refused: bool) -> Connector {
         let mut state = self.state();
-        state.reload(was_refused, &self.names);
+        state.reload(was_refused);
         state.current.clone()
     }
 
@@ -125,7 +117,7 @@ impl Credentials {
 }
 
 impl CredentialState {
-    fn reload(&mut self, was_refused: bool, names: &[(String, IpAddr)]) {
+    fn reload(&mut self, was_refused: bool) {
         let now = clock::monotonic_now();
         let Some(files) = self.files.as_mut().filter(|files| was_refused || now >= files.next_reload) else { return };
         files.next_reload = now + RELOAD_INTERVAL;
@@ -140,7 +132,7 @@ impl CredentialState {
         let ca_pem = files.trust.to_pem(&content);
         files.ca_content = content;
         if ca_pem != self.ca_pem
-            && let Ok(pools) = build_pools(&ca_pem, names)
+            && let Ok(pools) = Pools::new(&ca_pem, &self.current.pools.names)
         {
             (self.ca_pem, self.current.pools) = (ca_pem, pools);
             self.current.generation += 1;
@@ -154,47 +146,8 @@ fn read_again(path: &Path) -> Option<Vec<u8>> {
     (!content.trim_ascii().is_empty()).then_some(content)
 }
 
-fn build_pools(ca_pem: &[u8], names: &[(String, IpAddr)]) -> Result<[reqwest::Client; 2], BuildError> {
-    let tls = tls_config(ca_pem)?;
-    Ok([build_pool(tls.clone(), names)?, build_pool(tls, names)?])
-}
-
-fn build_pool(tls: rustls::ClientConfig, names: &[(String, IpAddr)]) -> Result<reqwest::Client, BuildError> {
-    names
-        .iter()
-        .fold(reqwest::Client::builder(), |http, (name, ip)| http.resolve(name, (*ip, 0).into()))
-        .tls_backend_preconfigured(tls)
-        .http1_only()
-        .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .pool_max_idle_per_host(MAX_CONCURRENT_CALLS)
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .tcp_nodelay(true)
-        .build()
-        .map_err(|source| BuildError::Http { source })
-}
-
 fn parse_token(token: &str) -> Result<HeaderValue, BuildError> {
     let mut value = HeaderValue::try_from(format!("Bearer {}", token.trim())).map_err(|_| BuildError::BadToken)?;
     value.set_sensitive(true);
     Ok(value)
-}
-
-fn tls_config(ca_pem: &[u8]) -> Result<rustls::ClientConfig, BuildError> {
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(ca_pem) {
-        let certificate = certificate.map_err(|error| BuildError::BadAuthority { reason: error.to_string() })?;
-        roots.add(certificate).map_err(|error| BuildError::BadAuthority { reason: error.to_string() })?;
-    }
-    if roots.is_empty() {
-        return Err(BuildError::BadAuthority { reason: "it contains no certificate".to_owned() });
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| BuildError::BadAuthority { reason: error.to_string() })?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(config)
 }

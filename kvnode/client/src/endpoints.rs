@@ -2,18 +2,37 @@
 //!
 //! An endpoint that failed or stayed silent goes last until it responds again. The others keep the client's own order,
 //! so clients do not pile up on one node after a rolling restart. A call on one key may prefer that key's replica.
+//! If a configured name has several addresses, each of them is an endpoint.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
+pub(super) const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
 pub(super) const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// The interval between refreshes after a failure or a ring change.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 /// The most keys whose replica is remembered: about 1 MiB. A full table is cleared, which only costs extra hops.
 const MAX_LOCATED_KEYS: usize = 16 * 1024;
+
+/// The destination of an attempt.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Endpoint {
+    pub(super) url: String,
+    /// The address to connect to, if the URL's host has several. Its port is 0.
+    pub(super) address: Option<SocketAddr>,
+}
+
+/// Whether to look up the addresses of the configured names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LookupNeed {
+    NotDue,
+    InBackground,
+    /// The client is new or was idle, so its addresses may all be wrong.
+    BeforeCall,
+}
 
 /// A client's order among equally healthy endpoints.
 #[derive(Debug, Clone, Copy)]
@@ -28,10 +47,13 @@ pub(super) enum EndpointOrder {
 pub(super) struct EndpointTable {
     configured: Vec<String>,
     members: Vec<String>,
+    /// The addresses of the configured URLs.
+    addresses: HashMap<String, Vec<SocketAddr>>,
+    looked_up_at: Option<Instant>,
     /// Whether a configured endpoint is a node's own address. `None` until that is known.
     is_direct: Option<bool>,
     /// For each endpoint that was tried: when it failed, or `None` if it has responded since.
-    failures: BTreeMap<String, Option<Instant>>,
+    failures: BTreeMap<Endpoint, Option<Instant>>,
     /// The endpoint that a node named in `Kv-Replica`, by the hash of the key.
     replicas: HashMap<u64, String>,
     latency: Duration,
@@ -45,6 +67,8 @@ impl EndpointTable {
         Self {
             configured: configured.to_vec(),
             members: Vec::new(),
+            addresses: HashMap::new(),
+            looked_up_at: None,
             is_direct: None,
             failures: BTreeMap::new(),
             replicas: HashMap::new(),
@@ -55,26 +79,70 @@ impl EndpointTable {
         }
     }
 
-    pub(super) fn ordered(&self, order: EndpointOrder) -> Vec<String> {
+    pub(super) fn ordered(&self, order: EndpointOrder) -> Vec<Endpoint> {
         self.ordered_for(order, None)
     }
 
     /// Puts the replica of `key` first among the endpoints that are as healthy and as favoured.
-    pub(super) fn ordered_for(&self, order: EndpointOrder, key: Option<&str>) -> Vec<String> {
+    pub(super) fn ordered_for(&self, order: EndpointOrder, key: Option<&str>) -> Vec<Endpoint> {
         let replica = key.and_then(|key| self.replicas.get(&hash_of(key)));
         let discovered = self.members.iter().filter(|member| !self.configured.contains(member));
-        let mut all: Vec<String> = self.configured.iter().chain(discovered).cloned().collect();
+        let mut all = self.endpoints_of(&self.configured);
+        let configured_count = all.len();
+        all.extend(self.endpoints_of(discovered));
         match order {
-            EndpointOrder::From(first) => all.rotate_left(first % self.configured.len()),
+            EndpointOrder::From(first) => all.rotate_left(first % configured_count),
             EndpointOrder::Random(seed) => all.sort_by_cached_key(|endpoint| hash_of((seed, endpoint))),
         }
         // The application's choice of nodes stands until one of them is replaced.
         let is_choice_intact = self.configured.iter().all(|endpoint| self.members.contains(endpoint));
         let favoured = if is_choice_intact { &self.configured } else { &self.members };
         all.sort_by_cached_key(|endpoint| {
-            (self.failed_at(endpoint), !favoured.contains(endpoint), Some(endpoint) != replica)
+            (self.failed_at(endpoint), !favoured.contains(&endpoint.url), Some(&endpoint.url) != replica)
         });
         all
+    }
+
+    fn endpoints_of<'a>(&self, urls: impl IntoIterator<Item = &'a String>) -> Vec<Endpoint> {
+        let mut endpoints = Vec::new();
+        for url in urls {
+            let at = |address| Endpoint { url: url.clone(), address };
+            match self.addresses.get(url) {
+                Some(several) if several.len() > 1 => endpoints.extend(several.iter().copied().map(Some).map(at)),
+                _ => endpoints.push(at(None)),
+            }
+        }
+        endpoints
+    }
+
+    pub(super) fn has_several_addresses(&self) -> bool {
+        self.addresses.values().any(|addresses| addresses.len() > 1)
+    }
+
+    pub(super) fn begin_lookup(&mut self, now: Instant) -> LookupNeed {
+        let has_new_failure = || self.failures.values().any(|failed_at| *failed_at > self.looked_up_at);
+        let need = match self.looked_up_at.map(|at| now.saturating_duration_since(at)) {
+            Some(age) if age < MIN_REFRESH_INTERVAL || (age < MAX_REFRESH_INTERVAL && !has_new_failure()) => {
+                return LookupNeed::NotDue;
+            }
+            Some(age) if age < 2 * MAX_REFRESH_INTERVAL => LookupNeed::InBackground,
+            _ => LookupNeed::BeforeCall,
+        };
+        self.looked_up_at = Some(now);
+        need
+    }
+
+    /// Known addresses keep their order, so that a resolver that rotates them does not move the client.
+    pub(super) fn set_addresses(&mut self, url: &str, found: &[SocketAddr]) {
+        self.failures
+            .retain(|endpoint, _| endpoint.url != url || endpoint.address.is_none_or(|it| found.contains(&it)));
+        let known = self.addresses.entry(url.to_owned()).or_default();
+        known.retain(|address| found.contains(address));
+        for address in found {
+            if !known.contains(address) {
+                known.push(*address);
+            }
+        }
     }
 
     /// Whether there is a choice, and the first endpoint has not responded since its last failure.
@@ -82,7 +150,7 @@ impl EndpointTable {
         matches!(&self.ordered(order)[..], [first, _, ..] if self.failures.get(first) != Some(&None))
     }
 
-    pub(super) fn failed_at(&self, endpoint: &str) -> Option<Instant> {
+    pub(super) fn failed_at(&self, endpoint: &Endpoint) -> Option<Instant> {
         *self.failures.get(endpoint)?
     }
 
@@ -91,8 +159,8 @@ impl EndpointTable {
         (4 * self.latency).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
 
-    pub(super) fn record_response(&mut self, endpoint: &str, latency: Duration, epoch: u64) {
-        self.failures.insert(endpoint.to_owned(), None);
+    pub(super) fn record_response(&mut self, endpoint: &Endpoint, latency: Duration, epoch: u64) {
+        self.failures.insert(endpoint.clone(), None);
         // It rises quickly, because a new client of an overloaded cluster has few samples.
         let weight: u32 = if latency > self.latency { 2 } else { 8 };
         self.latency = ((weight - 1) * self.latency + latency.min(MAX_HEDGE_DELAY)) / weight;
@@ -111,14 +179,14 @@ impl EndpointTable {
         }
     }
 
-    pub(super) fn record_failure(&mut self, endpoint: &str, now: Instant) {
-        self.failures.insert(endpoint.to_owned(), Some(now));
+    pub(super) fn record_failure(&mut self, endpoint: &Endpoint, now: Instant) {
+        self.failures.insert(endpoint.clone(), Some(now));
         self.is_outdated = true;
     }
 
     /// Returns the failed endpoints that may come back.
-    pub(super) fn to_probe(&self) -> Vec<String> {
-        let known = if self.members.is_empty() { &self.configured } else { &self.members };
+    pub(super) fn to_probe(&self) -> Vec<Endpoint> {
+        let known = self.endpoints_of(if self.members.is_empty() { &self.configured } else { &self.members });
         known.iter().filter(|endpoint| known.len() > 1 && self.failed_at(endpoint).is_some()).cloned().collect()
     }
 
@@ -141,7 +209,8 @@ impl EndpointTable {
         self.is_direct = Some(is_direct);
         let members: Vec<_> = nodes.into_iter().filter_map(|(url, is_in_ring)| is_in_ring.then_some(url)).collect();
         if is_direct && !members.is_empty() {
-            self.failures.retain(|endpoint, _| members.contains(endpoint) || self.configured.contains(endpoint));
+            self.failures
+                .retain(|endpoint, _| members.contains(&endpoint.url) || self.configured.contains(&endpoint.url));
             self.members = members;
         }
     }
@@ -162,14 +231,44 @@ mod tests {
         EndpointTable::new(&names.chars().map(String::from).collect::<Vec<_>>(), clock::monotonic_now())
     }
 
+    fn urls(endpoints: Vec<Endpoint>) -> String {
+        endpoints.into_iter().map(|endpoint| endpoint.url).collect()
+    }
+
+    #[test]
+    fn each_address_of_a_name_is_an_endpoint() {
+        let mut table = table("a");
+        let [first, second, third] = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 0)));
+        table.record_failure(&Endpoint { url: "a".to_owned(), address: Some(first) }, clock::monotonic_now());
+        let mut resolve = |found: &[SocketAddr]| -> Vec<_> {
+            table.set_addresses("a", found);
+            table.ordered(EndpointOrder::From(0)).iter().map(|endpoint| endpoint.address).collect()
+        };
+        assert_eq!(resolve(&[first, second, second]), [second, first].map(Some));
+        assert_eq!(resolve(&[third, second]), [second, third].map(Some));
+        assert_eq!(resolve(&[third]), [None]);
+    }
+
+    #[test]
+    fn names_are_looked_up_sooner_after_a_failure() {
+        use LookupNeed::{BeforeCall, InBackground, NotDue};
+        let mut table = table("a");
+        let start = clock::monotonic_now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        assert_eq!([0, 14, 15].map(|seconds| table.begin_lookup(at(seconds))), [BeforeCall, NotDue, InBackground]);
+        table.record_failure(&Endpoint { url: "a".to_owned(), address: None }, at(16));
+        assert_eq!([17, 19, 60].map(|seconds| table.begin_lookup(at(seconds))), [InBackground, NotDue, BeforeCall]);
+    }
+
     #[test]
     fn failed_endpoint_goes_last_until_it_responds() {
         let (mut table, order) = (table("abc"), EndpointOrder::From(1));
-        table.record_failure("b", clock::monotonic_now());
-        assert_eq!([table.ordered(order).concat(), table.to_probe().concat()], ["cab", "b"]);
+        let failed = Endpoint { url: "b".to_owned(), address: None };
+        table.record_failure(&failed, clock::monotonic_now());
+        assert_eq!([urls(table.ordered(order)), urls(table.to_probe())], ["cab", "b"]);
         assert!(table.is_first_in_doubt(order));
-        table.record_response("b", Duration::ZERO, 0);
-        assert_eq!((table.ordered(order).concat().as_str(), table.is_first_in_doubt(order)), ("bca", false));
+        table.record_response(&failed, Duration::ZERO, 0);
+        assert_eq!((urls(table.ordered(order)).as_str(), table.is_first_in_doubt(order)), ("bca", false));
     }
 
     #[test]
@@ -178,7 +277,7 @@ mod tests {
             let mut table = table(configured);
             let orders = ["abc", "def"].map(|ring| {
                 table.set_nodes(ring.chars().map(|name| (name.into(), true)).collect());
-                table.ordered(EndpointOrder::From(0)).concat()
+                urls(table.ordered(EndpointOrder::From(0)))
             });
             assert_eq!(orders, expected);
         }

@@ -2,6 +2,8 @@
 //!
 //! [`Error::outcome`] reports whether a failed operation may have been applied, which decides if a retry is safe.
 
+use std::collections::BTreeSet;
+
 use kvnode_api::types::{Outcome, Problem};
 
 /// The start of rustls's message for a certificate that it rejects.
@@ -104,7 +106,12 @@ impl Error {
     #[must_use]
     pub fn is_untrusted(&self) -> bool {
         let Self::Unreachable { attempts } = self else { return false };
-        2 * attempts.iter().filter(|attempt| attempt.reason.starts_with(INVALID_CERTIFICATE)).count() > attempts.len()
+        // A name has an attempt for each address, and often nothing listens on its IPv6 address.
+        let count_endpoints = |reason: &str| {
+            let failed = attempts.iter().filter(|attempt| attempt.reason.starts_with(reason));
+            failed.map(|attempt| &attempt.endpoint).collect::<BTreeSet<_>>().len()
+        };
+        2 * count_endpoints(INVALID_CERTIFICATE) > count_endpoints("")
     }
 
     /// Returns the problem document, if a node responded with one.
@@ -119,7 +126,9 @@ impl Error {
 
 fn format_attempts(attempts: &[Attempt]) -> String {
     let one = |attempt: &Attempt| format!("{} ({})", attempt.endpoint, attempt.reason);
-    attempts.iter().map(one).collect::<Vec<_>>().join(", ")
+    let mut texts: Vec<_> = attempts.iter().map(one).collect();
+    texts.dedup();
+    texts.join(", ")
 }
 
 /// Returns the message of the root cause: "connection refused" rather than "error sending request".

@@ -123,7 +123,7 @@ impl Client {
             let mut round = Round::new(&client, target, &call, deadline);
             attempts.clear();
             while let Some((endpoint, head)) = round.next_result().await {
-                let reason = match BufferedResponse::read(&endpoint, head, &call, deadline).await {
+                let reason = match BufferedResponse::read(&endpoint.url, head, &call, deadline).await {
                     Ok(response) => {
                         self.cluster_time().observe(&response, clock::monotonic_now());
                         if *self.cluster_time() != ClusterTime::Unknown {
@@ -134,7 +134,7 @@ impl Client {
                     }
                     Err(error) => error.to_string(),
                 };
-                attempts.push(Attempt { endpoint, reason });
+                attempts.push(Attempt { endpoint: endpoint.url, reason });
             }
             if !has_gateway {
                 break;

@@ -25,6 +25,7 @@ pub mod line;
 mod lock;
 mod mirror;
 mod operations;
+mod pools;
 mod queue;
 mod renew;
 mod response;
@@ -67,7 +68,7 @@ const MAX_CONCURRENT_CALLS: usize = 64;
 /// The endpoints, credentials and retry settings of a [`Client`].
 #[derive(Clone)]
 pub struct Config {
-    /// Nodes as `https://host:port`, in order of preference; at least one.
+    /// Nodes as `https://host:port`, in order of preference; at least one. Each address of a host counts as a node.
     pub endpoints: Vec<String>,
     /// The CA certificates that sign the nodes' certificates, as PEM.
     pub ca_pem: Vec<u8>,
@@ -110,7 +111,7 @@ impl std::fmt::Debug for Config {
 #[derive(Clone)]
 pub struct Client {
     credentials: Arc<credentials::Credentials>,
-    pool: credentials::PoolKind,
+    pool: pools::PoolKind,
     endpoints: Arc<[String]>,
     table: Arc<Mutex<EndpointTable>>,
     order: EndpointOrder,
@@ -142,7 +143,7 @@ impl Client {
         let endpoints = config.endpoints.iter().map(|text| parse_endpoint(text)).collect::<Result<Arc<[_]>, _>>()?;
         Ok(Self {
             credentials: Arc::new(credentials::Credentials::new(config)?),
-            pool: credentials::PoolKind::Application,
+            pool: pools::PoolKind::Application,
             table: new_table(&endpoints),
             endpoints,
             order: EndpointOrder::From(0),
@@ -224,7 +225,7 @@ impl Client {
     }
 
     fn for_locks(&self) -> Self {
-        Self { pool: credentials::PoolKind::Locks, ..self.clone() }
+        Self { pool: pools::PoolKind::Locks, ..self.clone() }
     }
 
     fn table(&self) -> MutexGuard<'_, EndpointTable> {

@@ -2,6 +2,9 @@
 //!
 //! An attempt ends with the head of its response, so a large body is never requested twice. Every result and every
 //! silence goes into the client's endpoint table, even if the caller drops the call.
+//!
+//! A single URL may be a load balancer that picks a node for each connection. If it is silent, the round therefore
+//! closes its idle connections and tries it again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -14,15 +17,17 @@ use kvnode_api::headers::{KV_EPOCH, KV_ISSUED, KV_LOCATE, KV_REPLICA, KV_SESSION
 
 use super::Client;
 use super::call::{ApiCall, AttemptError};
-use super::credentials::PoolKind;
-use super::endpoints::{EndpointOrder, MAX_HEDGE_DELAY};
+use super::endpoints::{Endpoint, EndpointOrder, MAX_HEDGE_DELAY, MIN_HEDGE_DELAY};
 use super::error::root_cause;
+use super::pools::{CONNECT_TIMEOUT, PoolKind};
 use crate::clock;
 
 /// Longer than the second for which a node counts keys.
 const BULK_HEDGE_DELAY: Duration = Duration::from_millis(1500);
 /// An endpoint is not blamed if the caller gives up sooner than this.
 const MIN_SILENCE: Duration = Duration::from_millis(20);
+/// A small call makes this many further attempts at a silent URL, because a new connection may reach the same node.
+const SPARE_ATTEMPTS: usize = 2;
 
 type ResponseHead = Result<reqwest::Response, AttemptError>;
 
@@ -31,14 +36,15 @@ pub(super) struct Round<'a> {
     target: &'a str,
     call: &'a ApiCall,
     deadline: Instant,
-    untried: VecDeque<String>,
-    /// A single endpoint may be a load balancer, where a second connection reaches another node.
-    spare: Option<String>,
+    untried: VecDeque<Endpoint>,
+    /// Whether all endpoints have the same URL, which may then be tried again.
+    may_reconnect: bool,
+    spare_attempts: usize,
     hedge_delay: Duration,
     hedge_at: Option<Instant>,
     attempts: FuturesUnordered<BoxFuture<'a, (usize, ResponseHead)>>,
     /// The endpoint and start of each running attempt, by its number.
-    pending: BTreeMap<usize, (String, Instant)>,
+    pending: BTreeMap<usize, (Endpoint, Instant)>,
     has_response: bool,
 }
 
@@ -46,15 +52,31 @@ impl<'a> Round<'a> {
     pub(super) fn new(client: &'a Client, target: &'a str, call: &'a ApiCall, deadline: Instant) -> Self {
         let key = client.key_to_locate(call);
         let untried = VecDeque::from(client.table().ordered_for(client.order, key));
-        let spare = untried.front().filter(|_| untried.len() == 1 && client.may_be_balanced).cloned();
+        let may_reconnect = client.may_be_balanced && untried.iter().all(|endpoint| endpoint.url == untried[0].url);
         let delay = if call.is_bulk() { BULK_HEDGE_DELAY } else { client.table().hedge_delay() };
-        let hedge_delay = if spare.is_some() { delay.max(MAX_HEDGE_DELAY) } else { delay.min(client.timeout / 4) };
-        let (attempts, pending, hedge_at, has_response) = (FuturesUnordered::new(), BTreeMap::new(), None, false);
-        Self { client, target, call, deadline, untried, spare, hedge_delay, hedge_at, attempts, pending, has_response }
+        let hedge_delay = if may_reconnect && untried.len() == 1 {
+            delay.max(MAX_HEDGE_DELAY)
+        } else {
+            delay.min(client.timeout / 4)
+        };
+        Self {
+            client,
+            target,
+            call,
+            deadline,
+            untried,
+            may_reconnect,
+            spare_attempts: if call.is_bulk() { 1 } else { SPARE_ATTEMPTS },
+            hedge_delay,
+            hedge_at: None,
+            attempts: FuturesUnordered::new(),
+            pending: BTreeMap::new(),
+            has_response: false,
+        }
     }
 
     /// Starts an attempt, and returns the endpoint and result of the next one that ends.
-    pub(super) async fn next_result(&mut self) -> Option<(String, ResponseHead)> {
+    pub(super) async fn next_result(&mut self) -> Option<(Endpoint, ResponseHead)> {
         if let Some(endpoint) = self.untried.pop_front() {
             self.launch(endpoint);
         }
@@ -76,6 +98,17 @@ impl<'a> Round<'a> {
                 }
                 self.has_response = true;
             }
+            Err(AttemptError::NotSent(_)) if now >= started + CONNECT_TIMEOUT => {
+                self.client.table().record_failure(&endpoint, now);
+                // An attempt that the deadline cuts short would make the outcome of a write unknown.
+                if self.may_reconnect
+                    && self.untried.is_empty()
+                    && now + CONNECT_TIMEOUT + MIN_HEDGE_DELAY < self.deadline
+                {
+                    self.untried.push_back(self.instead_of(&endpoint));
+                }
+            }
+            Err(AttemptError::Lost(_)) if now >= self.deadline => self.record_silence(&endpoint, started),
             _ if started < self.deadline => self.client.table().record_failure(&endpoint, now),
             _ => {}
         }
@@ -83,27 +116,49 @@ impl<'a> Round<'a> {
     }
 
     pub(super) fn stop_launching(&mut self) {
-        (self.untried, self.spare) = (VecDeque::new(), None);
+        self.untried.clear();
+        self.may_reconnect = false;
     }
 
     fn hedge(&mut self) {
-        // Two silent nodes suggest an overload, which a third attempt would make worse.
-        (self.hedge_at, self.hedge_delay) = (None, 3 * self.hedge_delay);
-        if let Some((silent, _)) = self.pending.values().next_back() {
-            self.client.table().record_failure(silent, clock::monotonic_now());
+        self.hedge_at = None;
+        let Some((silent, started)) = self.pending.values().next_back().cloned() else { return };
+        self.record_silence(&silent, started);
+        if !self.client.may_hedge(self.call) {
+            return;
         }
-        if self.client.may_hedge(self.call)
-            && let Some(endpoint) = self.untried.pop_front().or_else(|| self.spare.take())
-        {
+        if let Some(endpoint) = self.untried.pop_front() {
+            // Two silent nodes suggest an overload, which a third attempt would make worse.
+            self.hedge_delay *= 3;
             self.launch(endpoint);
+        } else if self.may_reconnect && self.spare_attempts > 0 {
+            self.spare_attempts -= 1;
+            self.launch(self.instead_of(&silent));
         }
     }
 
-    fn launch(&mut self, endpoint: String) {
+    fn record_silence(&self, endpoint: &Endpoint, started: Instant) {
+        self.client.table().record_failure(endpoint, clock::monotonic_now());
+        if self.may_reconnect {
+            self.client.credentials.pools().close_older_than(endpoint, started);
+        }
+    }
+
+    /// Returns the silent endpoint itself, unless a lookup has found other addresses since the round began.
+    fn instead_of(&self, silent: &Endpoint) -> Endpoint {
+        let table = self.client.table();
+        let mut endpoints = table.ordered(self.client.order).into_iter();
+        // A connection to the bare name went to its first address.
+        endpoints.rfind(|endpoint| table.failed_at(endpoint).is_none()).unwrap_or_else(|| silent.clone())
+    }
+
+    fn launch(&mut self, endpoint: Endpoint) {
         let (client, call, deadline, now) = (self.client, self.call, self.deadline, clock::monotonic_now());
         let number = self.pending.keys().next_back().map_or(0, |last| last + 1);
-        let url = format!("{endpoint}{}", self.target);
-        self.attempts.push(Box::pin(async move { (number, client.attempt(&url, call, deadline).await) }));
+        let target = self.target;
+        let destination = endpoint.clone();
+        self.attempts
+            .push(Box::pin(async move { (number, client.attempt(&destination, target, call, deadline).await) }));
         self.pending.insert(number, (endpoint, now));
         self.hedge_at = Some(now + self.hedge_delay);
     }
@@ -114,7 +169,9 @@ impl Drop for Round<'_> {
     fn drop(&mut self) {
         let now = clock::monotonic_now();
         for (endpoint, started) in self.pending.values() {
-            if !self.has_response && now - *started >= MIN_SILENCE {
+            if !self.has_response && now - *started >= MIN_HEDGE_DELAY {
+                self.record_silence(endpoint, *started);
+            } else if !self.has_response && now - *started >= MIN_SILENCE {
                 self.client.table().record_failure(endpoint, now);
             }
         }
@@ -139,16 +196,22 @@ impl Client {
     }
 
     /// Sends one request, and waits for the head of its response.
-    pub(super) async fn attempt(&self, url: &str, call: &ApiCall, deadline: Instant) -> ResponseHead {
+    pub(super) async fn attempt(
+        &self,
+        endpoint: &Endpoint,
+        target: &str,
+        call: &ApiCall,
+        deadline: Instant,
+    ) -> ResponseHead {
         let now = clock::monotonic_now();
         if now >= deadline {
             return Err(AttemptError::NotSent("the deadline had already passed".to_owned()));
         }
         let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
         let locates = self.key_to_locate(call).is_some();
-        let sending = self
-            .credentials
-            .send(self.pool, &call.method, url, |request| complete_request(request, call, issued, locates));
+        let sending = self.credentials.send(self.pool, &call.method, endpoint, target, |request| {
+            complete_request(request, call, issued, locates)
+        });
         match clock::until(deadline, sending).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.is_connect() || error.is_builder() => {

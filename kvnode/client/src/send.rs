@@ -40,6 +40,7 @@ impl Client {
     pub(super) async fn send(&self, call: &ApiCall) -> Result<BufferedResponse, Error> {
         let deadline = clock::monotonic_now() + self.timeout;
         let _slot = self.wait_for_slot(call, deadline).await?;
+        self.resolve_if_due().await;
         if call.is_on_keys() {
             self.refresh_if_due();
             // A call that is not hedged soon must not be the one that finds out whether an endpoint hangs.
@@ -105,7 +106,7 @@ impl Client {
         let (mut round, mut refusal) = (Round::new(self, target, call, deadline), None);
         failures.is_worth_another_round = false;
         while let Some((endpoint, head)) = round.next_result().await {
-            let (error, cause) = match BufferedResponse::read(&endpoint, head, call, deadline).await {
+            let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
                 Ok(response) => {
                     let is_result = self.record_response(&response);
                     match response.unavailability_source().filter(|_| !call.is_probe() || response.problem().is_some())
@@ -124,7 +125,7 @@ impl Client {
                     }
                 }
                 Err(AttemptError::NotSent(reason)) => {
-                    failures.unreached.push(Attempt { endpoint, reason });
+                    failures.unreached.push(Attempt { endpoint: endpoint.url, reason });
                     continue;
                 }
                 // The earlier failure is more informative than an attempt that ran into the deadline.
@@ -135,11 +136,14 @@ impl Client {
                 }
                 Err(AttemptError::Lost(reason)) => {
                     self.table().record_failure(&endpoint, clock::monotonic_now());
-                    (Error::NoAnswer { endpoint, reason, outcome: call.outcome_if_lost() }, FailureSource::Node)
+                    (
+                        Error::NoAnswer { endpoint: endpoint.url, reason, outcome: call.outcome_if_lost() },
+                        FailureSource::Node,
+                    )
                 }
                 Err(error @ AttemptError::TooLong) => {
                     let (reason, outcome) = (error.to_string(), call.outcome_if_lost());
-                    return Some(Err(Error::BadAnswer { endpoint, reason, outcome }));
+                    return Some(Err(Error::BadAnswer { endpoint: endpoint.url, reason, outcome }));
                 }
             };
             if !self.may_retry(call, &error) {

@@ -162,7 +162,8 @@ impl Client {
         let (mut backoff, mut unknown) = (Backoff::until(deadline), None);
         loop {
             // Where hedging tries the other nodes, ending an attempt early would only add to the load of a slow cluster.
-            let is_hedged = self.endpoints.len() > 1 && self.cluster_time().seconds_at(deadline).is_some();
+            let has_choice = self.endpoints.len() > 1 || self.table().has_several_addresses();
+            let is_hedged = has_choice && self.cluster_time().seconds_at(deadline).is_some();
             let timeout = if is_hedged { attempt_timeout.max(DEFAULT_ATTEMPT_TIMEOUT) } else { attempt_timeout };
             let timeout = timeout.min(deadline.saturating_duration_since(clock::monotonic_now()));
             let client = Self { timeout, issue_time: Some(write.issued.clone()), ..self.clone() };

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 
 use super::call::{ApiCall, BufferedResponse};
+use super::endpoints::Endpoint;
 use super::operations::with_query;
 use super::retry::Backoff;
 use super::round::Round;
@@ -47,7 +48,7 @@ pub struct Watching {
     exact_key: Option<String>,
     with_present: bool,
     cursor: Option<String>,
-    stream: Option<(String, reqwest::Response)>,
+    stream: Option<(Endpoint, reqwest::Response)>,
     last_data: Instant,
     buffer: BytesMut,
 }
@@ -106,7 +107,7 @@ impl Watching {
     }
 
     fn close_with_error(&mut self, reason: String) -> Error {
-        let endpoint = self.stream.take().map(|(endpoint, _)| endpoint).unwrap_or_default();
+        let endpoint = self.stream.take().map(|(endpoint, _)| endpoint.url).unwrap_or_default();
         Error::BadAnswer { endpoint, reason, outcome: Outcome::NotApplied }
     }
 
@@ -138,7 +139,7 @@ impl Watching {
         Ok(())
     }
 
-    async fn open(&self) -> Result<(String, reqwest::Response), Error> {
+    async fn open(&self) -> Result<(Endpoint, reqwest::Response), Error> {
         if self.exact_key.is_some() {
             match self.open_by("key").await {
                 // A node of release 0.2.0 watches only prefixes. `next_event` drops the events of other keys.
@@ -150,10 +151,11 @@ impl Watching {
         self.open_by("prefix").await
     }
 
-    async fn open_by(&self, parameter: &'static str) -> Result<(String, reqwest::Response), Error> {
+    async fn open_by(&self, parameter: &'static str) -> Result<(Endpoint, reqwest::Response), Error> {
         let deadline = clock::monotonic_now() + self.client.timeout;
         let mut backoff = Backoff::until(deadline);
         loop {
+            self.client.resolve_if_due().await;
             let mut is_worth_another_round = false;
             let opened = self.try_endpoints(parameter, deadline, &mut is_worth_another_round).await;
             if opened.is_ok() || !is_worth_another_round || !backoff.wait().await {
@@ -167,7 +169,7 @@ impl Watching {
         parameter: &'static str,
         deadline: Instant,
         is_worth_another_round: &mut bool,
-    ) -> Result<(String, reqwest::Response), Error> {
+    ) -> Result<(Endpoint, reqwest::Response), Error> {
         let (client, mut attempts, mut refused) = (&self.client, Vec::new(), None);
         let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
         pairs.extend((!self.with_present).then(|| ("present", "false".to_owned())));
@@ -179,7 +181,7 @@ impl Watching {
                 Ok(response) if response.status() == StatusCode::OK => return Ok((endpoint, response)),
                 other => other,
             };
-            match BufferedResponse::read(&endpoint, other, &call, deadline).await {
+            match BufferedResponse::read(&endpoint.url, other, &call, deadline).await {
                 Ok(buffered) => {
                     let Some(cause) = buffered.unavailability_source() else {
                         *is_worth_another_round = false;
@@ -188,7 +190,7 @@ impl Watching {
                     *is_worth_another_round |= client.is_worth_another_round(cause, true);
                     refused = Some(buffered.into_error());
                 }
-                Err(error) => attempts.push(Attempt { endpoint, reason: error.to_string() }),
+                Err(error) => attempts.push(Attempt { endpoint: endpoint.url, reason: error.to_string() }),
             }
         }
         Err(refused.unwrap_or(Error::Unreachable { attempts }))

@@ -1,5 +1,6 @@
 //! Losing one node does not affect the clients of the others. Losing two fails only quorum operations.
 
+mod one_address;
 mod stalls;
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from ._calls import Call, Reply, parsing, pauses
 from ._config import Config, parse_endpoint
 from ._drivers import Driver, Task, Work, now
-from ._endpoints import Endpoints
+from ._endpoints import Endpoints, url_of
 from ._errors import Error, OutcomeUnknown, Unavailable, Untrusted
 from ._http import Exchange, Pool, Request
 from ._retries import ClusterTime, Sessions
@@ -102,7 +102,7 @@ class Caller:
                 progress.reasons["not sent"] = "this client's earlier calls used up the time"
             elif reply := await self._retry(call, progress):
                 return reply
-        reasons = "; ".join(f"{endpoint}: {reason}" for endpoint, reason in progress.reasons.items())
+        reasons = "; ".join(dict.fromkeys(f"{url_of(each)}: {reason}" for each, reason in progress.reasons.items()))
         if call.in_doubt:
             raise OutcomeUnknown(f"the write may or may not have been applied: {reasons}")
         if self._is_untrusted(progress):
@@ -110,7 +110,8 @@ class Caller:
         raise Unavailable(f"no node served the request: {reasons or 'no time was left'}")
 
     def _is_untrusted(self, progress: _Progress) -> bool:
-        return 2 * len(progress.untrusted) > len(progress.reasons)
+        # A name counts once, because often nothing listens on its IPv6 address.
+        return 2 * len(set(map(url_of, progress.untrusted))) > len(set(map(url_of, progress.reasons)))
 
     async def _retry(self, call: Call, progress: _Progress) -> Reply | None:
         for pause in pauses():
@@ -204,7 +205,7 @@ class Caller:
             headers |= call.named.begin_attempt(self.process.sessions, self._time.seconds_at(now()))
         request = Request(call.method, call.target(), headers, call.body)
         pool = self.process.lock_pool if call.uses_lock_pool else self.process.pool
-        return Exchange(pool, self.config.tls, endpoint, request)
+        return Exchange(pool, self.config.tls, self.endpoints, endpoint, request)
 
     def _has_newer_credentials(self, exchange: Exchange) -> bool:
         """Reads the token or CA file again if the attempt was refused because of it."""

@@ -2,12 +2,14 @@
 
 Each client ranks the endpoints at random, and so does each forked child. An endpoint that failed or stayed silent goes
 last until it responds again. Threads share this state without a mutex, since a lost update only costs an attempt.
+
+If a name has several addresses, each of them is an endpoint, written `URL#ADDRESS`.
 """
 
 import math
 import os
 import random
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 MIN_HEDGE_SECONDS, MAX_HEDGE_SECONDS = 0.25, 1.0
 # The list of nodes is read at the first interval after a failure or a ring change, and otherwise at the second.
@@ -16,10 +18,16 @@ MIN_REFRESH_SECONDS, MAX_REFRESH_SECONDS = 1.0, 15.0
 MAX_LOCATED_KEYS = 16 * 1024
 
 
+def url_of(endpoint: str) -> str:
+    return endpoint.partition("#")[0]
+
+
 class Endpoints:
     def __init__(self, configured: Sequence[str], now: float) -> None:
         self._configured = list(dict.fromkeys(configured))
         self._members: list[str] = []
+        # The endpoints of each URL, as of its latest connection.
+        self._resolved: dict[str, list[str]] = {}
         # Whether a configured endpoint is a node's own address. None until that is known.
         self.is_direct: bool | None = None
         self._seed = random.SystemRandom().random()
@@ -38,11 +46,25 @@ class Endpoints:
         is_choice_intact, pid = set(self._configured) <= set(self._members), os.getpid()
 
         def rank(endpoint: str) -> tuple[float, bool, bool, int]:
-            is_reserve = endpoint not in (self._configured if is_choice_intact else self._members)
+            is_reserve = url_of(endpoint) not in (self._configured if is_choice_intact else self._members)
             failed_at = self._failed_at.get(endpoint, -math.inf)
             return failed_at, is_reserve, endpoint != replica, hash(f"{self._seed} {pid} {endpoint}")
 
-        return sorted({*self._configured, *self._members}, key=rank)
+        urls = {*self._configured, *self._members}
+        return sorted((each for url in urls for each in self._resolved.get(url, [url])), key=rank)
+
+    def choose_address(self, endpoint: str, addresses: Collection[str]) -> str:
+        """Notes the addresses of an endpoint's name. Returns the endpoint if it remains, or else its best successor."""
+        url = url_of(endpoint)
+        current = [f"{url}#{address}" for address in addresses] if len(addresses) > 1 else [url]
+        self._forget(set(self._resolved.get(url, [])) - set(current))
+        self._resolved[url] = current
+        return next(each for each in [endpoint, *self.ordered(), *current] if each in current)
+
+    def _forget(self, endpoints: set[str]) -> None:
+        for endpoint in endpoints:
+            self._failed_at.pop(endpoint, None)
+            self._responsive.discard(endpoint)
 
     def is_first_in_doubt(self) -> bool:
         """Whether there is a choice, and the first endpoint has not responded since its last failure."""
@@ -90,7 +112,5 @@ class Endpoints:
         """Takes each node's endpoint and whether it is in the ring. A client of a load balancer ignores them."""
         self.is_direct = self.is_direct or any(endpoint in self._configured for endpoint, _ in nodes)
         if self.is_direct and (members := [endpoint for endpoint, is_in_ring in nodes if is_in_ring]):
-            for removed in set(self._members) - {*members, *self._configured}:
-                self._failed_at.pop(removed, None)
-                self._responsive.discard(removed)
+            self._forget(set(self._members) - {*members, *self._configured})
             self._members = members

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 import h11
 
 from ._drivers import MAX_CONCURRENT_CALLS, now
+from ._endpoints import Endpoints
 
 CONNECT_SECONDS = 2.0
 # Shorter than a node's idle timeout, so that it never closes a connection just as a request is sent.
@@ -73,6 +74,11 @@ class Pool:
         else:
             idle.append(_IdleConnection(connection, tls, now()))
 
+    def close_idle(self, endpoint: str) -> None:
+        with suppress(LookupError):
+            while True:
+                self._idle[endpoint].pop().connection.close()
+
     def close(self) -> None:
         """Sends nothing, so a forked child may close its copies of the parent's connections."""
         self._is_closed = True
@@ -94,9 +100,12 @@ def _is_open(idle: ssl.SSLSocket) -> bool:
 
 
 class Exchange:
-    """One request and its response. It ends with `is_done`, and has failed if it then has an `error`."""
+    """One request and its response. It ends with `is_done`, and has failed if it then has an `error`.
 
-    def __init__(self, pool: Pool, tls: ssl.SSLContext, endpoint: str, request: Request) -> None:
+    A new connection resolves the endpoint's name, and `endpoint` then says which of several addresses it went to.
+    """
+
+    def __init__(self, pool: Pool, tls: ssl.SSLContext, endpoints: Endpoints, endpoint: str, request: Request) -> None:
         self.endpoint, self.tls, self.request = endpoint, tls, request
         self.started = self.last_progress = now()
         self.connect_deadline: float | None = None
@@ -107,6 +116,7 @@ class Exchange:
         self.headers: dict[str, str] = {}
         self.body = bytearray()
         self._pool, self._url, self._pid = pool, urlsplit(endpoint), os.getpid()
+        self._endpoints = endpoints
         self._socket: socket.socket | None = None
         self._parser = h11.Connection(h11.CLIENT)
         self._steps = self._run(self._encode(request))
@@ -133,6 +143,10 @@ class Exchange:
         self.is_done = True
         self._steps.close()
         self._replace_socket(None)
+
+    def close_idle_connections(self) -> None:
+        """Makes the next attempt at this endpoint connect again."""
+        self._pool.close_idle(self.endpoint)
 
     def _replace_socket(self, new: socket.socket | None) -> None:
         old, self._socket = self._socket, new
@@ -192,14 +206,13 @@ class Exchange:
 
     def _connect(self) -> Generator[bool, None, ssl.SSLSocket]:
         host = self._url.hostname or ""
-        addresses = yield from self._resolve(host, self._url.port or 443)
-        for number, (family, _, _, _, address) in enumerate(addresses, 1):
-            try:
-                return (yield from self._connect_to(host, family, address))
-            except OSError as error:
-                if number == len(addresses) or isinstance(error, ssl.SSLCertVerificationError):
-                    raise
-        raise OSError(f"{host} has no address")
+        found = yield from self._resolve(host, self._url.port or 443)
+        addresses = {address[0]: (family, address) for family, _, _, _, address in found}
+        if not addresses:
+            raise OSError(f"{host} has no address")
+        self.endpoint = self._endpoints.choose_address(self.endpoint, addresses)
+        chosen = urlsplit(self.endpoint).fragment or next(iter(addresses))
+        return (yield from self._connect_to(host, *addresses[chosen]))
 
     def _connect_to(self, host: str, family: int, address: Any) -> Generator[bool, None, ssl.SSLSocket]:
         self.connect_deadline = deadline = now() + CONNECT_SECONDS

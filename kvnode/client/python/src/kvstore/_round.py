@@ -1,14 +1,20 @@
-"""One pass over the endpoints. The next attempt starts when one fails, or beside one that stays silent (hedging)."""
+"""One pass over the endpoints. The next attempt starts when one fails, or beside one that stays silent (hedging).
+
+A single URL may be a load balancer that picks a node for each connection. If it is silent, the round therefore closes
+its idle connections and tries it again.
+"""
 
 import math
 from collections.abc import Callable
 
 from ._drivers import Driver, check_cancelled, now
-from ._endpoints import MAX_HEDGE_SECONDS, Endpoints
+from ._endpoints import MAX_HEDGE_SECONDS, MIN_HEDGE_SECONDS, Endpoints, url_of
 from ._http import Exchange
 
 # An endpoint is not blamed if the caller gives up sooner than this.
 MIN_SILENCE_SECONDS = 0.02
+# A call makes this many further attempts at a silent URL, because a new connection may reach the same node.
+SPARE_ATTEMPTS = 2
 
 
 class Round:
@@ -31,21 +37,25 @@ class Round:
         self._deadline, self._silence_limit = deadline, silence_limit
         self._may_hedge, self._is_stream = may_hedge, is_stream
         self.untried = endpoints.ordered(key_to_locate)
-        # A single endpoint may be a load balancer, where a second connection reaches another node.
-        self._spare = self.untried.copy() if len(self.untried) == 1 else []
-        spare_seconds = min(MAX_HEDGE_SECONDS, (deadline - now()) / 3) if self._spare else 0
+        self._planned = set(self.untried)
+        self._has_one_url = len(set(map(url_of, self.untried))) == 1
+        self._spare_attempts = SPARE_ATTEMPTS
+        spare_seconds = min(MAX_HEDGE_SECONDS, (deadline - now()) / 3) if len(self.untried) == 1 else 0
         self._hedge_seconds = max(hedge_seconds, spare_seconds)
         self._hedge_at = math.inf
         self._has_response = False
+        self._attempts: list[Exchange] = []
         self.pending: list[Exchange] = []
 
     async def next_result(self) -> Exchange | None:
         """Starts an attempt, and returns the next one that ends. An accepted stream is returned while it is open."""
+        self._add_new_addresses()
         self._launch(self.untried)
         while self.pending:
             for exchange in self.pending:
                 if not exchange.is_done and now() >= self._expiry(exchange):
                     exchange.fail(TimeoutError("timed out"))
+                    self._record_silence(exchange)
                 if exchange.is_done or (self._is_stream and exchange.status == 200):
                     self._record(exchange)
                     self.pending.remove(exchange)
@@ -60,13 +70,15 @@ class Round:
         return None
 
     def stop_launching(self) -> None:
-        self.untried, self._spare = [], []
+        self.untried, self._attempts, self._spare_attempts = [], [], 0
 
     def close(self) -> None:
         for exchange in self.pending:
             exchange.close()
             # A caller with a short deadline of its own would otherwise meet the same silent endpoint every time.
-            if not self._has_response and now() - exchange.last_progress >= MIN_SILENCE_SECONDS:
+            if not self._has_response and now() - exchange.last_progress >= MIN_HEDGE_SECONDS:
+                self._record_silence(exchange)
+            elif not self._has_response and now() - exchange.last_progress >= MIN_SILENCE_SECONDS:
                 self._endpoints.record_failure(exchange.endpoint, now())
 
     def _expiry(self, exchange: Exchange) -> float:
@@ -76,17 +88,38 @@ class Round:
         check_cancelled()
         if candidates and now() < self._deadline:
             self.pending.append(self._start(candidates.pop(0)))
+            self._attempts.append(self.pending[-1])
             self.pending[-1].advance()
             self._hedge_at = now() + self._hedge_seconds
 
+    def _add_new_addresses(self) -> None:
+        """Adds the endpoints that this round's attempts found when they resolved a name."""
+        if self._attempts:
+            self._planned.update(exchange.endpoint for exchange in self._attempts)
+            self.untried += [each for each in self._endpoints.ordered() if each not in self._planned]
+            self._planned.update(self.untried)
+
     def _hedge(self) -> None:
-        # Two silent nodes suggest an overload, which a third attempt would make worse.
-        self._hedge_at, self._hedge_seconds = math.inf, 3 * self._hedge_seconds
+        self._hedge_at = math.inf
         # A second copy would only slow down a large response that is already arriving.
-        if not any(exchange.status for exchange in self.pending):
-            self._endpoints.record_failure(self.pending[-1].endpoint, now())
-            if self._may_hedge:
-                self._launch(self.untried or self._spare)
+        if any(exchange.status for exchange in self.pending):
+            return
+        self._record_silence(silent := self.pending[-1])
+        self._add_new_addresses()
+        if self._may_hedge and self.untried:
+            # Two silent nodes suggest an overload, which a third attempt would make worse.
+            self._hedge_seconds *= 3
+            self._launch(self.untried)
+        elif self._may_hedge and self._has_one_url and self._spare_attempts:
+            # A hung node completes no handshake, so a second attempt that was sent suggests an overload too.
+            if len(self.pending) == 1 or not silent.is_sent:
+                self._spare_attempts -= 1
+                self._launch([silent.endpoint])
+
+    def _record_silence(self, exchange: Exchange) -> None:
+        self._endpoints.record_failure(exchange.endpoint, now())
+        if self._has_one_url:
+            exchange.close_idle_connections()
 
     def _record(self, exchange: Exchange) -> None:
         if exchange.error or exchange.status in (408, 502, 503, 504):
