@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 part=$1
 folder=$PWD/target/clients/$part
 sources=kvnode/tests/clients
+page=docs/usage/other-languages.md
 
 give_up() {
     echo "LEFT OUT: HTTP clients ($part): $1" >&2
@@ -14,8 +15,11 @@ give_up() {
     exit 0
 }
 
+# Prints the manual's code in this language.
+code_of_page() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" "$page" | sed '1d;$d'; }
+
 wanted=$(cat "$sources/$part.txt" "$0" | cksum)
-[ "$part" = python ] || wanted=$(cat "$sources/$part.txt" "$0" "$sources"/typescript/* docs/openapi.json | cksum)
+[ "$part" = python ] || wanted=$(cat "$sources/$part.txt" "$0" "$sources"/typescript/* "$sources/manual.go" "$page" docs/openapi.json | cksum)
 if [ "$(cat "$folder/made-from" 2>/dev/null)" = "$wanted" ]; then
     echo "$folder"
     exit 0
@@ -26,17 +30,21 @@ python3 -m venv "$folder/venv" >&2 || give_up "Python with venv is missing (get 
 "$folder/venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --requirement "$sources/$part.txt" >&2 ||
     give_up "its packages cannot be installed (see above)"
 if [ "$part" = all ]; then
-    for tool in node npm java; do command -v $tool >/dev/null || give_up "$tool is missing"; done
+    for tool in node npm java go; do command -v $tool >/dev/null || give_up "$tool is missing"; done
     packages=$("$folder/venv/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
     PATH=$folder/venv/bin:$PATH openapi-python-client generate --path docs/openapi.json --meta none \
         --output-path "$packages/kvnode_client" >&2
     cp -r "$sources/typescript" "$folder/typescript"
+    code_of_page typescript >"$folder/typescript/page.ts"
+    code_of_page go >"$folder/page.go"
+    cp "$sources/manual.go" "$folder"
+    go build -o "$folder/manual-go" "$folder/page.go" "$folder/manual.go" >&2
     (
         cd "$folder/typescript"
         npm ci --silent --no-audit --no-fund >&2 || exit 3
         npx --no-install openapi-ts --input ../../../../docs/openapi.json --output client >&2
-        npx --no-install tsc >&2
     ) || give_up "the TypeScript client cannot be made (see above)"
+    (cd "$folder/typescript" && npx --no-install tsc >&2)
 fi
 echo "$wanted" >"$folder/made-from"
 echo "$folder"

@@ -23,7 +23,7 @@
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
 #   takeover    a cluster that 0.4.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
-#   clients     clients of Node, Java, generated; fuzzing; balancers; Prometheus 9  kvnode/src/api, docs/operations/load-balancers
+#   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/usage/other-languages.md, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
@@ -164,7 +164,7 @@ for part; do
     *) echo "nothing was run: there is no part called $part; choose from: $parts" >&2; exit 2 ;;
     esac
     case $part in
-    clients) needed="haproxy nginx prometheus node npm java" ;;
+    clients) needed="haproxy nginx prometheus node npm java go" ;;
     arm) needed="qemu-aarch64 readelf haproxy nft" ;;
     fuzz) needed="c++ prlimit basenc" ;;
     health) needed="faketime mount nft ip prlimit" ;;

@@ -10,7 +10,7 @@ wanted=(cc:gcc make:make git:git curl:curl debootstrap:debootstrap systemd-nspaw
     mkfs.ext4:e2fsprogs losetup:mount unshare:util-linux openssl:openssl ssh:openssh-client strip:binutils
     faketime:faketime nft:nftables haproxy:haproxy setpriv:util-linux shellcheck:shellcheck jq:jq setfacl:acl)
 if [ "${1:-}" = deep ]; then
-    wanted+=(nginx:nginx prometheus:prometheus node:nodejs npm:npm java:default-jdk-headless qemu-aarch64:qemu-user c++:g++
+    wanted+=(nginx:nginx prometheus:prometheus node:nodejs npm:npm go:golang-go java:default-jdk-headless qemu-aarch64:qemu-user c++:g++
         chromium:chromium buildah:buildah)
 fi
 missing=()

@@ -82,6 +82,9 @@ def filter_case(context, case):
     if meta.phase.name == TestPhase.STATEFUL and "explain" in (case.query or {}):
         return False
     # A named write that was made before is answered again and not made again; the same check expects the key to be gone.
-    if meta.phase.name == TestPhase.STATEFUL and "Kv-Operation" in (case.headers or {}):
+    if meta.phase.name == TestPhase.STATEFUL and {"Kv-Operation", "Idempotency-Key"} & set(case.headers or {}):
+        return False
+    # Any text but an empty one is accepted, also in quotes.
+    if str((case.headers or {}).get("Idempotency-Key", "absent")).strip() in ("", '""'):
         return False
     return not WRONG.get(case.path, lambda case: False)(case)

@@ -4,6 +4,8 @@
 //! means no body. It writes the response body to the file and prints `STATUS PROTOCOL ETAG`. `KV_URL`, `KV_CA` and
 //! `KV_TOKEN` give the endpoint and credentials.
 
+mod manual;
+
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
