@@ -1,6 +1,6 @@
 // Drives the TypeScript code of docs/usage/other-languages.md, as described in kvnode/tests/it/clients/manual.rs. It then
 // reads the result through the generated client, whose types must compile without casts.
-import assert from "node:assert/strict";
+import { strict as assert } from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { listKeys, watchKeys } from "./client";
