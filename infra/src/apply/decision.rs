@@ -91,6 +91,29 @@ pub fn decide_after_failure(
     }
 }
 
+/// Attempts after a late tag, even if waiting behind other steps has used up the time limit.
+const MIN_LATE_TAG_ATTEMPTS: u32 = 5;
+
+/// An earlier call of the run that can explain a denial, because the policies depend on the cluster's tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DenialCause {
+    /// The run tags a resource that already exists. Only tags that are given at creation take effect at once.
+    LateTag,
+    /// The resource may be deleted already, and then has no tags.
+    RepeatedDeletion,
+}
+
+/// Returns the action to take after a denial that may not mean a missing permission.
+pub(super) fn decide_after_denial(cause: DenialCause, history: RetryHistory, limits: &ApplyLimits) -> RetryDecision {
+    match cause {
+        DenialCause::LateTag if history.attempt < MIN_LATE_TAG_ATTEMPTS => {
+            RetryDecision::Again { after: backoff(history, 500, 5_000) }
+        }
+        DenialCause::LateTag => retry_within(history, limits.invisible, backoff(history, 500, 5_000)),
+        DenialCause::RepeatedDeletion => RetryDecision::Poll,
+    }
+}
+
 fn retry_within(history: RetryHistory, limit: Duration, after: Duration) -> RetryDecision {
     if history.waited >= limit { RetryDecision::Stop } else { RetryDecision::Again { after } }
 }

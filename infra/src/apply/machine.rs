@@ -269,6 +269,7 @@ impl<'p> ApplyMachine<'p> {
         let Some(progress) = self.active.get_mut(&step) else { return };
         let context = StepContext {
             now,
+            plan: self.plan,
             step: &self.plan.steps[step],
             limits: &self.limits,
             planned_deletions: &self.planned_deletions,

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::decision::{
-    self, DeleteDecision, LookupCause, LookupDecision, OperationKind, ReadyDecision, RetryDecision, RetryHistory,
+    self, DeleteDecision, DenialCause, LookupCause, LookupDecision, OperationKind, ReadyDecision, RetryDecision,
+    RetryHistory,
 };
 use super::event::ApplyEventKind;
 use super::limits::{ApplyLimits, ApplySafeguard};
@@ -15,13 +16,14 @@ use super::machine::{CloudOperation, OperationResult};
 use super::reason::StepFailureReason;
 use super::token::client_token;
 use crate::observed::ResourceStatus;
-use crate::plan::{PlanStep, StepAction};
+use crate::plan::{Plan, PlanStep, StepAction};
 use crate::provider::{CloudFailure, FailureClass, ResourceHolder, ResourceIds};
-use crate::resource::{DesiredResource, Kind};
+use crate::resource::{CLUSTER_TAG, DesiredResource, Kind, Spec};
 
 /// The state of the run that a step needs to advance.
 pub(super) struct StepContext<'a> {
     pub(super) now: Duration,
+    pub(super) plan: &'a Plan,
     pub(super) step: &'a PlanStep,
     pub(super) limits: &'a ApplyLimits,
     /// Resources that the plan deletes, which must never be adopted.
@@ -87,6 +89,8 @@ pub(super) struct StepProgress {
     reported: Option<String>,
     /// A persistent "not found" from configuring. The next poll shows whether the resource or a dependency is missing.
     missing: Option<CloudFailure>,
+    /// Whether a deletion was denied before. The second denial is final.
+    was_deletion_denied: bool,
 }
 
 impl StepProgress {
@@ -111,6 +115,7 @@ impl StepProgress {
             holders: Vec::new(),
             reported: None,
             missing: None,
+            was_deletion_denied: false,
         }
     }
 
@@ -241,12 +246,13 @@ impl StepProgress {
         tries.count = tries.count.saturating_add(1);
         let (attempt, waited) = (tries.count, context.now.saturating_sub(tries.since));
         let tried = RetryHistory { attempt, waited, jitter: context.jitter };
-        match decision::decide_after_failure(
-            operation,
-            failure.class,
-            tried,
-            &context.limits.for_kind(context.step.kind()),
-        ) {
+        let limits = context.limits.for_kind(context.step.kind());
+        let decision = match self.explain_denial(context, operation, &failure) {
+            Some(cause) => decision::decide_after_denial(cause, tried, &limits),
+            None => decision::decide_after_failure(operation, failure.class, tried, &limits),
+        };
+        self.was_deletion_denied |= operation == OperationKind::Delete && failure.class == FailureClass::Denied;
+        match decision {
             RetryDecision::Again { after } => {
                 let after_ms = millis(after);
                 events.push(ApplyEventKind::Retrying { failure, after_ms, attempt });
@@ -270,6 +276,26 @@ impl StepProgress {
                 &self.holders,
             )),
         }
+    }
+
+    fn explain_denial(
+        &self,
+        context: &StepContext<'_>,
+        operation: OperationKind,
+        failure: &CloudFailure,
+    ) -> Option<DenialCause> {
+        if failure.class != FailureClass::Denied {
+            return None;
+        }
+        let may_have_deleted = self.deleted.is_some()
+            || [FailureClass::Transient, FailureClass::Unknown, FailureClass::Gone]
+                .iter()
+                .any(|class| self.tries.contains_key(class));
+        if operation == OperationKind::Delete && may_have_deleted && !self.was_deletion_denied {
+            return Some(DenialCause::RepeatedDeletion);
+        }
+        (failure.action != "ec2:CreateTags" && depends_on_late_tag(context.plan, context.step))
+            .then_some(DenialCause::LateTag)
     }
 
     /// Starts looking for a resource that may exist although its create call failed.
@@ -490,6 +516,21 @@ impl StepProgress {
             self.reported = Some(what);
         }
         StepTransition::At(context.now + after)
+    }
+}
+
+/// Whether a step may change the rules of a group that gets the cluster's tag in the same plan: the VPC's default
+/// group, or one that has lost its tags.
+fn depends_on_late_tag(plan: &Plan, step: &PlanStep) -> bool {
+    let restores_tag = |other: &PlanStep| match &other.action {
+        StepAction::Update { changes, .. } if other.kind() == Kind::SecurityGroup => {
+            changes.iter().any(|change| change.field.strip_prefix("tag ") == Some(CLUSTER_TAG))
+        }
+        _ => false,
+    };
+    match desired_resource(step).map(|resource| &resource.spec) {
+        Some(Spec::SecurityGroup(group)) => group.default,
+        _ => step.kind() == Kind::SecurityGroupRule && plan.steps.iter().any(restores_tag),
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod options;
 mod output;
 pub(crate) mod policy;
 mod policy_denials;
+mod propagation;
 pub(crate) mod references;
 mod refusals;
 pub(crate) mod safeguards;

@@ -11,8 +11,10 @@ fn creates_and_deletes_reference_network() {
     let Some(lab) = TerraformTestBed::start() else { return };
     lab.bed.enforce_policy_parts(harness::ALL_POLICY_PARTS, "");
     let before = lab.inventory();
+    lab.bed.client().configure(&serde_json::json!({ "late_tag_denials": 1 }));
     let run = lab.kvctl(UP);
     lab.bed.assert_nothing_denied();
+    assert!(run.stderr.contains("default group yet; trying again"), "{run}");
     lab.inventory().assert_lines(&reference_lines(), run.exits(0));
     let run = lab.kvctl(DOWN);
     lab.bed.assert_nothing_denied();

@@ -25,7 +25,8 @@ use crate::session::Session;
 
 /// Holds a random number while this directory has the lock, so that the next command can follow a killed one at once.
 const CLAIM_FILE: &str = "lock-claim.json";
-/// Attempts of a write. It is repeated if it conflicts with an own write whose response was lost.
+/// Attempts of a write. It is repeated if it conflicts with an own write whose response was lost, or if S3 does
+/// not find the object, as can happen in the first minutes of a versioned bucket.
 const WRITE_ATTEMPTS: usize = 8;
 const BUCKET_RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) const POLICY_HINT: &str = "for the permissions that this release needs: kvctl aws policy";
@@ -205,10 +206,13 @@ impl RemoteState {
         Ok(())
     }
 
+    async fn pause(&self) {
+        clock::sleep(BUCKET_RETRY_DELAY.div_f64(self.session.settings.aws.haste)).await;
+    }
+
     /// Returns false if this identity may not set up the bucket.
     async fn create_bucket(&mut self) -> Result<bool, CommandError> {
-        let pause = async || clock::sleep(BUCKET_RETRY_DELAY.div_f64(self.session.settings.aws.haste)).await;
-        let reason = match self.store.ensure_bucket(self.clients(), pause).await {
+        let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
             Ok(()) => {
                 self.has_bucket = true;
                 self.session.ui.note(format!("the state of {} is kept in {}", self.target.name, self.store.url()));
@@ -240,13 +244,21 @@ impl RemoteState {
             lock.expires_at = now_seconds() + LOCK_LIFETIME.as_secs();
         }
         let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
+        let mut is_missing = false;
         for _ in 0..WRITE_ATTEMPTS {
             let written = Box::pin(self.store.replace(self.clients(), self.etag.as_deref(), &bytes)).await;
             if let Some(etag) = written.map_err(|failure| self.call_error(&failure))? {
                 (self.record, self.etag) = (next, Some(etag));
+                self.has_bucket = true;
                 return Ok(());
             }
-            let ((current, etag), owner) = (self.read().await?, self.owner()?);
+            let (current, etag) = self.read().await?;
+            is_missing = etag.is_none();
+            if is_missing {
+                self.pause().await;
+                continue;
+            }
+            let owner = self.owner()?;
             if etag != self.etag && current.lock.as_ref().is_none_or(|lock| lock.owner != owner) {
                 if self.status == LockStatus::NotHeld {
                     self.refuse_locked(&current)?;
@@ -257,6 +269,12 @@ impl RemoteState {
         }
         if self.status == LockStatus::Held {
             self.status = LockStatus::Lost;
+        }
+        if is_missing {
+            let exit = if self.status == LockStatus::NotHeld { Exit::Refused } else { Exit::Partial };
+            return Err(CommandError::new(exit, format!("S3 does not find {}", self.store.url())).hint(
+                "a new bucket can take 15 minutes to settle; unless the cluster was deleted, run the command again",
+            ));
         }
         Err(self.conflict_error())
     }

@@ -278,10 +278,23 @@ impl<'a> TerraformDriver<'a> {
     /// # Errors
     /// See [`TerraformWorkspace::apply`].
     pub(super) async fn apply(&self, operation: &'static str, planned: &TerraformPlanFile) -> Result<(), CommandError> {
+        self.apply_inspecting_failure(operation, planned, |_| ()).await
+    }
+
+    /// Like [`TerraformDriver::apply`], and shows Terraform's own error to `inspect`.
+    pub(super) async fn apply_inspecting_failure(
+        &self,
+        operation: &'static str,
+        planned: &TerraformPlanFile,
+        inspect: impl FnOnce(&crate::provider::terraform::Error),
+    ) -> Result<(), CommandError> {
         share::checkpoint().await?;
         self.session.interruption.end_orderly();
         let total = planned.changes.steps();
-        self.with_progress(operation, total, async |watch| self.workspace.apply(&planned.file, watch).await).await
+        self.with_progress(operation, total, async |watch| {
+            self.workspace.apply(&planned.file, watch).await.inspect_err(inspect)
+        })
+        .await
     }
 
     /// Makes this stage neither create nor destroy the instances and volumes of `nodes`. A later run imports them again

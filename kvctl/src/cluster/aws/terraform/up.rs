@@ -9,6 +9,7 @@ use infra::resource::Kind;
 use infra::terraform::{ChangeCounts, TerraformChanges};
 use kvnode_runtime::clock;
 
+use super::apply::{self, AFTER_CHANGES};
 use super::driver::{TerraformDriver, TerraformObservation};
 use super::failure;
 use super::options::TerraformRunOptions;
@@ -17,7 +18,6 @@ use crate::cluster::aws::boot::BootMonitor;
 use crate::cluster::aws::change::{self, NodeChangePreview, StageScope, StagesOutcome};
 use crate::cluster::aws::daemon;
 use crate::cluster::aws::delivery;
-use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::jobs;
 use crate::cluster::aws::lost_data;
 use crate::cluster::aws::observation;
@@ -32,8 +32,6 @@ use crate::provider::terraform::TerraformPlanFile;
 use crate::session::Session;
 use crate::ui::OutputMode;
 
-/// The stage for errors that occur after the first change.
-const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up --engine terraform");
 /// Observations made before a difference is reported, because new resources may not be visible at once.
 const MAX_OBSERVATIONS: u32 = 4;
 /// The first delay before observing AWS again for resources not yet visible. It doubles each time.
@@ -85,7 +83,8 @@ pub(crate) async fn run(
     job_change.stop_disabled(session, target, &driver.connected).await;
     boots.retry_failed(&seen.observed, &failed).await?;
     if !change.is_staged() {
-        boots.monitor_during(apply(&driver, &planned), |_| false).await?;
+        let basis = options.plan.is_none().then_some(&seen);
+        boots.monitor_during(Box::pin(apply::run(&driver, &planned, basis)), |_| false).await?;
     } else if Box::pin(change.apply_stages(options, &boots)).await? == StagesOutcome::DeletionsPending {
         let differences = driver.observe(AFTER_CHANGES).await?.plan.without_deletions();
         return print_report(&driver, &boots, options.timeout, differences, Some(&planned.changes)).await;
@@ -107,14 +106,8 @@ impl change::StageEngine for TerraformRunOptions<'_> {
         driver.write_variables(true)?;
         let planned = driver.plan_desired(&seen, true).await?;
         scope.check_stopped_nodes(&planned.changes.stopped_nodes())?;
-        if planned.changes.is_empty() { Ok(()) } else { apply(&driver, &planned).await }
+        if planned.changes.is_empty() { Ok(()) } else { Box::pin(apply::run(&driver, &planned, Some(&seen))).await }
     }
-}
-
-async fn apply(driver: &TerraformDriver<'_>, planned: &TerraformPlanFile) -> Result<(), CommandError> {
-    let continued = driver.connected.cloud.continue_tokens(&driver.desired).await;
-    continued.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
-    driver.apply("apply", planned).await
 }
 
 /// Plans against the remote state, creating its bucket if needed. Also returns whether the operator has already

@@ -5,7 +5,7 @@ import json
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
 from . import addresses, certificates, endpoints, failures, launches, sharing
 from . import buckets, objects
-from . import alerts
+from . import alerts, propagation
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -45,7 +45,7 @@ def install() -> None:
 
 def control(application):
     """Adds /strict/settings, /strict/reset, /strict/denied and /strict/boot before moto's own paths."""
-    application = alerts.translate_cbor(enforce(application))
+    application = alerts.translate_cbor(enforce(propagation.hide_new_objects(application)))
 
     def answer(environ, start_response):
         path = environ.get("PATH_INFO", "")

@@ -44,6 +44,9 @@ DEFAULTS = {
     "profile_propagation": 0.2,
     "role_propagation": 0.2,
     "lag": 0.0,
+    # Requests that are still to miss a new tag, or an object in a new bucket; see `propagation`.
+    "late_tag_denials": 0,
+    "new_bucket_misses": 0,
     # Longest list in one answer; 0: as asked. With `empty_pages` each list begins with an empty page.
     "page": 0,
     "empty_pages": False,
