@@ -42,6 +42,23 @@ impl Plan {
         self.filtered(|step| !matches!(step.action, StepAction::Delete { .. }))
     }
 
+    /// Returns the plan without the steps that satisfy `is_excluded`, and without those that depend on them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without(&self, is_excluded: impl Fn(&PlanStep) -> bool) -> Self {
+        let mut kept = BTreeSet::new();
+        for (id, step) in self.steps.iter().enumerate() {
+            if !is_excluded(step) && step.after.is_subset(&kept) {
+                kept.insert(id);
+            }
+        }
+        if kept.len() == self.steps.len() {
+            self.clone()
+        } else {
+            Self { notes: self.notes.clone(), ..self.only(&kept) }
+        }
+    }
+
     /// Returns a plan of only the first step, if that has no dependencies.
     #[must_use]
     pub fn first(&self) -> Option<Self> {

@@ -33,6 +33,9 @@ pub(crate) const PLAN: &str = "cluster plan --provider aws";
 /// The values of `aws policy --part` that together cover every command.
 pub(crate) const ALL_POLICY_PARTS: &str = "read-only operate secrets network setup";
 
+/// The parts of an operator who may also run `verify --fix` and leave a zone.
+pub(crate) const REPAIR_POLICY_PARTS: &str = "read-only operate secrets network";
+
 pub(crate) struct AwsTestBed {
     lease: EmulatorLease,
     pub(crate) proxy: FaultProxy,

@@ -8,8 +8,10 @@ use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::MutexGuard;
+use std::time::Duration;
 
 use kvnode_api::tokens::{Role, Token, Tokens};
+use kvnode_runtime::clock;
 use serde_json::{Value, json};
 
 use crate::harness::{AwsTestBed, KvctlRun, UP};
@@ -44,13 +46,32 @@ fn kvctl_with_plugin(bed: &AwsTestBed, line: &str) -> KvctlRun {
     bed.run_to_completion(command)
 }
 
-/// Starts `kvctl dashboard`, follows its link and returns the responses.
+/// Ends the sessions of a running kvctl, as Session Manager does with idle ones, and waits for as many new ones.
+fn end_sessions(kvctl: u32) {
+    let plugins = || -> BTreeSet<String> {
+        // A child is listed under the thread that started it.
+        let threads = std::fs::read_dir(format!("/proc/{kvctl}/task")).expect("it runs").flatten();
+        let children: String =
+            threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("children"))).collect();
+        children.split_whitespace().map(str::to_owned).collect()
+    };
+    let old = plugins();
+    assert!(Command::new("kill").args(&old).status().is_ok_and(|status| status.success()), "{old:?}");
+    let deadline = clock::monotonic_now() + Duration::from_secs(120);
+    while plugins().difference(&old).count() < old.len() {
+        assert!(clock::monotonic_now() < deadline, "the tunnels were not reopened");
+        clock::pause_thread(Duration::from_millis(50));
+    }
+}
+
+/// Starts `kvctl dashboard`, ends its first sessions, follows its link and returns the responses.
 fn fetch_dashboard_data(bed: &AwsTestBed) -> String {
     let mut command = bed.command("dashboard -o json");
     let mut child = command.env("PATH", bed.file("plugin")).stdout(Stdio::piped()).spawn().expect("kvctl runs");
     let mut line = String::new();
     BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
     let reported: Value = serde_json::from_str(&line).expect("a document");
+    end_sessions(child.id());
     let link = reported["url"].as_str().expect("a link");
     let observations = format!("{}/looks.json", link.split_once("/?").expect("a secret").0);
     let seen = Command::new("curl")

@@ -31,6 +31,8 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ChangeRulesOfThoseGroups", [scope.ec2_arn("security-group-rule/*")])
             .allow("ec2", RULE_CHANGES)
             .condensed_to("ec2:AuthorizeSecurityGroup*"),
+        // A rule that was restored by hand has no tags. Its tags grant nothing, because a change also needs its group.
+        scope.tag_unnamed("TagUnnamedRules", "security-group-rule"),
         Statement::new("ChangeLoadBalancer", [balancer, scope.target_group()])
             .allow("elasticloadbalancing", BALANCER_CHANGES)
             .condensed_to("elasticloadbalancing:*"),

@@ -117,7 +117,7 @@ fn remote_commands(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("ssm", "GetCommandInvocation")
             .allow("ssmmessages", "OpenDataChannel"),
         // A session's ARN does not identify an assumed role. This tag, which Session Manager sets, does.
-        Statement::new("EndOwnSessions", ["*"]).allow("ssm", "TerminateSession").when(
+        Statement::new("ResumeAndEndOwnSessions", ["*"]).allow("ssm", "ResumeSession TerminateSession").when(
             "StringLike",
             "ssm:resourceTag/aws:ssmmessages:session-id",
             "${aws:userid}*",

@@ -105,7 +105,15 @@ impl PolicyScope<'_> {
         )
     }
 
-    pub(super) fn with_requested_tag(&self, statement: Statement) -> Statement {
+    /// Allows giving the cluster's tag to EC2 resources of a type that have neither that tag nor a name.
+    pub(super) fn tag_unnamed(&self, id: &'static str, resource_type: &str) -> Statement {
+        self.with_requested_tag(Statement::new(id, [self.ec2_arn(&format!("{resource_type}/*"))]))
+            .allow("ec2", "CreateTags")
+            .when("Null", &format!("aws:ResourceTag/{CLUSTER_TAG}"), "true")
+            .when("Null", "aws:ResourceTag/Name", "true")
+    }
+
+    fn with_requested_tag(&self, statement: Statement) -> Statement {
         statement.when("StringEquals", &format!("aws:RequestTag/{CLUSTER_TAG}"), self.network.cluster())
     }
 }

@@ -5,7 +5,6 @@
 
 use super::scope::PolicyScope;
 use super::statement::Statement;
-use crate::resource::CLUSTER_TAG;
 
 pub(super) const BUCKET_SETUP: &str = "CreateBucket PutBucketPolicy PutBucketPublicAccessBlock PutBucketTagging \
     PutBucketVersioning PutEncryptionConfiguration PutLifecycleConfiguration TagResource";
@@ -58,24 +57,16 @@ fn buckets(scope: &PolicyScope<'_>) -> Vec<Statement> {
 }
 
 fn vpc(scope: &PolicyScope<'_>) -> Vec<Statement> {
-    let is_own = scope.network.vpc_id().is_none();
-    // A VPC's default group and a rule that was restored by hand have no tags, and the VPC has no id yet.
-    let adopted = scope.ec2_arn(if is_own { "security-group*/*" } else { "security-group-rule/*" });
-    let mut statements = vec![
-        scope
-            .with_requested_tag(Statement::new("TagUnnamedGroupsAndRules", [adopted]))
-            .allow("ec2", "CreateTags")
-            .when("Null", &format!("aws:ResourceTag/{CLUSTER_TAG}"), "true")
-            .when("Null", "aws:ResourceTag/Name", "true"),
-    ];
-    if is_own {
-        statements.extend([
-            scope.on_new("CreateVpc").allow("ec2", "CreateVpc"),
-            scope.on_tagged("DeleteVpc", "ec2", "DeleteVpc"),
-            // EC2 associates an endpoint's private hosted zone on the caller's behalf.
-            Statement::new("ResolveEndpoints", scope.network.is_offline().then_some("*"))
-                .allow("route53", "AssociateVPCWithHostedZone"),
-        ]);
+    if scope.network.vpc_id().is_some() {
+        return Vec::new();
     }
-    statements
+    vec![
+        // A VPC's default group has no tags, and the VPC has no id yet.
+        scope.tag_unnamed("TagUnnamedGroups", "security-group"),
+        scope.on_new("CreateVpc").allow("ec2", "CreateVpc"),
+        scope.on_tagged("DeleteVpc", "ec2", "DeleteVpc"),
+        // EC2 associates an endpoint's private hosted zone on the caller's behalf.
+        Statement::new("ResolveEndpoints", scope.network.is_offline().then_some("*"))
+            .allow("route53", "AssociateVPCWithHostedZone"),
+    ]
 }

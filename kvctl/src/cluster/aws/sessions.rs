@@ -3,10 +3,11 @@
 //! `access` decides which tunnels a command needs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use infra::network::AwsNode;
+use infra::network::{AwsNode, Network};
 use infra::provider::aws::SessionOptions;
 use infra::topology::NodeName;
 use kvclient::{Client, Config};
@@ -18,6 +19,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::{InstanceError, InstanceList};
 use crate::provider::aws::plugin::{SessionManagerPlugin, SsmTunnel};
+use crate::provider::aws::relay::{TunnelOpener, TunnelRelay};
 use crate::provider::local::observe::{NodeClients, read_credentials};
 use crate::session::{Session, loopback_mapping};
 use crate::state::ClusterDir;
@@ -30,7 +32,7 @@ pub(crate) const MAX_TUNNELS: usize = 12;
 
 /// Local ports that are forwarded to the nodes' APIs until this is dropped.
 pub(crate) struct SsmTunnels {
-    open: Vec<(NodeName, SsmTunnel)>,
+    open: Vec<(NodeName, TunnelRelay)>,
 }
 
 impl SsmTunnels {
@@ -53,23 +55,57 @@ impl SsmTunnels {
     }
 }
 
-/// Locates the Session Manager plugin, which every session needs, then connects to AWS.
-async fn connect(session: &Session, target: &AwsTarget) -> Result<(SessionManagerPlugin, AwsConnection), CommandError> {
-    let (settings, network) = (&session.settings, &target.network);
-    let profile = network.draft().profile.as_deref();
-    let endpoint = settings.aws.endpoint.as_deref();
-    let plugin = SessionManagerPlugin::locate(&settings.search_path, network.region(), profile, endpoint).await?;
-    Ok((plugin, target.connect_without_binary(session).await?))
+/// Starts sessions with a cluster's instances. Its tunnels share it, in order to reopen their sessions.
+struct SessionStarter {
+    plugin: SessionManagerPlugin,
+    connected: AwsConnection,
+    network: Network,
+    time_scale: f64,
 }
 
-async fn find_instances<'a>(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &'a AwsConnection,
-) -> Result<InstanceList<'a>, CommandError> {
-    let found =
-        InstanceList::find(&connected.cloud, &target.network, &connected.desired, session.settings.aws.haste).await;
-    found.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
+impl SessionStarter {
+    /// Locates the Session Manager plugin, which every session needs, then connects to AWS.
+    async fn connect(session: &Session, target: &AwsTarget) -> Result<Arc<Self>, CommandError> {
+        let settings = &session.settings;
+        let network = target.network.clone();
+        let profile = network.draft().profile.as_deref();
+        let endpoint = settings.aws.endpoint.as_deref();
+        let plugin = SessionManagerPlugin::locate(&settings.search_path, network.region(), profile, endpoint).await?;
+        let connected = target.connect_without_binary(session).await?;
+        Ok(Arc::new(Self { plugin, connected, network, time_scale: settings.aws.haste }))
+    }
+
+    async fn find_instances(&self) -> Result<InstanceList<'_>, CommandError> {
+        let found =
+            InstanceList::find(&self.connected.cloud, &self.network, &self.connected.desired, self.time_scale).await;
+        found.map_err(|failure| failure::from_call(&failure, &self.network, CommandStage::Untouched))
+    }
+
+    async fn open(&self, instances: &InstanceList<'_>, node: &AwsNode, port: u16) -> Result<SsmTunnel, InstanceError> {
+        let begun = instances.begin_session(&node.name, SessionOptions::Port { host: node.address, port }).await?;
+        self.plugin.open(&begun).await.map_err(|why| InstanceError { why, agentless: false })
+    }
+
+    /// Opens a tunnel to the first of `nodes` that responds. It looks up the instances, which may have been replaced.
+    async fn open_any(&self, nodes: &[AwsNode], port: u16) -> Result<SsmTunnel, CommandError> {
+        let instances = self.find_instances().await?.without_agent_wait();
+        let mut silent = Vec::new();
+        for node in nodes {
+            match self.open(&instances, node, port).await {
+                Ok(tunnel) => return Ok(tunnel),
+                Err(why) => silent.push((node.name.clone(), why)),
+            }
+        }
+        Err(failure::from_unresponsive(Exit::Error, &silent))
+    }
+
+    fn into_opener(self: Arc<Self>, nodes: Vec<AwsNode>, port: u16) -> TunnelOpener {
+        Box::new(move || {
+            let starter = Arc::clone(&self);
+            let nodes = nodes.clone();
+            Box::pin(async move { starter.open_any(&nodes, port).await.ok() })
+        })
+    }
 }
 
 /// Replaces this process with a shell session on a node's instance.
@@ -81,13 +117,13 @@ pub(crate) async fn shell(session: &Session, node: &str) -> Result<Exit, Command
     let named = target.network.nodes().iter().find(|one| one.name.as_str() == node);
     let node =
         named.ok_or_else(|| CommandError::usage(format!("there is no node {node} in cluster {}", target.name)))?;
-    let (plugin, connected) = connect(session, &target).await?;
-    let instances = find_instances(session, &target, &connected).await?;
+    let starter = SessionStarter::connect(session, &target).await?;
+    let instances = starter.find_instances().await?;
     let begun = instances.begin_session(&node.name, SessionOptions::Shell).await;
     let begun = begun.map_err(|silent| failure::from_unresponsive(Exit::Error, &[(node.name.clone(), silent)]))?;
-    let error = plugin.exec(&begun);
+    let error = starter.plugin.exec(&begun);
     // Best effort: the session also expires by itself.
-    drop(connected.cloud.clients().end_session(&begun.id).await);
+    drop(starter.connected.cloud.clients().end_session(&begun.id).await);
     Err(CommandError::failed("session-manager-plugin cannot be started").because(&error))
 }
 
@@ -101,8 +137,8 @@ pub(crate) async fn tunnel_to_some_nodes(
     count: usize,
 ) -> Result<SsmTunnels, CommandError> {
     let target = resolve(session, Some(cluster), &LayoutOptions::default())?;
-    let (plugin, connected) = connect(session, &target).await?;
-    open_first_responding_group(&plugin, &find_instances(session, &target, &connected).await?, &target, count).await
+    let starter = SessionStarter::connect(session, &target).await?;
+    open_first_responding_group(&starter, &starter.find_instances().await?, &target, count).await
 }
 
 /// Opens a tunnel to every node that responds, [`MAX_TUNNELS`] at a time.
@@ -111,11 +147,11 @@ pub(crate) async fn tunnel_to_some_nodes(
 /// The plugin is missing, AWS cannot be asked, or no tunnel opens.
 pub(super) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Result<SsmTunnels, CommandError> {
     let target = resolve(session, Some(cluster), &LayoutOptions::default())?;
-    let (plugin, connected) = connect(session, &target).await?;
-    let instances = find_instances(session, &target, &connected).await?;
+    let starter = SessionStarter::connect(session, &target).await?;
+    let instances = starter.find_instances().await?;
     let (mut all, mut silent) = (Vec::new(), Vec::new());
     for nodes in target.network.nodes().iter().collect::<Vec<_>>().chunks(MAX_TUNNELS) {
-        let (tunnels, failed) = open(&plugin, &instances, nodes, target.network.ports().api).await;
+        let (tunnels, failed) = open(&starter, &instances, nodes, target.network.ports().api).await;
         all.extend(tunnels.open);
         silent.extend(failed);
     }
@@ -123,7 +159,7 @@ pub(super) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Res
 }
 
 async fn open_first_responding_group(
-    plugin: &SessionManagerPlugin,
+    starter: &Arc<SessionStarter>,
     instances: &InstanceList<'_>,
     target: &AwsTarget,
     count: usize,
@@ -131,7 +167,7 @@ async fn open_first_responding_group(
     let mut silent = Vec::new();
     // Try the next group only if no node of this one responds.
     for nodes in spread_over_zones(target.network.nodes()).chunks(count) {
-        let (tunnels, failed) = open(plugin, instances, nodes, target.network.ports().api).await;
+        let (tunnels, failed) = open(starter, instances, nodes, target.network.ports().api).await;
         if !tunnels.open.is_empty() {
             return Ok(tunnels);
         }
@@ -149,8 +185,8 @@ pub(super) async fn tunnel_to_nodes(
     target: &AwsTarget,
     nodes: &[&AwsNode],
 ) -> Result<(SsmTunnels, Vec<(NodeName, InstanceError)>), CommandError> {
-    let (plugin, connected) = connect(session, target).await?;
-    Ok(open(&plugin, &find_instances(session, target, &connected).await?, nodes, target.network.ports().api).await)
+    let starter = SessionStarter::connect(session, target).await?;
+    Ok(open(&starter, &starter.find_instances().await?, nodes, target.network.ports().api).await)
 }
 
 /// Opens tunnels to the instances whose agents respond at once. None if the cluster has no instance.
@@ -161,24 +197,26 @@ pub(super) async fn tunnel_to_responsive_nodes(
     session: &Session,
     target: &AwsTarget,
 ) -> Result<Option<SsmTunnels>, CommandError> {
-    let (plugin, connected) = connect(session, target).await?;
-    let instances = find_instances(session, target, &connected).await?.without_agent_wait();
+    let starter = SessionStarter::connect(session, target).await?;
+    let instances = starter.find_instances().await?.without_agent_wait();
     if instances.is_empty() {
         return Ok(None);
     }
     // One node assesses the whole cluster. With one in each zone, the best view is among them.
-    open_first_responding_group(&plugin, &instances, target, target.network.draft().zones.len().max(1)).await.map(Some)
+    open_first_responding_group(&starter, &instances, target, target.network.draft().zones.len().max(1)).await.map(Some)
 }
 
 async fn open(
-    plugin: &SessionManagerPlugin,
+    starter: &Arc<SessionStarter>,
     instances: &InstanceList<'_>,
     nodes: &[&AwsNode],
     port: u16,
 ) -> (SsmTunnels, Vec<(NodeName, InstanceError)>) {
     let opened = nodes.iter().map(|node| async move {
-        let begun = instances.begin_session(&node.name, SessionOptions::Port { host: node.address, port }).await?;
-        plugin.open(&begun).await.map_err(|why| InstanceError { why, agentless: false })
+        let tunnel = starter.open(instances, node, port).await?;
+        let opener = Arc::clone(starter).into_opener(vec![AwsNode::clone(node)], port);
+        let relay = TunnelRelay::start(0, tunnel, opener).await;
+        relay.map_err(|error| InstanceError { why: format!("cannot open a local port: {error}"), agentless: false })
     });
     let (mut open, mut silent) = (Vec::new(), Vec::new());
     for (node, opened) in nodes.iter().zip(join_all(opened).await) {

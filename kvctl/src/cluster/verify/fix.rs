@@ -4,7 +4,7 @@
 //! verified again; a newly blocked flow or a newly open path stops the repair. Resources of other clusters or engines
 //! are refused.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -218,15 +218,17 @@ impl FixRun<'_> {
         Ok(FixEvaluation { snapshot, flows, document, repair, other_ports, openings })
     }
 
-    /// Applies the steps that were shown, one at a time.
+    /// Applies the steps that were shown, one at a time. A denied step stops only the steps that depend on it.
     async fn repair(&mut self, first: FixEvaluation, file: &Path) -> Result<FixEvaluation, CommandError> {
         let shown: BTreeSet<String> = first.repair.plan.steps.iter().map(step_identity).collect();
         let mut undo = UndoLog::new(first.document.cluster.clone(), self.repairer.account().to_owned());
         let mut last = first;
+        let mut denied: BTreeMap<String, CommandError> = BTreeMap::new();
         for _ in 0..shown.len() + SPARE_STEPS {
             let next = last
                 .repair
                 .plan
+                .without(|step| denied.contains_key(&step_identity(step)))
                 .first()
                 .filter(|plan| plan.steps.iter().all(|step| shown.contains(&step_identity(step))));
             let Some(next) = next else { break };
@@ -236,8 +238,23 @@ impl FixRun<'_> {
             undo.records.extend(next.steps.iter().filter_map(|step| UndoRecord::of(step, &last.snapshot.observed)));
             // Make the undo record durable before the step changes anything.
             files::write(file, &undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?)?;
-            self.repairer.apply(&next).await?;
+            match self.repairer.apply(&next).await {
+                Err(error) if error.exit() == Exit::Credentials => {
+                    denied.insert(step_identity(&next.steps[0]), error);
+                }
+                applied => applied?,
+            }
             last = self.evaluate_after_step(&last, file).await?;
+        }
+        if !denied.is_empty() {
+            let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
+            let left = last.repair.plan.listing();
+            return Err(CommandError::new(
+                Exit::Credentials,
+                format!("{}\nthese steps are left:\n{}", reasons.join("\n"), left.trim_end()),
+            )
+            .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
+            .hint(format!("to undo: kvctl verify --undo {}", file.display())));
         }
         if last.repair.plan.steps.is_empty() {
             return Ok(last);

@@ -14,5 +14,6 @@ pub mod instances;
 pub mod material;
 mod observation;
 pub mod plugin;
+pub(crate) mod relay;
 mod remote_command;
 pub mod roll;

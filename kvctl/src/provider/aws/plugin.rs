@@ -44,8 +44,8 @@ pub struct SessionManagerPlugin {
 #[derive(Debug)]
 pub struct SsmTunnel {
     child: Child,
-    /// Kept open, because the plugin keeps printing and would exit on a closed pipe.
-    _stdout: Lines<BufReader<ChildStdout>>,
+    /// The plugin keeps printing, so it would exit on a closed pipe, and block on a full one.
+    stdout: Lines<BufReader<ChildStdout>>,
     /// The tunnel's local port.
     pub port: u16,
 }
@@ -120,17 +120,26 @@ impl SessionManagerPlugin {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         command.env("SSM_PLUGIN_LOCAL_HOST", "127.0.0.1");
         let mut child = command.spawn().map_err(|error| format!("{} cannot be run: {error}", self.path.display()))?;
-        let mut lines = BufReader::new(child.stdout.take().expect("invariant: it is piped")).lines();
-        let opened = clock::until(clock::monotonic_now() + OPEN_TIMEOUT, await_opened_port(&mut lines)).await;
+        let stdout = BufReader::new(child.stdout.take().expect("invariant: it is piped")).lines();
+        // The tunnel exists before the wait, so that cancelling the wait stops the plugin.
+        let mut tunnel = SsmTunnel { child, stdout, port: 0 };
+        let opened = clock::until(clock::monotonic_now() + OPEN_TIMEOUT, await_opened_port(&mut tunnel.stdout)).await;
         let late = || Err(format!("{NAME} opened no port within {} s", OPEN_TIMEOUT.as_secs()));
-        match opened.unwrap_or_else(late) {
-            Ok(port) => Ok(SsmTunnel { child, _stdout: lines, port }),
-            Err(why) => {
-                // The plugin may already have exited.
-                child.start_kill().ok();
-                Err(why)
-            }
-        }
+        tunnel.port = opened.unwrap_or_else(late).inspect_err(|_| tunnel.kill())?;
+        Ok(tunnel)
+    }
+}
+
+impl SsmTunnel {
+    /// Waits until the plugin exits, and discards its output.
+    pub(super) async fn closed(&mut self) {
+        while let Ok(Some(_)) = self.stdout.next_line().await {}
+    }
+
+    /// Stops a plugin that may not react to a signal.
+    pub(super) fn kill(&mut self) {
+        // The plugin may already have exited.
+        self.child.start_kill().ok();
     }
 }
 

@@ -53,6 +53,11 @@ impl<'a> RunningAwsCluster<'a> {
         cluster
     }
 
+    /// Restricts the following commands to the policy parts for repairs.
+    pub(crate) fn restrict_to_repairs(&self) {
+        self.bed.enforce_policy_parts(crate::harness::REPAIR_POLICY_PARTS, "");
+    }
+
     pub(crate) fn write_spec(&self, keys: &str) {
         std::fs::write(self.bed.file("cluster.yaml"), format!("provider: aws\npartitions: 16\n{keys}\n"))
             .expect("written");

@@ -33,6 +33,7 @@ fn assert_replaces(cluster: &RunningAwsCluster<'_>, flags: &str, names: &[&str])
 }
 
 pub(crate) fn replace_hung_instance(cluster: &RunningAwsCluster<'_>) {
+    cluster.restrict_to_repairs();
     cluster.bed.client().configure(&json!({ "hung_instances": [resource_id(cluster, "node-b1")] }));
     let status = cluster.kvctl("cluster status", 10);
     assert_prints(&status, "b1 fails EC2's status checks (instance)");
@@ -42,6 +43,7 @@ pub(crate) fn replace_hung_instance(cluster: &RunningAwsCluster<'_>) {
 }
 
 pub(crate) fn replace_failed_volume(cluster: &RunningAwsCluster<'_>) {
+    cluster.restrict_to_repairs();
     let [instance, volume] = ["node-c1", "vol-c1"].map(|name| resource_id(cluster, name));
     cluster.bed.client().configure(&json!({ "hung_instances": [instance], "failed_volumes": [volume] }));
     assert_prints(&cluster.kvctl("cluster status -o json", 10), "volume_failed");
@@ -51,6 +53,7 @@ pub(crate) fn replace_failed_volume(cluster: &RunningAwsCluster<'_>) {
 
 /// Zone c can neither start nor delete anything, until it recovers.
 pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
+    cluster.restrict_to_repairs();
     let client = cluster.bed.client();
     client.ec2("TerminateInstances", &[("InstanceId.1", &resource_id(cluster, "node-c1"))]).xml();
     client.configure(&json!({ "dead_zones": ["us-east-1c"], "full_zones": ["us-east-1c"] }));
@@ -65,6 +68,7 @@ pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
 }
 
 pub(crate) fn refresh_image(cluster: &RunningAwsCluster<'_>) {
+    cluster.restrict_to_repairs();
     let client = cluster.bed.client();
     for (days, is_old) in [(90, false), (91, true)] {
         client.configure(&json!({ "image_age_days": days }));
@@ -83,6 +87,7 @@ pub(crate) fn refresh_image(cluster: &RunningAwsCluster<'_>) {
 fn hung_instance_and_failed_volume_are_replaced() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     assert_prints(&cluster.kvctl(&format!("{UP} --replace-instance z9"), 2), "its nodes are a1, b1, c1");
     bed.enforce_printed_policy("-f cluster.yaml");
     replace_hung_instance(&cluster);
@@ -102,6 +107,7 @@ fn dead_zone_is_left() {
 fn repairs_work_while_a_dead_zone_keeps_its_instance() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     let [b1, c1] = ["node-b1", "node-c1"].map(|name| resource_id(&cluster, name));
     bed.client().configure(&json!({ "dead_zones": ["us-east-1c"], "hung_instances": [c1] }));
     cluster.write_spec(OTHER_ZONE);
@@ -130,6 +136,7 @@ fn old_image_is_reported_and_refreshed() {
 fn serving_nodes_get_new_instances_and_volumes() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     bed.client().configure(&json!({ "retiring_instances": [resource_id(&cluster, "node-b1")] }));
     let status = cluster.kvctl("cluster status", 0);
     assert_prints(&status, "b1 is scheduled for instance-retirement from 2040-01-02");
@@ -150,6 +157,7 @@ fn serving_nodes_get_new_instances_and_volumes() {
 fn instance_is_replaced_only_if_its_volume_is_really_gone() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     let [instance, volume] = ["node-b1", "vol-b1"].map(|name| resource_id(&cluster, name));
     bed.client().ec2("DeleteTags", &[("ResourceId.1", &volume), ("Tag.1.Key", "kvstore:cluster")]).xml();
     assert!(!cluster.kvctl(PLAN, 10).stdout.contains("repairs"));
@@ -166,6 +174,7 @@ fn instance_is_replaced_only_if_its_volume_is_really_gone() {
 fn volume_stays_if_another_node_fails_after_the_plan() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     let (before, hung) = (bed.inventory(), json!({ "hung_instances": [resource_id(&cluster, "node-b1")] }));
     // The first write takes the lock, after the plan has been confirmed.
     let effect = Meanwhile(Arc::new(move |client| client.configure(&hung)));
@@ -184,6 +193,7 @@ fn volume_stays_if_another_node_fails_after_the_plan() {
 fn accept_outage_covers_neither_data_loss_nor_the_healthy_instances_of_a_repair() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
+    cluster.restrict_to_repairs();
     bed.client().configure(&json!({ "hung_instances": [resource_id(&cluster, "node-b1")] }));
     assert_prints(&cluster.kvctl(&format!("{UP} --replace-volume c1 --accept-outage"), 13), "may lose data");
     assert_prints(&cluster.kvctl(&format!("{UP} --replace-volume c1 --accept-risk"), 13), "c1 may still be serving");

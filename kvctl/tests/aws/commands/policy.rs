@@ -23,8 +23,11 @@ pub(crate) fn check_parts(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&str) -
     check("read-only", "cluster status", 0);
     check("read-only", "verify all", 0);
     check(planning, "cluster plan", 0);
-    let instance = admin.ec2("DescribeInstances", &[]).value("instanceId");
+    let instance = bed.inventory().id("kvstore-dev-node-a1").to_owned();
     admin.ec2("TerminateInstances", &[("InstanceId.1", &instance)]).xml();
+    let census = bed.inventory();
+    let other = census.id("kvstore-dev-node-b1");
+    admin.ec2("ModifyInstanceAttribute", &[("InstanceId", other), ("GroupId.1", census.id("kvstore-dev-sg-lb"))]).xml();
     check(planning, "cluster plan --skip-preflight", 10);
     check("read-only operate secrets", "cluster up --yes", 0);
     check(ALL_POLICY_PARTS, DOWN, 0);

@@ -27,7 +27,7 @@ const GUARDED: [(&str, &str); 3] = [
 /// The exceptions that docs/aws/permissions.md lists.
 const DOCUMENTED: [(&str, &str); 3] = [
     ("setup", "ec2:CreateTags on security-group/other"),
-    ("setup", "ec2:CreateTags on security-group-rule/other"),
+    ("network", "ec2:CreateTags on security-group-rule/other"),
     ("setup", "route53:AssociateVPCWithHostedZone on hostedzone/other"),
 ];
 

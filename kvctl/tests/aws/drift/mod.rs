@@ -2,7 +2,7 @@
 //!
 //! Each table row gives the calls that cause drift, the expected plan steps, and the resources that are recreated. The
 //! rows of a table share one cluster. After each repair, the inventory must match the original, all other resources
-//! must keep their ids, and a second plan must be empty.
+//! must keep their ids, and a second plan must be empty. Repairs run under the policy parts that the manual names.
 
 mod firewall;
 mod instances;
@@ -16,7 +16,7 @@ use kvnode_runtime::clock;
 use serde_json::{Value, json};
 
 use crate::client::{EmulatorClient, EmulatorResponse};
-use crate::harness::{AwsTestBed, UP};
+use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, REPAIR_POLICY_PARTS, UP};
 use crate::inventory::AccountInventory;
 use crate::sample::pick_evenly;
 
@@ -51,6 +51,18 @@ struct DriftCase {
     steps: &'static [&'static str],
     /// Names of the resources that have a new id after the repair.
     recreated: &'static [&'static str],
+}
+
+impl DriftCase {
+    /// Only roles, buckets, whole VPCs and groups without tags need the part `setup`.
+    fn policy_parts(&self) -> &'static str {
+        let needs_setup = |step: &&str| {
+            [" role/", " instance-profile/", " bucket/", "delete vpc/", "tag kvstore:cluster"]
+                .iter()
+                .any(|text| step.contains(text))
+        };
+        if self.steps.iter().any(needs_setup) { ALL_POLICY_PARTS } else { REPAIR_POLICY_PARTS }
+    }
 }
 
 impl DriftCall {
@@ -217,6 +229,7 @@ fn check_drift_repair(bed: &AwsTestBed, edit: &DriftCase, healthy: &AccountState
     for call in edit.calls {
         call.execute(bed.client(), &healthy.census);
     }
+    bed.enforce_policy_parts(edit.policy_parts(), "");
     let mut problems = Vec::new();
     let plan = bed.kvctl(PLAN);
     let document: Value = serde_json::from_str(&plan.stdout).unwrap_or_default();
@@ -230,6 +243,7 @@ fn check_drift_repair(bed: &AwsTestBed, edit: &DriftCase, healthy: &AccountState
     if up.exit != Some(0) {
         problems.push(format!("up: {up}"));
     }
+    problems.extend(bed.client().denied().into_iter().map(|permission| format!("denied: {permission}")));
     let world = AccountState::observe(bed.client());
     problems.extend(world.compare(healthy, edit.recreated));
     let again = bed.kvctl(PLAN);

@@ -134,6 +134,7 @@ fn changed_since(bed: &AwsTestBed, of: &AccountInventory) -> Vec<String> {
 fn foreign_resources_survive_up_repair_and_down() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();
+    bed.enforce_policy_parts(crate::harness::ALL_POLICY_PARTS, "");
     create_neighbours(client);
     let before = bed.inventory();
     bed.kvctl(UP).exits(0);

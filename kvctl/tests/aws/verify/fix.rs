@@ -5,7 +5,7 @@
 //! seeded defect; these tests cover the round trip to AWS.
 
 use super::{finding_ids, parse_report, run_verify};
-use crate::harness::{AwsTestBed, UP};
+use crate::harness::{AwsTestBed, REPAIR_POLICY_PARTS, UP};
 use crate::inventory::AccountInventory;
 use crate::network::reference_lines;
 use crate::sample::pick_evenly;
@@ -105,6 +105,7 @@ fn inject_defect(bed: &AwsTestBed, census: &AccountInventory, calls: &[Ec2Call])
 fn fix_repairs_defects_and_changes_nothing_else() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
+    bed.enforce_policy_parts(REPAIR_POLICY_PARTS, "");
     let healthy = bed.inventory();
     for defect in pick_evenly(DEFECTS, 2) {
         inject_defect(&bed, &bed.inventory(), defect.calls);
@@ -126,10 +127,26 @@ fn fix_repairs_defects_and_changes_nothing_else() {
 }
 
 #[test]
+fn fix_closes_ssh_although_tagging_a_restored_rule_is_denied() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    bed.kvctl(UP).exits(0);
+    bed.enforce_policy_parts(REPAIR_POLICY_PARTS, "");
+    let restored: Ec2Call = admit!("@sg-nodes", "tcp", "8080", V4, "10.0.0.0/16");
+    inject_defect(&bed, &bed.inventory(), &[("RevokeSecurityGroupIngress", restored.1), restored, DEFECTS[0].calls[0]]);
+    let run = bed.kvctl_with(FIX, vec![super::deny_rule("CreateTags", "UnauthorizedOperation")], 0);
+    assert!(run.exits(15).stderr.contains("ec2:CreateTags"), "{run}");
+    assert!(!bed.client().ec2("DescribeSecurityGroupRules", &[]).body.contains("<fromPort>22<"), "{run}");
+    let run = bed.kvctl_with(FIX, Vec::new(), 0);
+    bed.inventory().assert_lines(&reference_lines(), run.exits(0));
+    bed.assert_nothing_denied();
+}
+
+#[test]
 #[ignore = "deep: aws"]
 fn fix_can_be_undone_and_reapplied() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
+    bed.enforce_policy_parts(REPAIR_POLICY_PARTS, "");
     inject_defect(&bed, &bed.inventory(), DEFECTS[1].calls);
     let defective = bed.inventory().lines;
     bed.kvctl(FIX).exits(0);

@@ -4,11 +4,14 @@
 
 use std::time::Duration;
 
-use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
+use infra::plan::{Plan, PlanStep, StepAction};
+use infra::resource::Kind;
+use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TERRAFORM, TerraformResourceChange};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
 use super::driver::{TerraformDriver, TerraformObservation};
+use crate::cluster::aws::apply::apply_plan;
 use crate::cluster::aws::failure::{self, CommandStage};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,6 +33,12 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let continued = driver.connected.cloud.continue_tokens(&driver.desired).await;
     continued.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
+    let planned = match seen {
+        Some(seen) if Box::pin(restore_instance_groups(driver, seen)).await? => {
+            &Box::pin(plan_again(driver, planned, &seen.outdated)).await?
+        }
+        _ => planned,
+    };
     let mut is_tag_late = false;
     let applied = driver.apply_inspecting_failure("apply", planned, |error| is_tag_late = is_late_tag(error)).await;
     if !is_tag_late || driver.session.interruption.is_requested() {
@@ -42,6 +51,35 @@ pub(super) async fn run(
     driver.session.ui.note(format!("{explanation}; trying again"));
     clock::sleep(TAG_PROPAGATION.div_f64(driver.session.settings.aws.haste)).await;
     driver.apply("apply", &Box::pin(plan_again(driver, planned, &[])).await?).await
+}
+
+/// Restores the instances' security groups through the SDK, and returns whether any differed. The provider would change
+/// their network interfaces, which have no tags, so a policy could allow that only for the whole account.
+async fn restore_instance_groups(
+    driver: &TerraformDriver<'_>,
+    seen: &TerraformObservation,
+) -> Result<bool, CommandError> {
+    let only_groups = |step: &PlanStep| {
+        let mut step = step.clone();
+        let StepAction::Update { changes, .. } = &mut step.action else { return None };
+        changes.retain(|change| change.field == "groups");
+        (!changes.is_empty()).then_some(step)
+    };
+    let mut plan = Plan::between_as(TERRAFORM, &driver.desired, &seen.observed);
+    // A step with dependencies may need a group that Terraform has yet to create.
+    plan.steps = plan
+        .steps
+        .iter()
+        .filter(|step| step.kind() == Kind::Instance && step.after.is_empty())
+        .filter_map(only_groups)
+        .collect();
+    if plan.steps.is_empty() {
+        return Ok(false);
+    }
+    let outcome =
+        apply_plan(driver.session, &driver.connected.cloud, &plan, driver.time_left(), String::new(), AFTER_CHANGES)
+            .await?;
+    failure::from_outcome(&outcome, COMMAND, &driver.target.network).map_or(Ok(true), Err)
 }
 
 /// Whether the apply failed only because a change of the default group's rules was denied.
