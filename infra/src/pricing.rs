@@ -1,7 +1,7 @@
 //! Estimates a cluster's cost from a dated table of on-demand list prices, without taxes or discounts.
 //!
-//! The table covers one region and a few instance types. Other resources are reported as unknown and excluded from the
-//! total. Usage charges for traffic, logs and requests are not estimated.
+//! The table covers a few instance types in one region, whose prices stand in for all regions. Other resources are
+//! reported as unknown and excluded from the total. Usage charges for traffic, logs and requests are not estimated.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,10 @@ const PUBLIC_ADDRESS_HOURLY: f64 = 0.005;
 /// USD a month for each GiB of gp3, including the baseline of 3000 IOPS and 125 MB/s.
 const GP3_GIB_MONTH: f64 = 0.08;
 /// USD a month for each GiB in S3 Standard.
-const S3_GIB_MONTH: f64 = 0.023;
+#[doc(hidden)]
+pub const S3_GIB_MONTH: f64 = 0.023;
+/// USD a month for a secret in Secrets Manager.
+const SECRET_MONTHLY: f64 = 0.40;
 /// USD a month for a CloudWatch alarm, and for a custom metric.
 const ALARM_MONTHLY: f64 = 0.10;
 const METRIC_MONTHLY: f64 = 0.30;
@@ -60,6 +63,9 @@ pub struct CostEstimate {
     pub monthly: f64,
     /// The date of the price table.
     pub date: &'static str,
+    /// The region whose prices were used, if it is not the cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub substitute_region: Option<&'static str>,
     /// Billable resources without a known price, which the totals exclude.
     pub unknown: Vec<String>,
 }
@@ -69,8 +75,10 @@ impl CostEstimate {
     /// included)`.
     #[must_use]
     pub fn sentence(&self) -> String {
+        let region =
+            self.substitute_region.map(|region| format!(" in {region}, most regions cost more")).unwrap_or_default();
         let known = format!(
-            "about {:.2} USD an hour, {:.0} a month (prices of {}; traffic not included)",
+            "about {:.2} USD an hour, {:.0} a month (prices of {}{region}; traffic not included)",
             self.hourly, self.monthly, self.date
         );
         match self.unknown.is_empty() {
@@ -80,20 +88,27 @@ impl CostEstimate {
     }
 }
 
-/// Estimates the cost of `resources`. Outside [`REGION`], all prices are unknown.
+/// Estimates the cost of `resources`. It uses the prices of [`REGION`] for every region.
 pub fn estimate<'a>(region: &str, resources: impl Iterator<Item = &'a DesiredResource>) -> CostEstimate {
     let mut hourly = 0.0;
     let mut unknown: BTreeMap<String, u32> = BTreeMap::new();
     for resource in resources {
-        match price(resource) {
+        match price(&resource.spec) {
             Price::Free => {}
-            Price::Hourly(price) if region == REGION => hourly += price,
-            Price::Hourly(_) => *unknown.entry(format!("{} in {region}", resource.key.kind.noun())).or_default() += 1,
+            Price::Hourly(price) => hourly += price,
             Price::Unknown(what) => *unknown.entry(what).or_default() += 1,
         }
     }
     let unknown = unknown.into_iter().map(|(what, count)| format!("{count} × {what}")).collect();
-    CostEstimate { hourly, monthly: hourly * HOURS_A_MONTH, date: DATE, unknown }
+    let substitute_region = (region != REGION).then_some(REGION);
+    CostEstimate { hourly, monthly: hourly * HOURS_A_MONTH, date: DATE, substitute_region, unknown }
+}
+
+/// Returns the USD a month for what `down` keeps: `gib` of data volumes, and `secrets` in Secrets Manager.
+#[doc(hidden)]
+#[must_use]
+pub fn monthly_cost_of_kept(gib: u32, secrets: u32) -> f64 {
+    f64::from(gib) * GP3_GIB_MONTH + f64::from(secrets) * SECRET_MONTHLY
 }
 
 /// Describes the saving from `nat: none`. Returns `None` unless the resources include interface endpoints.
@@ -136,8 +151,8 @@ enum Price {
     Unknown(String),
 }
 
-fn price(resource: &DesiredResource) -> Price {
-    match &resource.spec {
+fn price(spec: &Spec) -> Price {
+    match spec {
         Spec::NatGateway(_) => Price::Hourly(NAT_GATEWAY_HOURLY),
         Spec::InterfaceEndpoint(endpoint) => Price::Hourly(endpoint.subnets.iter().map(|_| ENDPOINT_HOURLY).sum()),
         Spec::ElasticIp(_) => Price::Hourly(PUBLIC_ADDRESS_HOURLY),
@@ -204,7 +219,6 @@ mod tests {
         let odd = estimate_for(NetworkSpec { instance_type: "x9.mega".to_owned(), ..NetworkSpec::default() });
         assert_eq!(odd.unknown, ["3 × instance of type x9.mega"]);
         let far = estimate_for(NetworkSpec::for_region("eu-central-1"));
-        assert!(far.hourly.abs() < f64::EPSILON, "{far:?}");
-        assert_eq!(far.unknown.len(), 5, "{far:?}");
+        assert!(far.sentence().contains("371 a month (prices of 2026-10 in us-east-1,"), "{far:?}");
     }
 }

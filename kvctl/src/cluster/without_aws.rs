@@ -67,6 +67,10 @@ pub(crate) async fn status(_: &Session, _: Option<&str>, _: &LayoutOptions) -> R
     Err(unavailable())
 }
 
+pub(crate) async fn unprotect(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
 pub(crate) async fn logs(_: &Session, _: &LogOptions, _: LogSink<'_>) -> Result<(), CommandError> {
     Err(unavailable())
 }

@@ -28,6 +28,9 @@ impl<'a> ManagedCluster<'a> {
             Command::Cluster(cluster::Command::Adopt(adopt)) => {
                 ClusterArguments::new(adopt.name.as_deref(), adopt.file.as_deref(), adopt.provider)
             }
+            Command::Cluster(cluster::Command::Unprotect(args)) => {
+                ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), None)
+            }
             Command::Cluster(cluster::Command::Share(share)) => {
                 ClusterArguments::new(share.name.as_deref(), share.file.as_deref(), None)
             }

@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::apply::apply_plan;
 use super::failure::{self, CommandStage};
 use super::progress::pluralize_kind;
+use super::remains::Remains;
 use super::target::{AwsConnection, AwsTarget};
 use super::{kept_bucket, share};
 use crate::error::CommandError;
@@ -54,6 +55,7 @@ struct AwsDownReport<'a> {
     label: &'a str,
     deleted: usize,
     kept: BTreeMap<Kind, Vec<String>>,
+    remains: Remains,
     data_deleted: bool,
     calls: usize,
     seconds: f64,
@@ -63,14 +65,13 @@ pub(super) async fn run(session: &Session, target: &AwsTarget, options: &SdkDown
     let began = clock::monotonic_now();
     let connected = target.connect_without_binary(session).await?;
     if options.dry_run {
-        return print_plan(
-            session,
-            &observe(target, &connected, options.delete_data, CommandStage::Untouched).await?.1,
-        );
+        let (observed, plan) = observe(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+        return print_plan(session, &plan, &find_remains(&observed, &plan, options).await?);
     }
     ClusterDir::ensure_dir(target.dir.root())?;
     let lock = target.dir.lock()?;
-    let mut plan = plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+    let (observed, mut plan) =
+        plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
     let mut deleted = 0;
     if !plan.is_empty() {
         refuse_blocked(&plan, CommandStage::Untouched)?;
@@ -106,7 +107,7 @@ pub(super) async fn run(session: &Session, target: &AwsTarget, options: &SdkDown
         if let Some(error) = failure::from_outcome(&outcome, "kvctl cluster down", &target.network) {
             return Err(error);
         }
-        plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?;
+        plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?.1;
     }
     let kept = kept_resources(&plan);
     for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
@@ -122,11 +123,20 @@ pub(super) async fn run(session: &Session, target: &AwsTarget, options: &SdkDown
         label: &target.state_entry.label,
         deleted,
         kept,
+        remains: find_remains(&observed, &plan, options).await?,
         data_deleted: options.delete_data,
         calls: connected.cloud.clients().log().count(),
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
     };
     print_report(session, &document)
+}
+
+async fn find_remains(
+    observed: &ObservedCluster,
+    plan: &Plan,
+    options: &SdkDownOptions,
+) -> Result<Remains, CommandError> {
+    Remains::find(observed, options.delete_data, kept_resources(plan).contains_key(&Kind::Bucket)).await
 }
 
 /// Observes the cluster's resources and plans their removal.
@@ -150,12 +160,12 @@ async fn plan_remaining_removal(
     connected: &AwsConnection,
     delete_data: bool,
     stage: CommandStage,
-) -> Result<Plan, CommandError> {
+) -> Result<(ObservedCluster, Plan), CommandError> {
     let mut observations = 1;
     loop {
-        let (_, plan) = observe(target, connected, delete_data, stage).await?;
+        let (observed, plan) = observe(target, connected, delete_data, stage).await?;
         if !plan.is_empty() || observations == REQUIRED_EMPTY_OBSERVATIONS {
-            return Ok(plan);
+            return Ok((observed, plan));
         }
         observations += 1;
         clock::sleep(OBSERVATION_INTERVAL).await;
@@ -191,9 +201,11 @@ fn refuse_blocked(plan: &Plan, stage: CommandStage) -> Result<(), CommandError> 
     Err(error.hint(stage.hint()))
 }
 
-fn print_plan(session: &Session, plan: &Plan) -> Result<Exit, CommandError> {
+fn print_plan(session: &Session, plan: &Plan, remains: &Remains) -> Result<Exit, CommandError> {
     match session.settings.output {
-        OutputMode::Table => session.ui.line(format!("{}\n{}", plan.verdict(), plan.listing()).trim_end())?,
+        OutputMode::Table => session
+            .ui
+            .line(format!("{}\n{}", plan.verdict(), plan.listing()).trim_end().to_owned() + &remains.render())?,
         OutputMode::Json => session.ui.json(plan)?,
         OutputMode::Jsonl => session.ui.json_line(plan)?,
     }
@@ -230,7 +242,7 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
     }
     text.extend(kept.get(&Kind::Bucket).into_iter().flatten().map(|bucket| kept_bucket::render_report(bucket)));
-    text
+    text + &document.remains.render()
 }
 
 #[cfg(test)]
@@ -256,6 +268,7 @@ mod tests {
             label: "kvstore-dev",
             deleted: 3,
             kept: kept_resources(&plan),
+            remains: Remains::default(),
             data_deleted: false,
             calls: 7,
             seconds: 1.0,

@@ -23,11 +23,13 @@ mod list;
 mod lost_data;
 mod maintenance;
 mod observation;
+mod overview;
 mod placement;
 mod plan;
 mod progress;
 #[cfg(test)]
 mod progress_tests;
+mod remains;
 mod repairer;
 mod replace;
 mod ring_lock;
@@ -68,7 +70,8 @@ pub(super) use ring_lock::with_ring_lock;
 pub(super) use rolling_restart::run as rolling_restart;
 pub(super) use sessions::shell;
 pub(super) use share::{
-    check_unlocked, refresh_credentials, refresh_specification, run as share, with_lock, with_sync as sharing,
+    check_unlocked, refresh_credentials, refresh_specification, run as share, unprotect, with_lock,
+    with_sync as sharing,
 };
 pub(super) use snapshot::{all_groups, snapshot};
 pub(super) use target::resolve;
@@ -183,7 +186,7 @@ pub(super) async fn down(session: &Session, down: &DownOptions) -> Result<Exit, 
     };
     end_event_stream(
         session,
-        share::with_removal(session, &target, Box::pin(down::run(session, &target, &options))).await,
+        share::with_removal(session, &target, down.dry_run, Box::pin(down::run(session, &target, &options))).await,
     )
 }
 

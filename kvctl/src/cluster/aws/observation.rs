@@ -21,6 +21,8 @@ use time::OffsetDateTime;
 
 use super::change::{NodeChange, NodeChangePreview};
 use super::failure::{self, CommandStage};
+use super::overview;
+use super::progress::pluralize_kind;
 use super::share::StatePlan;
 use super::target::{AwsConnection, AwsTarget};
 use crate::error::CommandError;
@@ -41,8 +43,7 @@ pub(super) struct ObservedPlan {
     outage: Option<Outage>,
     /// The preview of the node change, if any.
     nodes: Option<NodeChangePreview>,
-    /// Descriptions of how `nat: none`, backups and alerts change the cost.
-    option_costs: Vec<String>,
+    cost_report: String,
 }
 
 /// The JSON output of a plan.
@@ -96,7 +97,7 @@ pub(super) async fn observe(
         at: format_current_time(),
         outage,
         nodes: None,
-        option_costs: pricing::describe_option_costs(&connected.desired),
+        cost_report: overview::render_cost(&target.network, &connected.desired),
     })
 }
 
@@ -258,9 +259,11 @@ impl ObservedPlan {
     }
 
     /// Renders the whole report as text.
-    pub(super) fn render(&self, session: &Session, preflight: Option<&PreflightReport>, cost: &CostEstimate) -> String {
+    pub(super) fn render(&self, session: &Session, preflight: Option<&PreflightReport>) -> String {
         let verdict = self.plan_verdict(preflight);
-        let mut text = format!("{}\n{}", self.verdict_line(session, verdict), self.plan.listing());
+        let created = self.plan.steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }));
+        let summary = overview::render_creations(created.map(PlanStep::kind), pluralize_kind);
+        let mut text = format!("{}\n{summary}{}", self.verdict_line(session, verdict), self.plan.listing());
         if let Some(outage) = &self.outage {
             text.push_str(&format!("outage   {outage}; requires --accept-outage\n"));
         }
@@ -282,8 +285,7 @@ impl ObservedPlan {
         text.extend(self.nodes.as_ref().map(NodeChangePreview::to_string));
         text.push_str(&self.state.render());
         if verdict != PlanVerdict::NoChanges {
-            text.push_str(&cost_line(cost));
-            text.extend(self.option_costs.iter().map(|cost| format!("         {cost}\n")));
+            text.push_str(&self.cost_report);
         }
         text.trim_end().to_owned()
     }
@@ -367,15 +369,4 @@ fn blocked_exit_code(preflight: Option<&PreflightReport>) -> Exit {
 /// Estimates the cost of the whole cluster.
 pub(super) fn estimate_cost(target: &AwsTarget, connected: &AwsConnection) -> CostEstimate {
     pricing::estimate(target.network.region(), connected.desired.iter())
-}
-
-fn cost_line(cost: &CostEstimate) -> String {
-    let CostEstimate { hourly, monthly, date, unknown } = cost;
-    let mut text = format!(
-        "cost     about {hourly:.2} USD an hour, {monthly:.0} a month (prices of {date}; traffic not included)\n"
-    );
-    if !unknown.is_empty() {
-        text.push_str(&format!("         not counted, prices unknown: {}\n", unknown.join(", ")));
-    }
-    text
 }

@@ -26,7 +26,7 @@ pub(super) async fn run(
     let cost = observation::estimate_cost(target, &connected);
     let document = observation.document(&connected, &target.network, preflight.as_ref(), &cost);
     match session.settings.output {
-        OutputMode::Table => session.ui.line(observation.render(session, preflight.as_ref(), &cost))?,
+        OutputMode::Table => session.ui.line(observation.render(session, preflight.as_ref()))?,
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
     }

@@ -117,7 +117,7 @@ pub(super) async fn run(
     }
     let preflight =
         observation::check_before_apply(target, &connected, &observation.plan, options.skip_preflight).await;
-    session.ui.note(observation.render(session, preflight.as_ref(), &observation::estimate_cost(target, &connected)));
+    session.ui.note(observation.render(session, preflight.as_ref()));
     observation.refuse_blocked(preflight.as_ref(), CommandStage::Untouched)?;
     if !session.settings.yes {
         run.confirm(&observation.plan).await?;
@@ -193,11 +193,7 @@ impl AwsUpRun<'_> {
             if round == MAX_ROUNDS || observation.plan.risk() > self.max_risk {
                 break;
             }
-            self.session.ui.note(observation.render(
-                self.session,
-                None,
-                &observation::estimate_cost(self.target, self.connected),
-            ));
+            self.session.ui.note(observation.render(self.session, None));
         }
         let verdict = observation.plan.verdict();
         Err(CommandError::new(

@@ -176,3 +176,16 @@ fn default_input(session: &Session, options: &VerifyOptions) -> Result<Option<In
             .hint("for hosts: kvctl doctor, and kvctl cluster plan")),
     }
 }
+
+/// Turns off the deletion protection of an AWS cluster.
+pub(crate) async fn unprotect(
+    session: &Session,
+    name: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<Exit, CommandError> {
+    match detect_provider(session, name, layout)? {
+        Provider::Aws => aws::unprotect(session, name, layout).await,
+        _ => Err(CommandError::usage("only a cluster in AWS has deletion protection")
+            .hint("specify the cluster by name, or with -f cluster.yaml")),
+    }
+}

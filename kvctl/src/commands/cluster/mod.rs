@@ -11,6 +11,8 @@ pub mod plan;
 pub mod share;
 pub mod status;
 pub mod top;
+#[doc(hidden)]
+pub mod unprotect;
 pub mod up;
 
 use crate::error::CommandError;
@@ -41,6 +43,9 @@ pub enum Command {
     /// Stop a cluster; its data is kept unless --delete-data is given
     #[command(after_help = "Examples:\n  kvctl cluster down\n  kvctl cluster down demo --delete-data")]
     Down(down::DownArgs),
+    /// Turn off the deletion protection of a cluster in AWS, and change nothing else
+    #[command(after_help = "Example:\n  kvctl cluster unprotect shop-prod")]
+    Unprotect(unprotect::UnprotectArgs),
     /// Move a cluster in AWS between the sdk and terraform engines without recreating it
     #[command(after_help = "Example:\n  kvctl cluster adopt shop-prod --engine terraform --dry-run")]
     Adopt(adopt::AdoptArgs),
@@ -60,6 +65,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Up(up) => up::run(session, up).await,
         Command::Status(status) => status::run(session, status).await,
         Command::Down(down) => down::run(session, down).await,
+        Command::Unprotect(args) => unprotect::run(session, args).await,
         Command::Adopt(adopt) => adopt::run(session, adopt).await,
         Command::Share(share) => share::run(session, share).await,
         Command::List(list) => list::run(session, list).await,

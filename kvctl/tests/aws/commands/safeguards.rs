@@ -40,7 +40,8 @@ fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();
     write_spec(&bed, &format!("{GUARDED}nat: none\n"));
-    let costs = ["backups: add 0.99 USD a month", "alerts: 19 alarms and their metrics cost 6.21 USD"];
+    let costs =
+        ["\nsummary  1 VPC, ", "backups: add 0.99 USD a month", "alerts: 19 alarms and their metrics cost 6.21 USD"];
     assert_prints(bed.kvctl("cluster plan -f cluster.yaml").exits(10), &costs);
     assert_prints(bed.kvctl(UP_FILE).exits(0), &[&format!("s3:/{BUCKET}/daily/")]);
     assert_eq!(count_alerts(&bed), (19, 1));

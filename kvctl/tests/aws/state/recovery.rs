@@ -48,7 +48,16 @@ pub(crate) fn repair_and_delete_without_secrets(bed: &AwsTestBed, engine: &str, 
     }
     assert!(kvctl("cluster plan -f cluster.yaml").exits(10).stdout.contains("protection is turned OFF"));
     kvctl("cluster up -f cluster.yaml").exits(13);
-    kvctl(UP).exits(0);
+    let dry = kvctl("cluster down -f cluster.yaml --dry-run");
+    assert!(dry.exits(10).stderr.contains("has deletion protection"), "{dry}");
+    for kept in ["bucket kvstore-dev-state-", "about 24.00 USD a month, with 300 GiB of volumes"] {
+        assert!(dry.stdout.contains(kept), "{dry}");
+    }
+    terminate(bed, &["b1"]);
+    kvctl("cluster unprotect -f cluster.yaml").exits(13);
+    bed.kvctl_with("cluster unprotect -f cluster.yaml --yes", Vec::new(), 0).exits(0);
+    assert!(bed.proxy.changes().iter().all(|call| call.action == "PUT object"));
+    bed.delete_state();
     kvctl(DOWN).exits(0);
     assert_eq!(stored(bed), (false, 0));
 }

@@ -14,7 +14,9 @@ fn creates_and_deletes_reference_network() {
     lab.bed.client().configure(&serde_json::json!({ "late_tag_denials": 1 }));
     let run = lab.kvctl(UP);
     lab.bed.assert_nothing_denied();
-    assert!(run.stderr.contains("default group yet; trying again"), "{run}");
+    for text in ["default group yet; trying again", "6 aws_subnet", "0.51 USD an hour, 371 a month"] {
+        assert!(run.stderr.contains(text), "{text}: {run}");
+    }
     lab.inventory().assert_lines(&reference_lines(), run.exits(0));
     let run = lab.kvctl(DOWN);
     lab.bed.assert_nothing_denied();

@@ -27,7 +27,7 @@ tokio::task_local! {
     static CURRENT: Rc<Mutex<RemoteState>>;
 }
 
-fn current() -> Result<Rc<Mutex<RemoteState>>, CommandError> {
+pub(super) fn current() -> Result<Rc<Mutex<RemoteState>>, CommandError> {
     CURRENT.try_with(Rc::clone).map_err(|_| {
         CommandError::failed("this command tried to change the cluster without its lock").hint("please report this bug")
     })
@@ -55,22 +55,43 @@ pub(crate) async fn with_lock<T>(
     Box::pin(run(session, target, SecretUse::None, command)).await
 }
 
-/// Like [`with_lock`], for `down`. It is refused if the record or the given specification protects the cluster.
+/// Like [`with_lock`], for `down`. It is refused if the record or the given specification protects the cluster, and a
+/// dry run warns of that.
 pub(in crate::cluster::aws) async fn with_removal<T>(
     session: &Session,
     target: &AwsTarget,
+    dry_run: bool,
     command: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
     with_lock(session, target, async {
         let recorded = current()?.lock().await.record.config.as_ref().and_then(|it| it.network.deletion_protection);
         if recorded == Some(true) || target.network.is_protected() {
-            return Err(CommandError::new(Exit::Refused, format!("{} has deletion protection", target.name))
-                .hint("nothing was changed; to turn it off, set `deletion_protection: false` in cluster.yaml")
-                .hint("then apply that: kvctl cluster up -f cluster.yaml"));
+            let message = format!("{} has deletion protection", target.name);
+            if !dry_run {
+                return Err(CommandError::new(Exit::Refused, message)
+                    .hint("nothing was changed; to turn it off, set `deletion_protection: false` in cluster.yaml")
+                    .hint(format!("then run: kvctl cluster unprotect {}", target.state_entry.label)));
+            }
+            session.ui.warn(format!("warning: {message}, so only a dry run is possible"));
         }
         command.await
     })
     .await
+}
+
+/// The resources that hold a cluster's state. They are in no plan.
+pub(in crate::cluster::aws) struct StoredState {
+    pub(in crate::cluster::aws) bucket: Option<String>,
+    pub(in crate::cluster::aws) secrets: Vec<String>,
+}
+
+pub(in crate::cluster::aws) async fn stored_state() -> Result<StoredState, CommandError> {
+    let shared = current()?;
+    let remote = shared.lock().await;
+    Ok(StoredState {
+        bucket: remote.has_bucket.then(|| remote.store.bucket.name.clone()),
+        secrets: remote.record.key_names.clone(),
+    })
 }
 
 async fn run<T>(

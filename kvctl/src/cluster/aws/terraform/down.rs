@@ -22,6 +22,7 @@ use super::options::TerraformRunOptions;
 use super::{failure, validation_record};
 use crate::cluster::aws::apply::apply_plan;
 use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
+use crate::cluster::aws::remains::Remains;
 use crate::cluster::aws::target::AwsTarget;
 use crate::cluster::aws::{kept_bucket, share};
 use crate::error::CommandError;
@@ -47,6 +48,7 @@ struct TerraformDownReport<'a> {
     /// The first of `kept_buckets`.
     kept_bucket: Option<String>,
     kept_buckets: Vec<String>,
+    remains: Remains,
     data_deleted: bool,
     seconds: f64,
 }
@@ -108,8 +110,10 @@ pub(crate) async fn run(
     refuse_blocked(target.name.as_str(), &removal)?;
     let remote = driver.bucket_status().await? != StateBucketStatus::Absent;
     let intent = plan_destroy(&driver, &seen, &removal, buckets, options.delete_data, remote).await?;
+    let mut remains = Remains::find(&seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await?;
+    remains.state_buckets.extend(remote.then(|| driver.bucket.name.clone()));
     if options.dry_run {
-        return print_plan(session, target, &intent);
+        return print_plan(session, target, &intent, &remains);
     }
     if !intent.is_empty() {
         session.ui.note(intent.render(target.name.as_str()));
@@ -141,6 +145,7 @@ pub(crate) async fn run(
         kept: intent.kept.clone(),
         kept_bucket: kept_buckets.first().cloned(),
         kept_buckets,
+        remains,
         data_deleted: options.delete_data,
         seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
     };
@@ -260,7 +265,12 @@ async fn delete_remote_state(driver: &TerraformDriver<'_>, remote: bool) -> Resu
     cleared.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
-fn print_plan(session: &Session, target: &AwsTarget, intent: &DestroyPlan) -> Result<Exit, CommandError> {
+fn print_plan(
+    session: &Session,
+    target: &AwsTarget,
+    intent: &DestroyPlan,
+    remains: &Remains,
+) -> Result<Exit, CommandError> {
     let document = serde_json::json!({
         "cluster": target.name.as_str(),
         "engine": "terraform",
@@ -271,7 +281,7 @@ fn print_plan(session: &Session, target: &AwsTarget, intent: &DestroyPlan) -> Re
         "kept_buckets": intent.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
     });
     match session.settings.output {
-        OutputMode::Table => session.ui.line(intent.render(target.name.as_str()))?,
+        OutputMode::Table => session.ui.line(intent.render(target.name.as_str()) + &remains.render())?,
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
     }
@@ -289,6 +299,7 @@ fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result
         text.push_str(&format!("\n  remove    kvctl cluster down {cluster} --engine terraform --delete-data"));
     }
     text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
+    text.push_str(&document.remains.render());
     match session.settings.output {
         OutputMode::Json => session.ui.json(document)?,
         OutputMode::Jsonl => session.ui.json_line(document)?,

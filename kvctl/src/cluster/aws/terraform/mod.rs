@@ -69,7 +69,10 @@ pub(crate) async fn down(
     target: &AwsTarget,
     options: &TerraformRunOptions<'_>,
 ) -> Result<Exit, CommandError> {
-    end_event_stream(session, share::with_removal(session, target, Box::pin(down::run(session, target, options))).await)
+    end_event_stream(
+        session,
+        share::with_removal(session, target, options.dry_run, Box::pin(down::run(session, target, options))).await,
+    )
 }
 
 /// Runs one subcommand of `kvctl terraform`.

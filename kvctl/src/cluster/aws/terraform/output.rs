@@ -2,14 +2,16 @@
 //!
 //! The verdict comes first, then the changes by address.
 
+use infra::pricing::CostEstimate;
 use infra::provider::aws::StateBucketStatus;
-use infra::terraform::{ChangeCounts, TerraformChanges, TerraformResourceChange};
+use infra::terraform::{ChangeAction, ChangeCounts, TerraformChanges, TerraformResourceChange};
 use serde::Serialize;
 
 use super::driver::TerraformDriver;
 use crate::cluster::aws::change::NodeChangePreview;
 use crate::cluster::aws::safeguards::SafeguardReport;
 use crate::cluster::aws::share::StatePlan;
+use crate::cluster::aws::{observation, overview};
 use crate::error::CommandError;
 use crate::ui::{OutputMode, Tone};
 
@@ -24,6 +26,7 @@ struct TerraformPlanReport<'a> {
     counts: ChangeCounts,
     /// Settings that the state bucket lacks; `bucket` if there is none.
     state_bucket_lacks: Vec<&'static str>,
+    cost: CostEstimate,
     changes: &'a [TerraformResourceChange],
     nodes: Option<&'a NodeChangePreview>,
     state: StatePlan,
@@ -74,6 +77,8 @@ pub(super) fn render_plan(
     let version = driver.workspace().program().version();
     let word = driver.session.ui.paint(tone, word);
     let mut text = format!("{word}  {}: {}      (Terraform {version})\n", driver.target.name, changes.verdict());
+    let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
+    text.push_str(&overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone()));
     match bucket_status {
         StateBucketStatus::Complete => {}
         StateBucketStatus::Absent => text.push_str(&format!("  create   state bucket  {name}\n")),
@@ -84,6 +89,9 @@ pub(super) fn render_plan(
     text.push_str(&changes.listing());
     text.extend(nodes.map(NodeChangePreview::to_string));
     text.push_str(&state.render());
+    if !changes.is_empty() {
+        text.push_str(&overview::render_cost(&driver.target.network, &driver.desired));
+    }
     text.trim_end().to_owned()
 }
 
@@ -108,6 +116,7 @@ pub(super) fn print_plan(
         },
         counts: changes.counts(),
         state_bucket_lacks: lacks,
+        cost: observation::estimate_cost(driver.target, &driver.connected),
         changes: &changes.changes,
         nodes,
         state,

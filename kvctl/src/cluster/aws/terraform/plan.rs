@@ -34,9 +34,6 @@ pub(crate) async fn run(
     if let Some(outage) = change.outage(&seen.plan) {
         session.ui.note(format!("outage   {outage}; requires --accept-outage"));
     }
-    for cost in infra::pricing::describe_option_costs(&driver.desired) {
-        session.ui.note(format!("cost     {cost}"));
-    }
     driver.print_openings(&seen);
     lost_data::warn(session, target, &seen.observed)?;
     if let Some(path) = options.plan {
