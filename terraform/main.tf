@@ -215,6 +215,10 @@ module "alerts" {
   listens         = length(var.zones) > 1 && (var.request_certificate || var.certificate_arn != null || var.certificate_files != null)
   load_balancer   = length(var.zones) > 1 ? module.alb["main"].load_balancer_arn_suffix : null
   certificate_arn = length(var.zones) > 1 ? module.alb["main"].certificate_arn : null
+  muted           = var.muted_alarms
+
+  # Most alarms fire without data, so they are created after the nodes and destroyed before them.
+  depends_on = [module.nodes]
 }
 
 check "listener" {

@@ -487,6 +487,13 @@ variable "alerts" {
   }
 }
 
+variable "muted_alarms" {
+  description = "Alarms that take no action, such as a1-ready. kvctl mutes new alarms until their nodes report."
+  type        = set(string)
+  default     = []
+  nullable    = false
+}
+
 variable "flow_log_days" {
   description = "Days for which flow logs are kept."
   type        = number

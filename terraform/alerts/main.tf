@@ -11,7 +11,7 @@ locals {
   # CloudWatch refuses the recover action for most types with instance storage.
   recoverable = { for node, type in var.instance_types : node => can(regex("^[acmrt][0-9][^d.]*\\.", type)) && !strcontains(type, "metal") }
 
-  common = { name = var.name, tags = var.tags, topic_arn = local.topic_arn }
+  common = { name = var.name, tags = var.tags, topic_arn = local.topic_arn, muted = var.muted }
 }
 
 resource "aws_sns_topic" "alerts" {

@@ -78,3 +78,10 @@ variable "certificate_arn" {
   type        = string
   default     = null
 }
+
+variable "muted" {
+  description = "Alarms that take no action, such as a1-ready. kvctl mutes new alarms until their nodes report."
+  type        = set(string)
+  default     = []
+  nullable    = false
+}

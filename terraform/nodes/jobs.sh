@@ -176,23 +176,46 @@ back_up_if_due() {
     rm "$RUN/backup-attempt"
 }
 
-# alarms.json in terraform/alerts names these metrics. One that cannot be measured is omitted, which raises its alarm.
+# Whether a node, or the cluster itself, has had a warning in both this run and the last one. A roll moves from node to
+# node, and its healthy moments in between are too short to be seen.
+has_lasting_warning() {
+    touch "$RUN/warnings"
+    mv -f "$RUN/warnings" "$WORK/earlier"
+    sed -n '/^kvnode_health_condition{.*severity="warning"/s/.*\(peer="[^"]*"\).*/\1/p' "$WORK/metrics" >"$RUN/warnings"
+    [ -s "$RUN/warnings" ] || [ "$(metric 'health.verdict="healthy".')" != 0 ] || echo cluster >"$RUN/warnings"
+    grep -qxFf "$WORK/earlier" "$RUN/warnings"
+}
+
+# new_crashes RESTARTS: systemd counts only its own restarts after failures, and a manual start resets the count.
+new_crashes() {
+    local published=$1
+    ! [ -s "$RUN/restarts" ] || published=$(<"$RUN/restarts")
+    echo $(($1 < published ? $1 : $1 - published))
+}
+
+# alarms.json in terraform/alerts names these metrics. One that cannot be measured is omitted, which raises most alarms.
 publish_metrics() {
-    local data=() node="Dimensions=[{Name=Node,Value=$NODE}]" ready=0 value
+    local data=() node="Dimensions=[{Name=Node,Value=$NODE}]" ready=0 healthy=1 value restarts
     scrape
     [ "$(get /readyz)" != 200 ] || ready=1
     data+=("MetricName=Ready,$node,Value=$ready")
     if mountpoint -q /var/lib/kvnode; then
         data+=("MetricName=DiskFreePercent,$node,Value=$(($(stat -f -c '100 * %a / %b' /var/lib/kvnode)))")
     fi
-    value=$(metric 'health.verdict="healthy".')
-    [ -z "$value" ] || data+=("MetricName=Healthy,Value=$value")
+    restarts=$(systemctl show --value --property NRestarts kvnode.service) || restarts=0
+    data+=("MetricName=Crashes,$node,Value=$(new_crashes "$restarts")")
     value=$(metric 'health.verdict="unavailable".')
-    [ -z "$value" ] || data+=("MetricName=Available,Value=$((1 - value))")
+    if has_lasting_warning || [ "$value" = 1 ]; then healthy=0; fi
+    [ -z "$value" ] || data+=("MetricName=Healthy,Value=$healthy" "MetricName=Available,Value=$((1 - value))")
+    # A token that a rotation has replaced is meant to expire.
+    sed -i '/^kvnode_token_expiry_seconds{token="[^"]*\.previous["@]/d' "$WORK/metrics"
+    value=$(metric 'token_expiry_seconds.*')
+    [ -z "$value" ] || data+=("MetricName=TokenDaysLeft,Value=$(((value - EPOCHSECONDS) / 86400))")
     value=$(metric '(certificate_end_seconds|credentials_expiry_seconds.*)')
     [ -z "$value" ] || data+=("MetricName=CertificateDaysLeft,Value=$(((value - EPOCHSECONDS) / 86400))")
     ! [ -e "$BACKED_UP" ] || data+=("MetricName=BackupAgeHours,Value=$(($(file_age "$BACKED_UP") / 3600))")
     aws cloudwatch put-metric-data --namespace "kvstore/$CLUSTER" --metric-data "${data[@]}"
+    echo "$restarts" >"$RUN/restarts"
 }
 
 is_current_kvctl() { [ -f "$1" ] && echo "$KVCTL_SHA256  $1" | sha256sum --check --status; }

@@ -1,15 +1,16 @@
 //! The desired CloudWatch alarms, and the topic for an email address.
 //!
-//! `terraform/alerts/alarms.json` defines the alarms for both engines. Missing data breaches every alarm except those
-//! on error counts, which AWS omits when they are zero, and those that act on an instance, where a gap in the metrics
-//! must not reboot all nodes.
+//! `terraform/alerts/alarms.json` defines the alarms for both engines. Missing data breaches an alarm unless it is
+//! normal for its metric: for counts of errors, for tokens that never expire, and for a new certificate. Nor does it
+//! breach those that act on an instance, where a gap in the metrics must not reboot all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
 use super::list::{ResourceList, bucket_key};
-use crate::resource::{ALERTS_TAG, Alarm, AlarmRule, EMAIL_TAG, Kind, ResourceKey, Spec, Topic};
+use crate::observed::ObservedCluster;
+use crate::resource::{ALERTS_TAG, Alarm, AlarmRule, DesiredResource, EMAIL_TAG, Kind, ResourceKey, Spec, Topic};
 
 const DEFINITIONS: &str = include_str!("../../../terraform/alerts/alarms.json");
 
@@ -61,6 +62,24 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         };
         for (role, alarm) in expand_definition(list, &name, scope, &template) {
             list.add(&role, network.name(&format!("alarm-{role}")), Spec::Alarm(alarm), needs.clone());
+        }
+    }
+}
+
+/// Reduces `desired` to the alarms of release 0.4.0, if the cluster has only those. That is no drift, and the next `up`
+/// adds the rest.
+pub fn accept_earlier_alarms(desired: &mut Vec<DesiredResource>, observed: &ObservedCluster) {
+    let is_added =
+        |spec: &Spec| matches!(spec, Spec::Alarm(alarm) if matches!(&*alarm.rule.metric, "Crashes" | "TokenDaysLeft"));
+    if observed.of(Kind::Alarm).next().is_none() || observed.found.iter().any(|found| is_added(&found.spec)) {
+        return;
+    }
+    desired.retain(|resource| !is_added(&resource.spec));
+    for resource in desired {
+        if let Spec::Alarm(Alarm { rule, watched: Some((Kind::Certificate, _)), .. }) = &mut resource.spec {
+            "breaching".clone_into(&mut rule.missing_data);
+            rule.description =
+                rule.description.replace(" days.", " days, or ACM has not reported on it, as in its first hours.");
         }
     }
 }
@@ -131,13 +150,15 @@ mod tests {
     #[test]
     fn every_alarm_has_a_runbook_and_a_published_metric() {
         let all = alarms(guarded_spec());
-        assert_eq!(all.len(), 7 + 4 * 3);
+        assert_eq!(all.len(), 8 + 5 * 3);
         for (role, Alarm { rule, watched, .. }) in all {
             let runbook = rule.description.split_once("Runbook: ").expect(&role).1;
             assert!(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(runbook).is_file(), "{runbook}");
             let expected = match watched {
                 Some((Kind::Instance, _)) => "missing",
                 Some((Kind::LoadBalancer, _)) => "notBreaching",
+                Some((Kind::Certificate, _)) => "ignore",
+                _ if role == "tokens" || role.ends_with("-crashes") => "notBreaching",
                 _ => "breaching",
             };
             assert_eq!(rule.missing_data, expected, "{role}");
@@ -154,7 +175,7 @@ mod tests {
         let mut small = NetworkSpec { backups: None, replicas: 1, accept_zone_outage: true, ..guarded_spec() };
         small.zones.truncate(1);
         let roles = alarms(small).into_keys().collect::<Vec<_>>().join(" ");
-        assert_eq!(roles, "a1-disk a1-ready a1-reboot a1-recover certificates degraded unavailable");
+        assert_eq!(roles, "a1-crashes a1-disk a1-ready a1-reboot a1-recover certificates degraded tokens unavailable");
         for (kind, actions) in
             [("m7g.large", 2), ("t3.medium", 2), ("m6id.large", 1), ("i4i.large", 1), ("m5.metal", 1)]
         {
@@ -176,6 +197,38 @@ mod tests {
         let kinds: BTreeSet<Kind> = plan.steps.iter().map(|step| step.key.kind).collect();
         assert_eq!(kinds, [Kind::Role, Kind::Bucket, Kind::Object, Kind::Topic, Kind::Alarm].into());
         assert_eq!(plan.notes, []);
+    }
+
+    #[test]
+    fn alarms_of_release_0_4_are_no_drift_but_a_deleted_one_is() {
+        let desired = build_desired_resources(guarded_spec());
+        let drift = |deployed: &[DesiredResource]| {
+            let observed = CloudModel::of(deployed).observed;
+            let mut accepted = desired.clone();
+            accept_earlier_alarms(&mut accepted, &observed);
+            Plan::between(&accepted, &observed).steps.len()
+        };
+        let mut deployed = desired.clone();
+        deployed.retain(|one| one.key != ResourceKey::new(Kind::Alarm, "tokens"));
+        assert_eq!(drift(&deployed), 1);
+        deployed.retain(|one| !one.key.role.ends_with("-crashes"));
+        let certificate = deployed.iter_mut().find(|one| one.key.role == "lb-certificate").expect("an alarm");
+        let Spec::Alarm(Alarm { rule, .. }) = &mut certificate.spec else { panic!("an alarm") };
+        rule.missing_data = "breaching".to_owned();
+        rule.description =
+            "The load balancer's certificate expires within 21 days, or ACM has not reported on it, as in \
+                            its first hours. Runbook: docs/runbooks/aws-alarms.md"
+                .to_owned();
+        assert_eq!(drift(&deployed), 0);
+    }
+
+    #[test]
+    fn alarms_on_the_nodes_metrics_are_deleted_before_any_instance() {
+        let plan = Plan::removal(&CloudModel::of(&build_desired_resources(guarded_spec())).observed, true);
+        let needed = plan.filtered(|step| step.name == "kvstore-dev-node-b1");
+        for role in ["unavailable", "a1-ready"] {
+            assert!(needed.steps.iter().any(|step| step.name == format!("kvstore-dev-alarm-{role}")), "{role}");
+        }
     }
 
     #[test]

@@ -21,6 +21,8 @@ use crate::network::Network;
 use crate::resource::{DesiredResource, Object};
 use list::ResourceList;
 
+#[doc(hidden)]
+pub use alerts::accept_earlier_alarms;
 pub use instances::DATA_DEVICE;
 #[doc(hidden)]
 pub use jobs::add_job_files;

@@ -4,6 +4,7 @@
 //! executable order, so `apply` makes none. A plan can be saved and applied later if the resources have not changed
 //! ([`Plan::basis`]). Resources that could not be read block the plan, and foreign resources are never changed.
 
+mod alarms;
 mod build;
 mod compare;
 mod comparison;

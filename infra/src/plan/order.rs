@@ -62,6 +62,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         }
         graph.wait_for_released_claims();
         graph.add_rules_first();
+        graph.delete_alarms_first();
         graph
     }
 
@@ -269,6 +270,18 @@ impl<'d, 'a> StepGraph<'d, 'a> {
             _ => {}
         }
         claims
+    }
+
+    /// Deletes the alarms on the nodes' own metrics before any instance, whose silence would raise them.
+    fn delete_alarms_first(&mut self) {
+        let deletions = |is_chosen: fn(&Spec) -> bool| -> Vec<StepIndex> {
+            let all = self.decisions.survey.found.iter().zip(&self.deletes);
+            all.filter(|(found, _)| is_chosen(&found.spec)).filter_map(|(_, step)| *step).collect()
+        };
+        let alarms = deletions(|spec| matches!(spec, Spec::Alarm(alarm) if alarm.watched.is_none()));
+        for instance in deletions(|spec| matches!(spec, Spec::Instance(_))) {
+            self.after[instance].extend(&alarms);
+        }
     }
 
     /// Adds the missing entries of a group, route table or ACL before removing its extra ones, so that traffic that is

@@ -127,7 +127,7 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
 
 /// Whether `cluster down` retains this resource.
 const fn is_retained_by_down(key: &ResourceKey) -> bool {
-    matches!(key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket)
+    matches!(key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic)
 }
 
 fn changes_only_manager_tag(step: &Planned) -> bool {

@@ -142,7 +142,8 @@ mod tests {
     use crate::network::{AwsZoneSpec, NetworkSpec, RuleSpec};
 
     /// Variables of terraform/variables.tf that are not written, and why.
-    const OMITTED_VARIABLES: [(&str, &str); 4] = [
+    const OMITTED_VARIABLES: [(&str, &str); 5] = [
+        ("muted_alarms", "only `up` sets it"),
         ("kvctl", "kvctl adds it"),
         ("keep_backup_bucket", "it depends on the state"),
         ("snapshot_on_destroy", "the default is what is desired"),

@@ -65,6 +65,16 @@ impl EmulatedInstance {
         std::fs::read_to_string(self.0.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
+    /// Runs a shell command with the stand-in's functions, and returns its output. `$ROOT` is its directory.
+    pub(crate) fn run(&self, line: &str) -> String {
+        let mut command = Command::new("bash");
+        command.args(["-c", line]).env("ROOT", &self.0).env("EMULATOR", std::process::id().to_string());
+        command.env("BASH_ENV", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/aws/emulator/strict/stand_in.sh"));
+        let output = command.output().expect("bash runs");
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
     /// Returns the pid, binary and certificate, for comparison before and after a change.
     pub(crate) fn state(&self) -> [String; 3] {
         let binary = std::fs::read_to_string(self.0.join("usr/local/bin/kvnode")).expect("a program");

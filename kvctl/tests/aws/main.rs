@@ -5,6 +5,7 @@
 //! real AWS, the tests refuse to run if a route leaves the machine, unless `KVCTL_TEST_ALLOW_ROUTES=1`. `.ci/runner.sh`
 //! gives them a network without such routes.
 
+mod alerts;
 mod backup_age;
 mod backups;
 mod calls;

@@ -114,6 +114,14 @@ fn check_metrics(machine: &CloudInitMachine) {
     assert!(matches!(largest("CertificateDaysLeft"), Some(360..=3660)));
     assert_eq!(largest("BackupAgeHours"), Some(0));
 
+    machine.run(&format!("{PUBLISH}; systemctl kill --signal KILL kvnode"));
+    wait_until(|| {
+        machine.run(PUBLISH);
+        largest("Crashes --dimensions Name=Node,Value=b1")
+            .filter(|value| *value == 1)
+            .ok_or_else(|| "a crash".to_owned())
+    });
+
     // A node whose daemon is down still reports. Another name gives it a series without the zeros of its start.
     machine.run(
         "systemctl stop kvnode kvstore-metrics.{timer,service}; sed -i 's/\"b1\"$/\"z9\"/' /etc/kvstore/kvnode.toml",

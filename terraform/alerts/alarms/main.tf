@@ -16,6 +16,7 @@ resource "aws_cloudwatch_metric_alarm" "main" {
   treat_missing_data  = each.value.missing_data
   alarm_actions       = concat([var.common.topic_arn], lookup(var.actions, each.key, []))
   ok_actions          = [var.common.topic_arn]
+  actions_enabled     = !contains(var.common.muted, "${var.prefix}${each.key}")
 
   tags = merge(var.common.tags, {
     Name           = "${var.common.name}-alarm-${var.prefix}${each.key}"

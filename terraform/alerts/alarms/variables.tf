@@ -2,7 +2,7 @@
 
 variable "common" {
   description = "The cluster's name and tags, and the topic to notify."
-  type        = object({ name = string, tags = map(string), topic_arn = string })
+  type        = object({ name = string, tags = map(string), topic_arn = string, muted = optional(set(string), []) })
 }
 
 variable "alarms" {

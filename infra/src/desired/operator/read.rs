@@ -62,6 +62,11 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("ReadAlertTopic", [topic])
             .allow("sns", "GetSubscriptionAttributes GetTopicAttributes ListSubscriptionsByTopic ListTagsForResource")
             .condensed_to("sns:*"),
+        Statement::new(
+            "CheckExistingTopic",
+            scope.network.draft().alerts.iter().filter(|text| text.starts_with("arn:")),
+        )
+        .allow("sns", "GetTopicAttributes ListSubscriptionsByTopic"),
         Statement::new("ResolveImage", image_parameters(scope)).allow("ssm", "GetParameter"),
         // Terraform passes an image's id to this action for instances.
         Statement::new("ReadImageFirmware", [scope.ec2_arn("instance/ami-*")]).allow("ec2", "GetInstanceUefiData"),

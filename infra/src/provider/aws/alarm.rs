@@ -32,15 +32,19 @@ pub(super) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
 ) -> Result<Vec<ObservedResource>, CloudFailure> {
-    let list = clients.cloudwatch.describe_alarms().alarm_name_prefix(format!("{}-alarm-", scope.cluster));
-    let page = |next| list.clone().set_next_token(next).send();
-    let alarms = clients.pages(DESCRIBE, page, |page| (page.metric_alarms, page.next_token)).await?;
+    let alarms = list(clients, scope.cluster).await?;
     let mut all = Vec::new();
     for batch in alarms.chunks(CONCURRENT_READS) {
         let tags = try_join_all(batch.iter().map(|alarm| read_tags(clients, alarm))).await?;
         all.extend(batch.iter().zip(tags).filter_map(|(alarm, tags)| Some(to_observed(alarm, tags?))));
     }
     Ok(all)
+}
+
+pub(super) async fn list(clients: &AwsClients, cluster: &str) -> Result<Vec<MetricAlarm>, CloudFailure> {
+    let list = clients.cloudwatch.describe_alarms().alarm_name_prefix(format!("{cluster}-alarm-"));
+    let page = |next| list.clone().set_next_token(next).send();
+    clients.pages(DESCRIBE, page, |page| (page.metric_alarms, page.next_token)).await
 }
 
 async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Option<MetricAlarm>, CloudFailure> {

@@ -7,6 +7,7 @@
 //! backups outside any plan, and `s3::record` and `secrets`, which store the cluster's state.
 
 mod alarm;
+mod alert_status;
 mod changes;
 mod client;
 mod cloud;
@@ -26,6 +27,8 @@ mod ssm;
 mod surroundings;
 mod topic;
 
+#[doc(hidden)]
+pub use alert_status::{AlarmState, TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
 pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, ConnectError, configured_region};
 pub use client::connector::{CallLog, LoggedCall};
 pub use cloud::Aws;

@@ -35,13 +35,21 @@ async fn read_tags(clients: &AwsClients, arn: &str) -> Result<Option<Tags>, Clou
 
 /// Returns the subscription of the address in `tags`.
 async fn find_subscription(clients: &AwsClients, arn: &str, tags: &Tags) -> Result<Option<Subscription>, CloudFailure> {
-    let page = |next| clients.sns.list_subscriptions_by_topic().topic_arn(arn).set_next_token(next).send();
-    let all = clients.pages("sns:ListSubscriptionsByTopic", page, |page| (page.subscriptions, page.next_token)).await;
-    let mut all = none_if_not_found(all)?.into_iter().flatten();
-    Ok(all.find(|one| one.endpoint.as_ref() == tags.get(EMAIL_TAG) && one.subscription_arn() != Some(UNSUBSCRIBED)))
+    Ok(list_subscriptions(clients, arn).await?.into_iter().find(|one| one.endpoint.as_ref() == tags.get(EMAIL_TAG)))
 }
 
-fn confirmed_arn(subscription: &Subscription) -> Option<&str> {
+/// Returns the confirmed and the pending subscriptions.
+pub(super) async fn list_subscriptions(clients: &AwsClients, arn: &str) -> Result<Vec<Subscription>, CloudFailure> {
+    let page = |next| clients.sns.list_subscriptions_by_topic().topic_arn(arn).set_next_token(next).send();
+    let all = clients.pages("sns:ListSubscriptionsByTopic", page, |page| (page.subscriptions, page.next_token)).await;
+    Ok(none_if_not_found(all)?
+        .into_iter()
+        .flatten()
+        .filter(|one| one.subscription_arn() != Some(UNSUBSCRIBED))
+        .collect())
+}
+
+pub(super) fn confirmed_arn(subscription: &Subscription) -> Option<&str> {
     subscription.subscription_arn().filter(|arn| arn.starts_with("arn:"))
 }
 

@@ -14,7 +14,8 @@ use crate::verify::defects::ResourceDefect;
 use crate::verify::finding::{Finding, FindingSubject, Severity};
 
 /// The resource kinds that are deliberately retained when a cluster is taken down.
-const RETAINED_KINDS: [Kind; 5] = [Kind::Volume, Kind::Parameter, Kind::VolumeAttachment, Kind::Bucket, Kind::Object];
+const RETAINED_KINDS: [Kind; 6] =
+    [Kind::Topic, Kind::Volume, Kind::Parameter, Kind::VolumeAttachment, Kind::Bucket, Kind::Object];
 
 /// Whether nothing but retained data is left of the cluster. If so, that is the only finding.
 pub(super) fn is_cluster_absent(context: &CheckContext<'_>) -> bool {

@@ -18,7 +18,7 @@ use super::failure::{self, CommandStage};
 use super::progress::pluralize_kind;
 use super::remains::Remains;
 use super::target::{AwsConnection, AwsTarget};
-use super::{kept_bucket, share};
+use super::{alerts, kept_bucket, share};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -149,8 +149,10 @@ async fn observe(
     let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
     let mut observed = observed.map_err(|failure| failure::from_call(&failure, &target.network, stage))?;
     let bucket = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
+    let topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
     let mut plan = Plan::removal(&observed, !delete_data);
     plan.notes.extend(bucket);
+    plan.notes.extend(topic);
     Ok((observed, plan))
 }
 
@@ -175,7 +177,10 @@ async fn plan_remaining_removal(
 /// Returns the sorted names of the resources that are kept because they hold data, by kind.
 fn kept_resources(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
     let mut kinds: BTreeMap<Kind, Vec<String>> = BTreeMap::new();
-    for note in plan.notes.iter().filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket))
+    for note in plan
+        .notes
+        .iter()
+        .filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic))
     {
         kinds.entry(note.key.kind).or_default().push(note.name.clone());
     }

@@ -22,9 +22,12 @@ pub(super) enum NoticeKind {
     StatusCheckFailed,
     EventScheduled,
     ImageOld,
+    AlarmFiring,
+    AlertsUndeliverable,
+    AddressUnconfirmed,
 }
 
-/// A problem of some nodes' instances or volumes.
+/// A problem of some nodes' instances or volumes, or of the cluster's alerts.
 #[derive(Debug, Serialize)]
 pub(super) struct MaintenanceNotice {
     kind: NoticeKind,
@@ -36,7 +39,7 @@ pub(super) struct MaintenanceNotice {
 impl MaintenanceNotice {
     /// Whether something is broken already.
     pub(super) const fn is_failure(&self) -> bool {
-        matches!(self.kind, NoticeKind::VolumeFailed | NoticeKind::StatusCheckFailed)
+        matches!(self.kind, NoticeKind::VolumeFailed | NoticeKind::StatusCheckFailed | NoticeKind::AlertsUndeliverable)
     }
 
     /// Whether one of `nodes` is affected.
@@ -105,7 +108,7 @@ impl MaintenanceReport {
         self.notices.iter().any(|notice| notice.is_failure() && notice.nodes.contains(node))
     }
 
-    fn add(&mut self, kind: NoticeKind, nodes: Vec<NodeName>, message: String, advice: String) {
+    pub(super) fn add(&mut self, kind: NoticeKind, nodes: Vec<NodeName>, message: String, advice: String) {
         self.notices.push(MaintenanceNotice { kind, nodes, message, advice });
     }
 

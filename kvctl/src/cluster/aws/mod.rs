@@ -5,6 +5,7 @@
 //! needs a counterpart in `without_aws.rs`.
 
 mod access;
+mod alerts;
 mod apply;
 mod backups;
 mod boot;

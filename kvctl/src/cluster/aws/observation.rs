@@ -13,7 +13,7 @@ use infra::provider::aws::{
     AwsClients, ExistingReferences, PreflightProblem, PreflightReport, PreflightTopic, needs_preflight,
     preflight_existing, preflight_services, run_preflight,
 };
-use infra::resource::MANAGED_BY;
+use infra::resource::{DesiredResource, MANAGED_BY};
 use infra::verify::owner;
 use kvnode_runtime::clock;
 use serde::Serialize;
@@ -125,13 +125,18 @@ pub(super) async fn observe_as_current_manager(
     stage: CommandStage,
 ) -> Result<ObservedPlan, CommandError> {
     let mut observation = observe(target, connected, stage).await?;
-    let managers: BTreeSet<&String> =
-        observation.observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).collect();
-    if let (1, Some(manager)) = (managers.len(), managers.first()) {
-        observation.plan =
-            Plan::between_as(manager, &with_manager_tag(manager, &connected.desired), &observation.observed);
-    }
+    observation.plan = plan_as_current_manager(&connected.desired, &observation.observed);
     Ok(observation)
+}
+
+pub(super) fn plan_as_current_manager(desired: &[DesiredResource], observed: &ObservedCluster) -> Plan {
+    let managers: BTreeSet<&String> = observed.found.iter().filter_map(|one| one.tags.get(MANAGED_BY)).collect();
+    match managers.first() {
+        Some(manager) if managers.len() == 1 => {
+            Plan::between_as(manager, &with_manager_tag(manager, desired), observed)
+        }
+        _ => Plan::between(desired, observed),
+    }
 }
 
 /// Runs the preflight, which finds requests that AWS would refuse, if the plan needs it.

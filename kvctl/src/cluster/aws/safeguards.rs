@@ -6,6 +6,8 @@ use infra::network::Network;
 use infra::resource::{Bucket, Kind, Spec};
 use serde::Serialize;
 
+use super::alerts;
+use super::maintenance::MaintenanceReport;
 use super::target::AwsConnection;
 
 #[derive(Serialize)]
@@ -14,6 +16,9 @@ pub(super) struct SafeguardReport {
     backups: Option<String>,
     /// The address that gets no alerts until it confirms its subscription.
     unconfirmed_email: Option<String>,
+    /// Firing alarms, and problems of their topic.
+    #[serde(flatten)]
+    alerts: MaintenanceReport,
     /// The cluster.yaml keys of the safeguards that are off.
     switched_off: Vec<&'static str>,
     /// The cluster.yaml lines that would switch them on.
@@ -31,10 +36,13 @@ impl SafeguardReport {
         ];
         let off = safeguards.into_iter().filter(|(_, _, is_on)| !is_on);
         let (switched_off, suggestions) = off.map(|(key, value, _)| (key, format!("`{key}: {value}`"))).unzip();
+        let mut alerts = MaintenanceReport::default();
+        alerts::add_notices(&mut alerts, network, connected).await;
         let bucket = network.backup_bucket(&connected.caller.account);
         Self {
             backups: network.has_backups().then(|| format!("s3://{bucket}/{}", Bucket::DAILY_PREFIX)),
             unconfirmed_email: find_unconfirmed_email(network, connected).await,
+            alerts,
             switched_off,
             suggestions,
         }
@@ -50,7 +58,9 @@ impl SafeguardReport {
             let (keys, lines) = (self.switched_off.join(", "), self.suggestions.join(", "));
             format!("\n  off       {keys}      (to switch on, set {lines} in cluster.yaml)")
         });
-        [backups, confirm, off].into_iter().flatten().collect()
+        let notices = self.alerts.notices.iter().map(|notice| format!("\n{notice}"));
+        let unread = self.alerts.unread.iter().map(|why| format!("\nnote     {why}"));
+        [backups, confirm, off].into_iter().flatten().chain(notices).chain(unread).collect()
     }
 }
 

@@ -62,7 +62,8 @@ pub(super) fn existing_kinds(observed: &ObservedCluster) -> impl Iterator<Item =
 /// Whether at most those resources exist that `down` may keep.
 pub(super) fn is_absent(observed: &ObservedCluster) -> bool {
     observed.unseen.is_empty()
-        && existing_kinds(observed).all(|kind| matches!(kind, Kind::Volume | Kind::Parameter | Kind::Bucket))
+        && existing_kinds(observed)
+            .all(|kind| matches!(kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic))
 }
 
 /// Returns the level that the layout guarantees while the nodes `out` are out of service.

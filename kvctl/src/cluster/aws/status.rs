@@ -18,7 +18,7 @@ use super::observation::{self, ObservedPlan};
 use super::progress::pluralize_kind;
 use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
 use super::target::AwsTarget;
-use super::{health, lost_data};
+use super::{alerts, health, lost_data};
 use crate::cluster::health::certificates;
 use crate::cluster::health::status::{self, ClusterAssessment, HealthDetails};
 use crate::cluster::health::verdict::StatusVerdict;
@@ -149,14 +149,20 @@ pub(super) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     let mut connected = target.connect_without_binary(session).await?;
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
-    let observation = observation::observe_as_current_manager(target, &connected, CommandStage::Untouched).await?;
+    let mut observation = observation::observe(target, &connected, CommandStage::Untouched).await?;
+    infra::desired::accept_earlier_alarms(&mut connected.desired, &observation.observed);
+    observation.plan = observation::plan_as_current_manager(&connected.desired, &observation.observed);
     let observed = &observation.observed;
     let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
     for resource in &connected.desired {
         *desired.entry(resource.key.kind).or_default() += 1;
     }
     let rows = resource_kind_rows(&desired, &observation);
-    let maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
+    let mut maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
+    if !is_absent(observed) {
+        Box::pin(alerts::add_notices(&mut maintenance, &target.network, &connected)).await;
+        alerts::add_unconfirmed_notice(&mut maintenance, observed);
+    }
     let mut reasons = describe_resource_problems(&rows, observed, lost_data::is_lost(target, observed)?);
     reasons.extend(maintenance.notices.iter().filter(|one| one.is_failure()).map(|one| one.message.clone()));
     let verdict = evaluate_resources(&rows, &observation, &maintenance);

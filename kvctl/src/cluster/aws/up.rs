@@ -21,7 +21,7 @@ use super::failure::{self, CommandStage};
 use super::observation::{self, ObservedPlan, PlanVerdict};
 use super::safeguards::SafeguardReport;
 use super::target::{AwsConnection, AwsTarget};
-use super::{daemon, delivery, jobs, lost_data, share};
+use super::{alerts, daemon, delivery, jobs, lost_data, share};
 use crate::cluster::lifecycle::save_context;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
@@ -205,6 +205,7 @@ impl AwsUpRun<'_> {
 
     async fn apply(&mut self, plan: &Plan) -> Result<(), CommandError> {
         let (cloud, lineage, waits) = (&self.connected.cloud, self.target.lineage()?, AtomicBool::default());
+        let plan = &plan.with_alarms_muted();
         let work =
             apply_plan_with_wait_flag(self.session, cloud, plan, self.time_left(), lineage, self.stage(), &waits);
         let outcome = self.boots.monitor_during(work, |_| waits.load(Ordering::Relaxed)).await?;
@@ -232,14 +233,21 @@ impl AwsUpRun<'_> {
     async fn observe_until_settled(&self) -> Result<ObservedPlan, CommandError> {
         let mut wait = FIRST_OBSERVATION_DELAY;
         for _ in 1..MAX_OBSERVATIONS {
-            let observation = observation::observe(self.target, self.connected, AFTER_CHANGES).await?;
+            let observation = self.observe_remaining().await?;
             if observation.plan.is_empty() {
                 return Ok(observation);
             }
             RunClock::start(self.session.settings.aws.haste).sleep(wait).await;
             wait *= 2;
         }
-        observation::observe(self.target, self.connected, AFTER_CHANGES).await
+        self.observe_remaining().await
+    }
+
+    /// Plans what is left to do before the alarms are unmuted.
+    async fn observe_remaining(&self) -> Result<ObservedPlan, CommandError> {
+        let mut observation = observation::observe(self.target, self.connected, AFTER_CHANGES).await?;
+        observation.plan = observation.plan.with_alarms_muted();
+        Ok(observation)
     }
 
     async fn report(&self, observation: &ObservedPlan, changed: bool) -> Result<Exit, CommandError> {
@@ -258,7 +266,9 @@ impl AwsUpRun<'_> {
         let endpoint = host.map(|host| target.endpoint(&host));
         target.save_state(session, &self.connected.caller, AwsEngine::Sdk, endpoint.clone())?;
         share::record_up(self.connected, false).await?;
-        Box::pin(jobs::install(session, target, self.connected)).await?;
+        // One instance without its jobs must not leave the whole cluster without alarms.
+        let installed = Box::pin(jobs::install(session, target, self.connected)).await;
+        installed.and(Box::pin(alerts::unmute(session, target, self.connected)).await)?;
         let document = AwsUpReport {
             cluster: target.name.as_str(),
             account: &self.connected.caller.account,

@@ -18,6 +18,7 @@ use crate::state;
 const VARIABLES: &str = "terraform.tfvars.json";
 /// Variables that hold for one stage of a node change.
 const STAGE_VARIABLES: &str = "stage.auto.tfvars.json";
+const MUTED_ALARMS: &str = "alarms.auto.tfvars.json";
 const BACKEND: &str = "backend.hcl";
 /// Overrides the S3 backend while the bucket does not exist.
 const LOCAL_BACKEND: &str = "backend_override.tf";
@@ -73,6 +74,7 @@ impl TerraformWorkspace {
         remove(&dir.join(IMPORTS))?;
         remove(&dir.join(REMOVALS))?;
         remove(&dir.join(STAGE_VARIABLES))?;
+        remove(&dir.join(MUTED_ALARMS))?;
         Ok(Self { dir: dir.to_owned(), binary })
     }
 
@@ -97,6 +99,11 @@ impl TerraformWorkspace {
     /// Writes additional variables, which the next [`TerraformWorkspace::prepare`] removes.
     pub(crate) fn write_stage_variables(&self, variables: &Value) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(STAGE_VARIABLES), &format!("{variables:#}\n"))?)
+    }
+
+    /// Mutes the alarms with these roles, until the next [`TerraformWorkspace::prepare`].
+    pub(crate) fn mute_alarms(&self, roles: &[&str]) -> Result<(), Error> {
+        Ok(write_if_changed(&self.dir.join(MUTED_ALARMS), &serde_json::json!({ "muted_alarms": roles }).to_string())?)
     }
 
     /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.

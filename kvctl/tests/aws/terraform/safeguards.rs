@@ -32,7 +32,7 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
-    for (keys, expected) in [(GUARDED, ([3, 3], (19, 1))), ("", ([0, 0], (0, 0)))] {
+    for (keys, expected) in [(GUARDED, ([3, 3], (23, 1))), ("", ([0, 0], (0, 0)))] {
         cluster.write_spec(keys);
         cluster.kvctl(UP_FILE, 0);
         cluster.assert_replaced_one_at_a_time(0);
@@ -40,4 +40,22 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
         assert_eq!(lab.bed.client().s3("GET", &format!("{BUCKET}?versioning"), "").value("Status"), "Enabled");
         cluster.assert_converged("a1 b1 c1");
     }
+}
+
+#[test]
+#[ignore = "deep: terraform"]
+fn terraform_mutes_new_alarms_restores_groups_and_keeps_added_subscriptions() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    let bed = &lab.bed;
+    crate::alerts::check_quiet_creation(bed, || {
+        bed.run_to_completion(lab.command(&format!("{UP_FILE} --engine terraform")))
+    });
+    let state = terraform_show_json(&lab, &bed.file("state/.aws/kvstore-dev/terraform"));
+    let state = String::from_utf8_lossy(&state);
+    assert!(state.contains("\"actions_enabled\":true") && !state.contains("\"actions_enabled\":false"));
+    let census = bed.inventory();
+    let stray = [("InstanceId", census.id("kvstore-dev-node-b1")), ("GroupId.1", census.id("kvstore-dev-sg-lb"))];
+    bed.client().ec2("ModifyInstanceAttribute", &stray).xml();
+    lab.kvctl(UP_FILE).exits(0);
+    crate::alerts::check_added_subscription_survives(bed, |line| lab.kvctl(line));
 }

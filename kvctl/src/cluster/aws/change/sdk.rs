@@ -47,7 +47,8 @@ impl SdkEngine<'_> {
         let observation = observation::observe(target, connected, AFTER_CHANGES).await?;
         observation.refuse_blocked(None, AFTER_CHANGES)?;
         let stage = Plan::stage(&connected.desired, &observation.observed, scope.replaced)
-            .avoiding(scope.abandoned, &target.network);
+            .avoiding(scope.abandoned, &target.network)
+            .with_alarms_muted();
         scope.check_stopped_nodes(&stage.stopped_nodes())?;
         target.ensure_secrets(true)?;
         let plans = match with_deletions {

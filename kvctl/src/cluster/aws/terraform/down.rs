@@ -24,7 +24,7 @@ use crate::cluster::aws::apply::apply_plan;
 use crate::cluster::aws::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::remains::Remains;
 use crate::cluster::aws::target::AwsTarget;
-use crate::cluster::aws::{kept_bucket, share};
+use crate::cluster::aws::{alerts, kept_bucket, share};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, TerraformPlanFile};
@@ -48,6 +48,7 @@ struct TerraformDownReport<'a> {
     /// The first of `kept_buckets`.
     kept_bucket: Option<String>,
     kept_buckets: Vec<String>,
+    kept_topic: Option<String>,
     remains: Remains,
     data_deleted: bool,
     seconds: f64,
@@ -64,6 +65,7 @@ struct DestroyPlan {
     /// Names of the volumes that stay.
     kept: Vec<String>,
     kept_buckets: Vec<PlanNote>,
+    kept_topic: Option<PlanNote>,
 }
 
 impl DestroyPlan {
@@ -83,8 +85,8 @@ impl DestroyPlan {
         for name in &self.kept {
             text.push_str(&format!("  keep     {name}  (it holds data)\n"));
         }
-        for bucket in &self.kept_buckets {
-            text.push_str(&format!("  keep     {}  ({})\n", bucket.name, bucket.text));
+        for note in self.kept_buckets.iter().chain(&self.kept_topic) {
+            text.push_str(&format!("  keep     {}  ({})\n", note.name, note.text));
         }
         text.trim_end().to_owned()
     }
@@ -98,18 +100,11 @@ pub(crate) async fn run(
 ) -> Result<Exit, CommandError> {
     let driver = TerraformDriver::begin(session, target, options, false).await?;
     let mut seen = driver.observe(CommandStage::Untouched).await?;
-    let buckets = kept_bucket::exclude(
-        target,
-        &driver.connected,
-        &mut seen.observed,
-        options.delete_data,
-        CommandStage::Untouched,
-    )
-    .await?;
+    let kept = exclude_kept(&driver, &mut seen, options.delete_data, CommandStage::Untouched).await?;
     let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
     refuse_blocked(target.name.as_str(), &removal)?;
     let remote = driver.bucket_status().await? != StateBucketStatus::Absent;
-    let intent = plan_destroy(&driver, &seen, &removal, buckets, options.delete_data, remote).await?;
+    let intent = plan_destroy(&driver, &seen, &removal, kept, options.delete_data, remote).await?;
     let mut remains = Remains::find(&seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await?;
     remains.state_buckets.extend(remote.then(|| driver.bucket.name.clone()));
     if options.dry_run {
@@ -144,6 +139,7 @@ pub(crate) async fn run(
         deleted: intent.count(),
         kept: intent.kept.clone(),
         kept_bucket: kept_buckets.first().cloned(),
+        kept_topic: intent.kept_topic.as_ref().map(|topic| topic.name.clone()),
         kept_buckets,
         remains,
         data_deleted: options.delete_data,
@@ -156,11 +152,30 @@ pub(crate) async fn run(
     print_report(session, &document)
 }
 
+/// The resources besides the volumes that no plan may delete.
+struct KeptResources {
+    buckets: Vec<PlanNote>,
+    topic: Option<PlanNote>,
+}
+
+async fn exclude_kept(
+    driver: &TerraformDriver<'_>,
+    seen: &mut TerraformObservation,
+    delete_data: bool,
+    stage: CommandStage,
+) -> Result<KeptResources, CommandError> {
+    let TerraformDriver { target, connected, .. } = driver;
+    Ok(KeptResources {
+        buckets: kept_bucket::exclude(target, connected, &mut seen.observed, delete_data, stage).await?,
+        topic: alerts::keep_topic(target, connected, &mut seen.observed, delete_data, stage).await?,
+    })
+}
+
 async fn plan_destroy(
     driver: &TerraformDriver<'_>,
     seen: &TerraformObservation,
     removal: &Plan,
-    kept_buckets: Vec<PlanNote>,
+    KeptResources { buckets: kept_buckets, topic: kept_topic }: KeptResources,
     delete_data: bool,
     remote: bool,
 ) -> Result<DestroyPlan, CommandError> {
@@ -173,7 +188,9 @@ async fn plan_destroy(
         changes = planned.changes;
         detached = changes.changes.iter().map(|one| one.address.clone()).collect();
         detached.retain(|address: &String| {
-            validation_record::is_record(address) || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
+            validation_record::is_record(address)
+                || (kept_topic.is_some() && address.contains(".aws_sns_topic."))
+                || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
         });
         changes.changes.retain(|one| !detached.contains(&one.address));
     }
@@ -189,7 +206,7 @@ async fn plan_destroy(
     let rest = rest.collect();
     let volume = |found: &&ObservedResource| !delete_data && found.cluster() == Some(seen.observed.cluster.as_str());
     let kept = seen.observed.of(Kind::Volume).filter(volume).map(|found| found.name.clone()).collect();
-    Ok(DestroyPlan { changes, detached, leftovers: rest, kept, kept_buckets })
+    Ok(DestroyPlan { changes, detached, leftovers: rest, kept, kept_buckets, kept_topic })
 }
 
 fn step_label(step: &PlanStep) -> String {
@@ -233,8 +250,7 @@ async fn delete_leftovers(
     let target = driver.target;
     for _ in 0..MAX_ROUNDS {
         let mut seen = driver.observe(AFTER_CHANGES).await?;
-        let buckets =
-            kept_bucket::exclude(target, &driver.connected, &mut seen.observed, delete_data, AFTER_CHANGES).await?;
+        let buckets = exclude_kept(driver, &mut seen, delete_data, AFTER_CHANGES).await?.buckets;
         let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
         refuse_blocked(target.name.as_str(), &plan)?;
         if plan.is_empty() {
@@ -299,6 +315,7 @@ fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result
         text.push_str(&format!("\n  remove    kvctl cluster down {cluster} --engine terraform --delete-data"));
     }
     text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
+    text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
     text.push_str(&document.remains.render());
     match session.settings.output {
         OutputMode::Json => session.ui.json(document)?,

@@ -11,9 +11,9 @@ use kvnode_runtime::clock;
 
 use super::apply::{self, AFTER_CHANGES};
 use super::driver::{TerraformDriver, TerraformObservation};
-use super::failure;
 use super::options::TerraformRunOptions;
 use super::output::{self, TerraformApplyReport};
+use super::{alarms, failure};
 use crate::cluster::aws::boot::BootMonitor;
 use crate::cluster::aws::change::{self, NodeChangePreview, StageScope, StagesOutcome};
 use crate::cluster::aws::daemon;
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     let (planned, consented) = prepare_plan(&driver, &seen, options, change.preview()).await?;
     if planned.changes.is_empty() && !change.is_pending() && failed.is_empty() && seen.state.is_empty() {
         change.end()?;
-        return print_report(&driver, &boots, options.timeout, seen.plan, None).await;
+        return print_report(&driver, &boots, options, seen.plan, None).await;
     }
     if !consented {
         session.ui.note(output::render_plan(
@@ -86,11 +86,11 @@ pub(crate) async fn run(
         let basis = options.plan.is_none().then_some(&seen);
         boots.monitor_during(Box::pin(apply::run(&driver, &planned, basis)), |_| false).await?;
     } else if Box::pin(change.apply_stages(options, &boots)).await? == StagesOutcome::DeletionsPending {
-        let differences = driver.observe(AFTER_CHANGES).await?.plan.without_deletions();
-        return print_report(&driver, &boots, options.timeout, differences, Some(&planned.changes)).await;
+        let differences = driver.observe(AFTER_CHANGES).await?.plan.with_alarms_muted().without_deletions();
+        return print_report(&driver, &boots, options, differences, Some(&planned.changes)).await;
     }
     change.end()?;
-    print_report(&driver, &boots, options.timeout, remaining_differences(&driver).await?, Some(&planned.changes)).await
+    print_report(&driver, &boots, options, remaining_differences(&driver).await?, Some(&planned.changes)).await
 }
 
 /// Stages run in the workspace that [`run`] has prepared.
@@ -104,6 +104,8 @@ impl change::StageEngine for TerraformRunOptions<'_> {
         driver.release_nodes(scope.abandoned).await?;
         let seen = TerraformObservation { outdated: scope.replaced.to_vec(), ..driver.observe(AFTER_CHANGES).await? };
         driver.write_variables(true)?;
+        let stage = Plan::replacing(&driver.desired, &seen.observed, &seen.outdated);
+        alarms::mute_new(&driver, &stage, &stage.unmuting_alarms().steps)?;
         let planned = driver.plan_desired(&seen, true).await?;
         scope.check_stopped_nodes(&planned.changes.stopped_nodes())?;
         if planned.changes.is_empty() { Ok(()) } else { Box::pin(apply::run(&driver, &planned, Some(&seen))).await }
@@ -126,6 +128,7 @@ async fn prepare_plan(
         refuse_other_cluster(&planned, driver.target.name.as_str(), &path)?;
         return Ok((planned, false));
     }
+    alarms::mute_new(driver, &seen.plan, &[])?;
     if bucket_status == StateBucketStatus::Complete {
         driver.init(true).await?;
         return Ok((driver.plan_desired(seen, true).await?, false));
@@ -171,7 +174,7 @@ fn confirm(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
 async fn remaining_differences(driver: &TerraformDriver<'_>) -> Result<Plan, CommandError> {
     let mut wait = FIRST_OBSERVATION_DELAY;
     for _ in 1..MAX_OBSERVATIONS {
-        let plan = driver.observe(AFTER_CHANGES).await?.plan;
+        let plan = driver.observe(AFTER_CHANGES).await?.plan.with_alarms_muted();
         if plan.is_empty() {
             return Ok(plan);
         }
@@ -179,13 +182,13 @@ async fn remaining_differences(driver: &TerraformDriver<'_>) -> Result<Plan, Com
         RunClock::start(driver.session.settings.aws.haste).sleep(wait).await;
         wait *= 2;
     }
-    Ok(driver.observe(AFTER_CHANGES).await?.plan)
+    Ok(driver.observe(AFTER_CHANGES).await?.plan.with_alarms_muted())
 }
 
 async fn print_report(
     driver: &TerraformDriver<'_>,
     boots: &BootMonitor<'_>,
-    timeout: std::time::Duration,
+    options: &TerraformRunOptions<'_>,
     odd: Plan,
     changes: Option<&TerraformChanges>,
 ) -> Result<Exit, CommandError> {
@@ -197,9 +200,10 @@ async fn print_report(
     daemon::record_first_start(target, false)?;
     share::record_up(&driver.connected, false).await?;
     // Terraform registers the targets and does not wait for them.
-    boots.await_nodes(timeout).await?;
+    boots.await_nodes(options.timeout).await?;
     delivery::resume_pending(session, target, &driver.connected).await?;
-    Box::pin(jobs::install(session, target, &driver.connected)).await?;
+    let installed = Box::pin(jobs::install(session, target, &driver.connected)).await;
+    installed.and(Box::pin(alarms::unmute(driver, options)).await)?;
     let steps = odd.steps.iter().filter(|step| !matches!(step.action, StepAction::Await { .. }));
     let odd: Vec<String> = steps.map(|step| format!("{}  {}  ({})", step.key, step.name, step.because)).collect();
     let document = TerraformApplyReport {

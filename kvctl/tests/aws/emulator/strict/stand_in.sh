@@ -65,6 +65,7 @@ systemctl() {
             [ "$word" = active ]
             ;;
         is-failed) return 1 ;;
+        show) [[ $* != *NRestarts* ]] || cat "$ROOT/restarts" 2>/dev/null || echo 0 ;;
         start) alive || begin ;;
         restart)
             finish
@@ -97,6 +98,7 @@ aws() {
     case "$1 $2" in
         "s3 cp") asks s3 --output "$6" "$AWS_URL/${5#s3://}" ;;
         "s3api list-objects-v2") asks s3 --output /dev/null "$AWS_URL/$4?list-type=2" ;;
+        "cloudwatch put-metric-data") printf '%s\n' "${@:6}" ;;
         "ssm get-parameter")
             asks ssm --header 'X-Amz-Target: AmazonSSM.GetParameter' --header 'Content-Type: application/x-amz-json-1.1' \
                 --data "{\"Name\": \"$5\", \"WithDecryption\": true}" "$AWS_URL/" |
