@@ -83,6 +83,7 @@ module "security_groups" {
   rules        = var.rules
 
   existing_vpc = var.vpc_id != null
+  prometheus   = var.prometheus != null
   # 0.0.0.0/0 would admit the whole VPC, so those clients must use the load balancer.
   direct_client_cidrs = [for cidr in var.client_cidrs : cidr if var.vpc_id != null && (cidr != "0.0.0.0/0" || length(var.zones) == 1)]
 }
@@ -190,6 +191,7 @@ module "nodes" {
   backup_days          = var.backup_days
   keep_backup_bucket   = var.keep_backup_bucket
   kvctl                = var.kvctl
+  prometheus           = var.prometheus
   metrics              = var.alerts != "off"
   trusted_proxies      = local.trusted_proxies
   artifact             = var.artifact
@@ -216,6 +218,7 @@ module "alerts" {
   load_balancer   = length(var.zones) > 1 ? module.alb["main"].load_balancer_arn_suffix : null
   certificate_arn = length(var.zones) > 1 ? module.alb["main"].certificate_arn : null
   muted           = var.muted_alarms
+  prometheus      = var.prometheus != null
 
   # Most alarms fire without data, so they are created after the nodes and destroyed before them.
   depends_on = [module.nodes]

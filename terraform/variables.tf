@@ -487,6 +487,12 @@ variable "alerts" {
   }
 }
 
+variable "prometheus" {
+  description = "Runs Prometheus on two nodes: the path and SHA-256 of its Linux binary, and the path of its alert rules."
+  type        = object({ path = string, sha256 = string, rules = string })
+  default     = null
+}
+
 variable "muted_alarms" {
   description = "Alarms that take no action, such as a1-ready. kvctl mutes new alarms until their nodes report."
   type        = set(string)

@@ -35,7 +35,7 @@ module "cluster" {
   source = "./alarms"
 
   common     = local.common
-  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "cluster" || (alarm.scope == "backup" && var.backups) }
+  alarms     = { for name, alarm in local.alarms : name => alarm if alarm.scope == "cluster" || (alarm.scope == "backup" && var.backups) || (alarm.scope == "prometheus" && var.prometheus) }
   namespace  = "kvstore/${var.name}"
   depends_on = [aws_sns_topic.alerts]
 }

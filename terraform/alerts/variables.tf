@@ -85,3 +85,10 @@ variable "muted" {
   default     = []
   nullable    = false
 }
+
+variable "prometheus" {
+  description = "Whether Prometheus runs on the nodes."
+  type        = bool
+  default     = false
+  nullable    = false
+}

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# A node's scheduled jobs: the daily backup, and the metrics that the CloudWatch alarms watch.
+# A node's scheduled jobs: the daily backup, the metrics that the CloudWatch alarms watch, and Prometheus.
 #
 # Settings precede this text: CLUSTER, REGION, BUCKET, BACKUP_BUCKET (empty: no backups), KVCTL_SHA256 and METRICS
 # (empty: none). Without arguments, the script installs itself and its timers, or removes those that are switched off.
+# With Prometheus there are also PROMETHEUS_SHA256, RULES_SHA256, SERVERS (node names) and TARGETS (NODE=ADDRESS).
 # It runs at the first boot and through Systems Manager, also on instances of release 0.3.0, and never restarts kvnode.
 set -Eeuo pipefail
 shopt -s inherit_errexit
@@ -27,6 +28,12 @@ BACKUP_INTERVAL_SECONDS=$((86400 - 600))
 # After a failure, a node leaves the backup to the others for this long.
 BACKOFF_SECONDS=3600
 CLAIM_SECONDS=900
+PROMETHEUS=/usr/local/lib/kvstore/prometheus
+PROMETHEUS_ETC=$ETC/prometheus
+# On the root disk, where systemd keeps the state of a dynamic user.
+PROMETHEUS_DATA=/var/lib/private/kvstore-prometheus
+PROMETHEUS_UNIT=kvstore-prometheus.service
+PROMETHEUS_RETENTION_MIB=1024
 
 die() {
     printf 'kvstore: %s\n' "$*" >&2
@@ -214,21 +221,23 @@ publish_metrics() {
     value=$(metric '(certificate_end_seconds|credentials_expiry_seconds.*)')
     [ -z "$value" ] || data+=("MetricName=CertificateDaysLeft,Value=$(((value - EPOCHSECONDS) / 86400))")
     ! [ -e "$BACKED_UP" ] || data+=("MetricName=BackupAgeHours,Value=$(($(file_age "$BACKED_UP") / 3600))")
+    if is_prometheus_server && value=$(count_critical_alerts); then data+=("MetricName=CriticalAlerts,Value=$value"); fi
     aws cloudwatch put-metric-data --namespace "kvstore/$CLUSTER" --metric-data "${data[@]}"
     echo "$restarts" >"$RUN/restarts"
 }
 
-is_current_kvctl() { [ -f "$1" ] && echo "$KVCTL_SHA256  $1" | sha256sum --check --status; }
+has_digest() { [ -f "$2" ] && echo "$1  $2" | sha256sum --check --status; }
 
-install_kvctl() {
-    local url=s3://$BUCKET/kvnode/$KVCTL_SHA256/kvctl
-    if is_current_kvctl "$KVCTL"; then return 0; fi
-    retry aws s3 cp --only-show-errors --no-progress "$url" "$KVCTL.part"
-    is_current_kvctl "$KVCTL.part" || die "$url does not match its checksum, and was not installed"
-    chmod 0755 "$KVCTL.part"
-    "$KVCTL.part" --version >/dev/null || die "$url does not run on this instance; use kvctl from a release"
-    sync "$KVCTL.part"
-    mv -f "$KVCTL.part" "$KVCTL"
+# install_artifact SHA256 FILE MODE: downloads the file from the bucket. An executable one must run here.
+install_artifact() {
+    local url=s3://$BUCKET/kvnode/$1/${2##*/}
+    if has_digest "$1" "$2"; then return 0; fi
+    retry aws s3 cp --only-show-errors --no-progress "$url" "$2.part"
+    has_digest "$1" "$2.part" || die "$url does not match its checksum, and was not installed"
+    chmod "$3" "$2.part"
+    ! [ -x "$2.part" ] || "$2.part" --version >/dev/null || die "$url does not run on this instance; use the binary of a release"
+    sync "$2.part"
+    mv -f "$2.part" "$2"
 }
 
 # install_timer JOB TIMEOUT TIMER_SETTING...
@@ -249,6 +258,107 @@ remove_timer() {
     systemctl daemon-reload
 }
 
+is_prometheus_server() { [[ " ${SERVERS:-} " == *" $NODE "* ]]; }
+
+prometheus_address() { node_setting listen-api | sed 's/:[0-9]*$/:9090/'; }
+
+ask_prometheus() { curl --silent --fail --noproxy '*' --max-time 8 "http://$(prometheus_address)$1" "${@:2}"; }
+
+# Warnings also fire during a roll. So do server errors, which include failed probes; another alarm has the clients'.
+count_critical_alerts() {
+    local firing='ALERTS{alertstate="firing", severity="critical", alertname!="KvstoreServerErrors"}'
+    ask_prometheus /api/v1/query --data-urlencode "query=count($firing) or vector(0)" |
+        sed -n 's/.*"value":\[[0-9.]*,"\([0-9]*\)".*/\1/p' | grep .
+}
+
+# The token is a hash of the gossip keyring, so no further secret has to reach the nodes. kvctl derives the same one,
+# and adds it to the cluster's list.
+prometheus_token() {
+    local escaped
+    escaped=$(printf 'prometheus token\n%s' "$(<"$ETC/credentials/gossip-keyring")" | sha256sum | sed 's/ .*//; s/../\\x&/g')
+    printf 'kv_metrics_%s' "$(printf %b "$escaped" | base64 -w 0 | tr '+/' '-_' | tr -d =)"
+}
+
+# scrape_job NAME PORT: jobs and labels are those of `kvctl monitoring`, which the rules expect.
+scrape_job() {
+    local target
+    printf '%s\n' "  - job_name: $1" '    sample_limit: 20000' '    static_configs:'
+    for target in $TARGETS; do
+        echo "      - {targets: ['${target#*=}:$2'], labels: {node: '${target%=*}', node_zone: '$REGION${target%%[0-9]*}'}}"
+    done
+}
+
+prometheus_config() {
+    printf '%s\n' 'global: {scrape_interval: 15s, evaluation_interval: 15s}' 'rule_files: [kvstore.rules.yml]' scrape_configs:
+    scrape_job host 9100
+    scrape_job kvnode "$(node_setting listen-api | sed 's/.*://')"
+    printf '    %s\n' 'scheme: https' 'authorization: {credentials_file: token}' "tls_config: {ca_file: $CA}"
+}
+
+# The group kvnode can read the CA's certificate, but no private key.
+prometheus_unit() {
+    cat <<UNIT
+[Unit]
+Description=Prometheus for the kvstore cluster
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+[Service]
+ExecStart=$PROMETHEUS --config.file=$PROMETHEUS_ETC/prometheus.yml --web.listen-address=$(prometheus_address) \\
+    --storage.tsdb.path=%S/kvstore-prometheus --storage.tsdb.retention.size=${PROMETHEUS_RETENTION_MIB}MB \\
+    --storage.tsdb.retention.time=15d --query.max-concurrency=4 --query.max-samples=2000000
+Restart=always
+RestartSec=15
+DynamicUser=yes
+SupplementaryGroups=kvnode
+StateDirectory=kvstore-prometheus
+InaccessiblePaths=-/var/lib/kvnode
+IPAddressDeny=link-local
+MemoryMax=15%
+MemorySwapMax=0
+OOMScoreAdjust=1000
+CPUWeight=10
+IOWeight=10
+[Install]
+WantedBy=multi-user.target
+UNIT
+}
+
+# Retention deletes only finished blocks, so the log of a server that keeps crashing would fill the root disk.
+limit_prometheus_data() {
+    local used
+    used=$(du -sm "$PROMETHEUS_DATA" | cut -f 1) || true
+    ((${used:-0} > 2 * PROMETHEUS_RETENTION_MIB)) || return 0
+    echo "Prometheus uses $used MiB; deleting its history"
+    systemctl stop "$PROMETHEUS_UNIT"
+    rm -rf "$PROMETHEUS_DATA"
+    systemctl start "$PROMETHEUS_UNIT"
+}
+
+install_prometheus() {
+    local version
+    install -d -m 0750 -g kvnode "$PROMETHEUS_ETC"
+    install_artifact "$PROMETHEUS_SHA256" "$PROMETHEUS" 0755
+    install_artifact "$RULES_SHA256" "$PROMETHEUS_ETC/kvstore.rules.yml" 0644
+    prometheus_token | replace_file "$PROMETHEUS_ETC/token" 0644
+    prometheus_config | replace_file "$PROMETHEUS_ETC/prometheus.yml" 0644
+    prometheus_unit | replace_file "/etc/systemd/system/$PROMETHEUS_UNIT" 0644
+    install_timer limit-history 5min OnCalendar=minutely
+    version=$({ echo "$PROMETHEUS_SHA256 $RULES_SHA256" && prometheus_config && prometheus_unit; } | sha256sum)
+    grep -sqxF "$version" "$PROMETHEUS_ETC/started" || systemctl try-restart "$PROMETHEUS_UNIT"
+    systemctl --quiet enable --now "$PROMETHEUS_UNIT"
+    retry ask_prometheus /-/healthy >/dev/null || die "Prometheus does not start; see: journalctl -u $PROMETHEUS_UNIT"
+    echo "$version" >"$PROMETHEUS_ETC/started"
+}
+
+remove_prometheus() {
+    [ -d "$PROMETHEUS_ETC" ] || return 0
+    remove_timer limit-history
+    ! [ -e "/etc/systemd/system/$PROMETHEUS_UNIT" ] || systemctl --quiet disable --now "$PROMETHEUS_UNIT"
+    rm -rf "/etc/systemd/system/$PROMETHEUS_UNIT" "$PROMETHEUS" "$PROMETHEUS_DATA" "$PROMETHEUS_ETC"
+    systemctl daemon-reload
+}
+
 install_jobs() {
     exec 7>"$RUN/jobs-lock"
     flock -w 200 7 || die "another installation of the jobs has not ended"
@@ -263,8 +373,16 @@ install_jobs() {
     replace_file "$JOBS" 0755 <"$0"
     # Metrics come first, so that an alarm reports it if the rest fails.
     if [ -n "$METRICS" ]; then install_timer metrics 50s OnCalendar=minutely; else remove_timer metrics; fi
-    [ -n "$BACKUP_BUCKET" ] || return 0
-    install_kvctl
+    [ -z "$BACKUP_BUCKET" ] || install_backups
+    if is_prometheus_server; then
+        install_prometheus
+    elif [ -z "${KEEP_PROMETHEUS:-}" ]; then
+        remove_prometheus
+    fi
+}
+
+install_backups() {
+    install_artifact "$KVCTL_SHA256" "$KVCTL" 0755
     install_timer backup 20h 'OnCalendar=*:0/10' RandomizedDelaySec=9min
     retry update_backup_age ||
         die "cannot list s3://$BACKUP_BUCKET; for the permissions that nodes need, see: kvctl aws policy --role nodes"
@@ -298,7 +416,9 @@ main() {
             take_backup
             ;;
         metrics) publish_metrics ;;
-        *) die "unknown job $1; use backup, backup-now or metrics" ;;
+        limit-history) limit_prometheus_data ;;
+        token-line) echo "metrics prometheus-on-nodes $(prometheus_token | sha256sum | cut -d ' ' -f 1)" ;;
+        *) die "unknown job $1; use backup, backup-now, metrics, limit-history or token-line" ;;
     esac
 }
 

@@ -1,7 +1,7 @@
 # The nodes' scheduled jobs (jobs.sh): their settings and permissions, and the backup bucket.
 
 locals {
-  has_jobs       = var.backups || var.metrics
+  has_jobs       = var.backups || var.metrics || var.prometheus != null
   backup_bucket  = "${var.name}-backups-${var.account}-${var.region}"
   backup_arn     = "arn:${var.partition}:s3:::${local.backup_bucket}"
   backup_buckets = var.backups || var.keep_backup_bucket ? 1 : 0
@@ -9,17 +9,28 @@ locals {
   support_files = merge(
     { for name, sha256 in local.digests : name => { path = "${path.module}/${name}", sha256 = sha256 } if name != "jobs.sh" || local.has_jobs },
     var.backups && var.kvctl != null ? { kvctl = var.kvctl } : {},
+    var.prometheus == null ? {} : {
+      prometheus          = { path = var.prometheus.path, sha256 = var.prometheus.sha256 }
+      "kvstore.rules.yml" = { path = var.prometheus.rules, sha256 = filesha256(var.prometheus.rules) }
+    },
   )
 
+  prometheus_settings = var.prometheus == null ? [] : [
+    ["PROMETHEUS_SHA256", var.prometheus.sha256],
+    ["RULES_SHA256", filesha256(var.prometheus.rules)],
+    ["SERVERS", join(" ", slice(local.proposing, 0, min(2, length(local.proposing))))],
+    ["TARGETS", join(" ", [for node in var.nodes : "${node.name}=${node.address}"])],
+  ]
+
   job_settings = join("", concat(["#!/bin/bash\n"], [
-    for setting in [
+    for setting in concat([
       ["CLUSTER", var.name],
       ["REGION", var.region],
       ["BUCKET", local.bucket],
       ["BACKUP_BUCKET", var.backups ? local.backup_bucket : ""],
       ["KVCTL_SHA256", try(local.support_files.kvctl.sha256, "")],
       ["METRICS", var.metrics ? "yes" : ""],
-    ] : "${setting[0]}='${replace(setting[1], "'", "'\\''")}'\n"
+    ], local.prometheus_settings) : "${setting[0]}='${replace(setting[1], "'", "'\\''")}'\n"
   ]))
 
   # The jobs change on running instances, so the digest in the tag kvstore:user-data does not cover these lines.

@@ -182,6 +182,17 @@ variable "kvctl" {
   }
 }
 
+variable "prometheus" {
+  description = "Runs Prometheus on two nodes: the path and SHA-256 of its Linux binary, and the path of its alert rules."
+  type        = object({ path = string, sha256 = string, rules = string })
+  default     = null
+
+  validation {
+    condition     = var.prometheus == null || length(var.nodes) <= 60
+    error_message = "Prometheus on the nodes monitors at most 60 nodes; run your own."
+  }
+}
+
 variable "metrics" {
   description = "Whether the nodes publish metrics to CloudWatch."
   type        = bool

@@ -25,6 +25,9 @@ locals {
       for client in var.direct_client_cidrs :
       { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = client, description = "REST from clients" }
     ],
+    var.existing_vpc && var.prometheus ? [
+      { group = "nodes", direction = "in", protocol = "tcp", ports = tostring(var.ports.api), peer = "monitoring", description = "metrics for Prometheus" }
+    ] : [],
     # Any router on the path to a client may send this message, so it is allowed from everywhere.
     [{ group = "lb", direction = "in", protocol = "icmp", ports = "3/4", peer = "0.0.0.0/0", description = "packets too large for their way" }],
     [

@@ -83,3 +83,10 @@ variable "direct_client_cidrs" {
   default     = []
   nullable    = false
 }
+
+variable "prometheus" {
+  description = "Whether Prometheus runs on the nodes."
+  type        = bool
+  default     = false
+  nullable    = false
+}

@@ -29,6 +29,8 @@ enum AlarmScope {
     Cluster,
     /// Like `Cluster`, but only with backups.
     Backup,
+    /// Like `Cluster`, but only with Prometheus.
+    Prometheus,
     /// Each node publishes its own series.
     Node,
     /// An EC2 status check. The alarm's name is also its EC2 action.
@@ -101,6 +103,7 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
     match scope {
         AlarmScope::Cluster => single(Some(template.clone())),
         AlarmScope::Backup => single(network.has_backups().then(|| template.clone())),
+        AlarmScope::Prometheus => single(network.has_prometheus().then(|| template.clone())),
         AlarmScope::Node => per_node(&|node| Alarm { dimensions: [format!("Node={node}")].into(), ..template.clone() }),
         AlarmScope::Instance => per_node(&|node| {
             let mut alarm = watching("AWS/EC2", Kind::Instance, ResourceKey::new(Kind::Instance, node).into());
@@ -149,8 +152,8 @@ mod tests {
 
     #[test]
     fn every_alarm_has_a_runbook_and_a_published_metric() {
-        let all = alarms(guarded_spec());
-        assert_eq!(all.len(), 8 + 5 * 3);
+        let all = alarms(NetworkSpec { prometheus: Some("prometheus".to_owned()), ..guarded_spec() });
+        assert_eq!(all.len(), 9 + 5 * 3);
         for (role, Alarm { rule, watched, .. }) in all {
             let runbook = rule.description.split_once("Runbook: ").expect(&role).1;
             assert!(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(runbook).is_file(), "{runbook}");
@@ -192,7 +195,12 @@ mod tests {
     fn switching_backups_and_alerts_on_leaves_instances_alone() {
         let world = CloudModel::of(&build_desired_resources(NetworkSpec::default()));
         let mut desired = build_desired_resources(guarded_spec());
-        add_job_files(&mut desired, &Network::parse(guarded_spec()).expect("valid"), "123456789012", "cd");
+        add_job_files(
+            &mut desired,
+            &Network::parse(guarded_spec()).expect("valid"),
+            "123456789012",
+            &scripts::JobDigests::default(),
+        );
         let plan = Plan::between(&desired, &world.observed);
         let kinds: BTreeSet<Kind> = plan.steps.iter().map(|step| step.key.kind).collect();
         assert_eq!(kinds, [Kind::Role, Kind::Bucket, Kind::Object, Kind::Topic, Kind::Alarm].into());

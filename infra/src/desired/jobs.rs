@@ -1,4 +1,4 @@
-//! The resources of the nodes' scheduled jobs: the backup bucket, the script, and the kvctl that takes the backups.
+//! The resources of the nodes' scheduled jobs: the backup bucket, the script, kvctl and Prometheus.
 //!
 //! The files are added separately, because only commands that deploy have a kvctl for the instances at hand.
 
@@ -6,7 +6,7 @@ use super::list::ResourceList;
 use super::services::artifact_object;
 use crate::network::Network;
 use crate::resource::{Bucket, DesiredResource, Kind, ResourceKey, Spec};
-use crate::user_data::scripts;
+use crate::user_data::scripts::{self, JobDigests};
 
 pub(super) fn add_backup_bucket(list: &mut ResourceList<'_>) {
     let network = list.network;
@@ -21,16 +21,20 @@ pub(super) fn add_backup_bucket(list: &mut ResourceList<'_>) {
 ///
 /// The digest of the user data stays the same: running instances get the jobs by a remote command, so they do not
 /// differ from new ones.
-pub fn add_job_files(resources: &mut Vec<DesiredResource>, network: &Network, account: &str, kvctl_sha256: &str) {
+pub fn add_job_files(resources: &mut Vec<DesiredResource>, network: &Network, account: &str, digests: &JobDigests) {
     if !network.has_jobs() {
         return;
     }
     let mut files = vec![artifact_object(scripts::JOBS.name, &scripts::JOBS.sha256())];
-    files.extend(network.has_backups().then(|| artifact_object("kvctl", kvctl_sha256)));
+    files.extend(network.has_backups().then(|| artifact_object("kvctl", &digests.kvctl)));
+    if network.has_prometheus() {
+        files.push(artifact_object("prometheus", &digests.prometheus));
+        files.push(artifact_object(scripts::RULES.name, &scripts::RULES.sha256()));
+    }
     let bucket = network.has_backups().then(|| ResourceKey::new(Kind::Bucket, Bucket::BACKUPS_ROLE));
     for resource in resources.iter_mut() {
         if let Spec::Instance(instance) = &mut resource.spec {
-            instance.user_data = scripts::user_data_with_jobs(&instance.user_data, network, account, kvctl_sha256);
+            instance.user_data = scripts::user_data_with_jobs(&instance.user_data, network, account, digests);
             resource.needs.extend(files.iter().map(|file| file.key.clone()).chain(bucket.clone()));
         }
     }

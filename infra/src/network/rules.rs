@@ -168,6 +168,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
         Some(_) => api(network, "REST from the network"),
         None => api(RulePeer::Group(ClusterGroup::LoadBalancer), "REST from the load balancer"),
     }];
+    rules.extend((vpc.is_none() && draft.prometheus_path().is_some()).then(|| api(network, "metrics for Prometheus")));
     // 0.0.0.0/0 would open the nodes to the whole VPC, so such clients must use the load balancer.
     let direct = clients.iter().filter(|client| vpc.is_none() && (client.prefix_len() > 0 || draft.zones.len() == 1));
     rules.extend(direct.map(|client| api(RulePeer::Cidr(*client), "REST from clients")));

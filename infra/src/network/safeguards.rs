@@ -1,11 +1,11 @@
-//! The settings that guard an unattended cluster: `backups`, `backup_days` and `alerts`.
+//! The settings that guard an unattended cluster: `backups`, `backup_days`, `alerts` and `prometheus`.
 //!
 //! Only their syntax is checked. `terraform/variables.tf` has the same rules.
 
 use std::ops::RangeInclusive;
 
 use super::check::{aws_partition, is_account};
-use super::{Network, NetworkSpec};
+use super::{AwsNode, Network, NetworkSpec};
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
@@ -16,6 +16,16 @@ const DEFAULT_BACKUP_DAYS: u32 = 14;
 const BACKUP_DAYS: RangeInclusive<u32> = 2..=3650;
 /// AWS's limit for both a tag value and a topic name.
 const MAX_NAME_BYTES: usize = 256;
+/// The user data lists every target, and a server has only a small share of an instance's memory.
+const MAX_PROMETHEUS_TARGETS: usize = 60;
+
+#[doc(hidden)]
+impl NetworkSpec {
+    #[must_use]
+    pub fn prometheus_path(&self) -> Option<&str> {
+        self.prometheus.as_deref().filter(|path| *path != OFF)
+    }
+}
 
 #[doc(hidden)]
 impl Network {
@@ -32,7 +42,17 @@ impl Network {
     /// Whether the nodes run scheduled jobs.
     #[must_use]
     pub fn has_jobs(&self) -> bool {
-        self.has_backups() || self.has_alerts()
+        self.has_backups() || self.has_alerts() || self.has_prometheus()
+    }
+
+    #[must_use]
+    pub fn has_prometheus(&self) -> bool {
+        self.draft.prometheus_path().is_some()
+    }
+
+    /// Returns the nodes that run Prometheus if it is on: the first of each of the first two zones.
+    pub fn prometheus_servers(&self) -> impl Iterator<Item = &AwsNode> {
+        self.zones().iter().filter_map(|zone| self.nodes().iter().find(|node| node.zone == zone.name)).take(2)
     }
 
     #[must_use]
@@ -91,6 +111,11 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if let Some(days) = draft.backup_days.filter(|days| !BACKUP_DAYS.contains(days)) {
         let fix = format!("choose {} to {}", BACKUP_DAYS.start(), BACKUP_DAYS.end());
         errors.push(validation_error("backup_days", format!("{days} is out of range"), fix));
+    }
+    let nodes: usize = draft.zones.iter().map(|zone| usize::from(zone.nodes)).sum();
+    if draft.prometheus_path().is_some() && nodes > MAX_PROMETHEUS_TARGETS {
+        let reason = format!("it monitors at most {MAX_PROMETHEUS_TARGETS} nodes, and the cluster has {nodes}");
+        errors.push(validation_error("prometheus", reason, "write off, and run your own Prometheus"));
     }
     let Some(recipient) = draft.alerts.as_deref().filter(|text| *text != OFF && !is_email(text)) else { return };
     let start = format!("arn:{}:sns:{}:", aws_partition(&draft.region), draft.region);

@@ -83,6 +83,9 @@ pub struct NetworkSpec {
     /// The email address or SNS topic ARN that alarms notify; `off` is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alerts: Option<String>,
+    /// The path of a Prometheus binary for two of the nodes to run; `off` is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prometheus: Option<String>,
     /// Days for which flow logs are kept.
     pub flow_log_days: u32,
     /// The load balancer's TLS policy.
@@ -252,6 +255,7 @@ impl Default for NetworkSpec {
             backups: None,
             backup_days: None,
             alerts: None,
+            prometheus: None,
             flow_log_days: 30,
             tls_policy: DEFAULT_TLS_POLICY.to_owned(),
             certificate: None,

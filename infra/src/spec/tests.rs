@@ -506,6 +506,7 @@ fn renders_commented_aws_default() {
     # backups: "daily"                  # the nodes back up to a bucket that `down` keeps
     # backup_days: 14                   # retention of daily backups; the latest never expires
     # alerts: "ops@example.com"         # email address or SNS topic ARN for alarms
+    # prometheus: "./prometheus"        # a Linux binary, which two nodes run
     client_cidrs:                       # addresses that may connect to the load balancer
       - "0.0.0.0/0"
     rules: []                           # extra rules for the security groups nodes, lb and monitoring, for example:

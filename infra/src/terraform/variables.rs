@@ -142,7 +142,8 @@ mod tests {
     use crate::network::{AwsZoneSpec, NetworkSpec, RuleSpec};
 
     /// Variables of terraform/variables.tf that are not written, and why.
-    const OMITTED_VARIABLES: [(&str, &str); 5] = [
+    const OMITTED_VARIABLES: [(&str, &str); 6] = [
+        ("prometheus", "kvctl adds it"),
         ("muted_alarms", "only `up` sets it"),
         ("kvctl", "kvctl adds it"),
         ("keep_backup_bucket", "it depends on the state"),

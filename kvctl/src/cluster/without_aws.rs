@@ -59,6 +59,10 @@ pub(crate) async fn rolling_restart(_: &Session, _: &RollOptions) -> Result<Exit
     Err(unavailable())
 }
 
+pub(crate) async fn open_prometheus(_: &Session, _: Option<&str>, _: u16) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
 pub(crate) async fn shell(_: &Session, _: &str) -> Result<Exit, CommandError> {
     Err(unavailable())
 }

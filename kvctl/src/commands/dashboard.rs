@@ -4,6 +4,7 @@
 
 use serde_json::json;
 
+use crate::cluster::dispatch;
 use crate::cluster::health::dashboard;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -17,6 +18,9 @@ pub struct DashboardArgs {
     /// TCP port on 127.0.0.1 [default: any free port]
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
+    /// Open the Prometheus that runs on the nodes instead (aws)
+    #[arg(long)]
+    pub prometheus: bool,
 }
 
 /// Serves the dashboard until Ctrl-C.
@@ -24,6 +28,9 @@ pub struct DashboardArgs {
 /// # Errors
 /// The cluster is unknown or unreachable from here, or the port is in use.
 pub async fn run(session: &Session, dashboard: &DashboardArgs) -> Result<Exit, CommandError> {
+    if dashboard.prometheus {
+        return dispatch::open_prometheus(session, dashboard.name.as_deref(), dashboard.port.unwrap_or(0)).await;
+    }
     dashboard::run(session, dashboard.name.as_deref(), dashboard.port, |cluster, link| {
         print_link(session, cluster, link)
     })

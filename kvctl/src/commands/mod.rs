@@ -111,7 +111,7 @@ pub(crate) async fn run_guard() -> Result<Exit, CommandError> {
 fn required_access(command: &Command) -> Option<ApiAccess<'_>> {
     match command {
         Command::Top(_) => Some(ApiAccess::Nodes(None)),
-        Command::Dashboard(dashboard) => Some(ApiAccess::Nodes(dashboard.name.as_deref())),
+        Command::Dashboard(dashboard) if !dashboard.prometheus => Some(ApiAccess::Nodes(dashboard.name.as_deref())),
         Command::Repair(_) | Command::Compact(_) => Some(ApiAccess::EachNode),
         Command::Node(node::Command::Shell(_)) => None,
         Command::Node(_) | Command::Ring(_) => Some(ApiAccess::AnyNode),

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import boto3
-from scenario import FIRST_TYPE, FULL, GRAVITON_TYPE, SHORT, Cluster, Failed, Step
+from scenario import FIRST_TYPE, FULL, GRAVITON_TYPE, PROMETHEUS, SHORT, Cluster, Failed, Step
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # A second attempt removes what was still in use during the first.
@@ -50,6 +50,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--short", action="store_true", help="only up, put, get, verify and down")
     parser.add_argument("--base", type=Path, help="a cluster.yaml with further settings, such as vpc_id")
     parser.add_argument("--graviton", action="store_true", help="change to an arm64 type; needs kvnode-aarch64 in PATH")
+    parser.add_argument("--prometheus", type=Path, help="also test this Prometheus binary for linux-amd64")
     return parser.parse_args()
 
 
@@ -147,6 +148,8 @@ def prepare(options: argparse.Namespace, engine: str) -> Cluster:
         cluster.base = options.base.read_text()
     if options.graviton:
         cluster.second_type = GRAVITON_TYPE
+    if options.prometheus:
+        cluster.prometheus = options.prometheus.resolve()
     cluster.specify(FIRST_TYPE)
     return cluster
 
@@ -176,8 +179,11 @@ def main() -> int:
         if not consent(clusters):
             say("Nothing was created.")
             return 2
+        steps = list(SHORT if options.short else FULL)
+        if options.prometheus:
+            steps.insert(len(SHORT), PROMETHEUS)
         while clusters and not any(one.error for one in results):
-            results += exercise(clusters.pop(0), SHORT if options.short else FULL)
+            results += exercise(clusters.pop(0), steps)
     except Failed as failure:
         say(f"{failure}\nNothing was created.")
         return 2

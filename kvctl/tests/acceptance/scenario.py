@@ -11,6 +11,7 @@ import ssl
 import subprocess
 import threading
 import time
+import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -53,6 +54,8 @@ class Cluster:
     # Set from the moment when the bucket may exist.
     backup_bucket: str | None = None
     state_directory: str = "state"
+    # A Prometheus binary for the first instance type.
+    prometheus: Path | None = None
     # Every acknowledged write; each key is written once.
     written: dict[str, str] = field(default_factory=dict)
 
@@ -60,16 +63,17 @@ class Cluster:
     def name(self) -> str:
         return f"{self.project}-dev"
 
-    def specify(self, instance_type: str, backups: str = "off") -> None:
+    def specify(self, instance_type: str, backups: str = "off", prometheus: str = "off") -> None:
         settings = {"provider": "aws", "project": self.project, "environment": "dev", "region": self.region}
         settings |= {"instance_type": instance_type, "volume_gib": "1", "backups": backups}
+        if self.prometheus:
+            settings["prometheus"] = json.dumps(prometheus)
         kept = [line for line in self.base.splitlines() if line.partition(":")[0] not in settings]
         lines = [*kept, *(f"{key}: {value}" for key, value in settings.items())]
         (self.directory / "cluster.yaml").write_text("\n".join(lines) + "\n")
         self.instance_type = instance_type
 
-    def run(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> str:
-        """Runs kvctl and returns its standard output."""
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
         # A context or an endpoint from the environment would point the commands at another cluster.
         kept = ("KVCTL_AWS_", "KVCTL_TERRAFORM")
         environment = {
@@ -78,7 +82,7 @@ class Cluster:
         environment["KVCTL_STATE_DIR"] = str(self.directory / self.state_directory)
         command = [str(self.kvctl), *arguments]
         # In its own session, so that Ctrl-C reaches it once, from here, and never interrupts the cleanup.
-        with subprocess.Popen(
+        return subprocess.Popen(
             command,
             cwd=self.directory,
             env=environment,
@@ -87,7 +91,11 @@ class Cluster:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             start_new_session=True,
-        ) as process:
+        )
+
+    def run(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> str:
+        """Runs kvctl and returns its standard output."""
+        with self.start(*arguments) as process:
             try:
                 output, errors = process.communicate(timeout=LONGEST_COMMAND_SECONDS)
             except BaseException:
@@ -248,6 +256,49 @@ def node_takes_backup(cluster: Cluster) -> None:
     wait_until("a backup", lambda: s3.list_objects_v2(Bucket=cluster.backup_bucket, Prefix="latest/")["KeyCount"])
 
 
+@contextmanager
+def prometheus_queries(cluster: Cluster) -> Iterator[Callable[[str], int]]:
+    """Opens Prometheus as an operator does. The function counts the series that a query returns."""
+    with cluster.start("dashboard", "--prometheus", "-o", "json") as process:
+        try:
+            if not process.stdout or not (line := process.stdout.readline()):
+                raise Failed(f"Prometheus was not opened: {process.communicate()[1]}")
+            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+            def count(query: str) -> int:
+                url = f"{json.loads(line)['url']}api/v1/query?query={urllib.parse.quote(query)}"
+                with opener.open(url, timeout=30) as response:
+                    return len(json.load(response)["data"]["result"])
+
+            yield count
+        finally:
+            process.send_signal(signal.SIGINT)
+
+
+def prometheus_sees_stopped_node(cluster: Cluster) -> None:
+    instances = cluster.instances()
+    cluster.specify(cluster.instance_type, prometheus=str(cluster.prometheus))
+    up(cluster)
+    if cluster.instances() != instances:
+        raise Failed("switching Prometheus on replaced an instance")
+
+    def control_node(verb: str) -> None:
+        line = {"commands": [f"systemctl {verb} kvnode"]}
+        cluster.aws("ssm").send_command(InstanceIds=instances[:1], DocumentName="AWS-RunShellScript", Parameters=line)
+
+    firing = 'ALERTS{alertname="KvstoreNodeDown", alertstate="firing"}'
+    with prometheus_queries(cluster) as count:
+        wait_until("every node and exporter to be scraped", lambda: count("up == 1") == 2 * len(instances))
+        control_node("stop")
+        wait_until("KvstoreNodeDown to fire", lambda: count(firing) == 1)
+        control_node("start")
+        wait_until("KvstoreNodeDown to end", lambda: count(firing) == 0)
+    cluster.specify(cluster.instance_type)
+    up(cluster)
+    if "prometheus-on-nodes" in cluster.run("token", "list"):
+        raise Failed("switching Prometheus off left its token valid")
+
+
 def terminate(cluster: Cluster, instances: list[str]) -> None:
     cluster.aws("ec2").terminate_instances(InstanceIds=instances)
     wait_until("the instances to terminate", lambda: set(instances).isdisjoint(cluster.instances()))
@@ -299,6 +350,7 @@ def data_is_intact(cluster: Cluster) -> None:
 
 Step = tuple[str, Callable[[Cluster], None]]
 SHORT: list[Step] = [("up", up), ("put and get through the load balancer", put_and_get), ("verify", verify)]
+PROMETHEUS: Step = ("Prometheus sees a stopped node", prometheus_sees_stopped_node)
 FULL: list[Step] = [
     *SHORT,
     ("watch through the load balancer", watch),

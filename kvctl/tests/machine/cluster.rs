@@ -35,7 +35,7 @@ pub(crate) struct MachineCluster {
     network: Network,
     inputs: DesiredInputs,
     /// The digest of the uploaded kvctl; empty until the jobs are switched on.
-    kvctl_sha256: String,
+    digests: scripts::JobDigests,
     ca: LabCa,
     emulator: LabEmulator,
     lab: LabNetwork,
@@ -50,7 +50,7 @@ impl MachineCluster {
         let inputs = DesiredInputs { account: ACCOUNT.to_owned(), artifact_sha256 };
         let lab = LabNetwork::new();
         let (ca, emulator) = (LabCa::new(lab.dir.join("authority")), LabEmulator::start(&lab));
-        let cluster = Self { network, inputs, kvctl_sha256: String::new(), ca, emulator, lab };
+        let cluster = Self { network, inputs, digests: Default::default(), ca, emulator, lab };
         for node in cluster.network.nodes() {
             cluster.issue(node.name.as_str());
         }
@@ -110,7 +110,7 @@ impl MachineCluster {
         let [backups, alerts, nat] = ["daily", "ops@example.com", "none"].map(|value| Some(value.to_owned()));
         self.network = Network::parse(NetworkSpec { backups, alerts, nat, ..NetworkSpec::default() }).expect("valid");
         run(&["strip", "-o", self.path("kvctl").to_str().expect("a plain path"), env!("CARGO_BIN_EXE_kvctl")]);
-        self.kvctl_sha256 = self.stage_file("kvctl");
+        self.digests.kvctl = self.stage_file("kvctl");
         // Seeding creates a bucket only for an object.
         let bucket = self.network.backup_bucket(ACCOUNT);
         copy(&self.parameter_file("ca.pem"), &self.path(&format!("seed/objects/{bucket}/unrelated")));
@@ -119,7 +119,7 @@ impl MachineCluster {
 
     /// Returns the script that `cluster up` sends to running instances.
     pub(crate) fn jobs_command(&self) -> String {
-        scripts::jobs_command(&self.network, ACCOUNT, &self.kvctl_sha256)
+        scripts::jobs_command(&self.network, ACCOUNT, &self.digests)
     }
 
     fn seed(&self) {
@@ -171,7 +171,7 @@ impl MachineCluster {
         let node = self.network.nodes().iter().find(|node| node.name.as_str() == name).expect("a node");
         let mut user_data = user_data::render(&self.network, node, &self.inputs);
         if self.network.has_jobs() {
-            user_data = scripts::user_data_with_jobs(&user_data, &self.network, ACCOUNT, &self.kvctl_sha256);
+            user_data = scripts::user_data_with_jobs(&user_data, &self.network, ACCOUNT, &self.digests);
         }
         let (id, content) = match volume {
             InitialVolume::New(content) => (self.emulator.create_volume(true), content),

@@ -64,11 +64,14 @@ fn nodes_take_one_backup_and_publish_their_metrics() {
     first.check_that_nothing_secret_was_shown(&[first.run("cat /run/kvstore/jobs-token")]);
     check_metrics(&second);
 
-    let plain = Network::parse(NetworkSpec::default()).expect("the reference network");
     let with_jobs =
         NetworkSpec { backups: Some("daily".into()), alerts: Some("ops@example.com".into()), ..NetworkSpec::default() };
-    let stop = scripts::stop_jobs_command(&Network::parse(with_jobs).expect("a network"), "123456789012");
-    assert_eq!(stop, scripts::jobs_command(&plain, "123456789012", ""));
+    let stop = scripts::stop_jobs_command(
+        &Network::parse(with_jobs).expect("a network"),
+        "123456789012",
+        &Default::default(),
+        true,
+    );
     run_script(&first, &stop);
     assert_eq!(first.run("systemctl list-timers --no-legend 'kvstore-[bm]*'"), "");
 }

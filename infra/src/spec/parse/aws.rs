@@ -13,7 +13,7 @@ use crate::network::{
     WaiverSpec,
 };
 
-pub(super) const KEYS: [&str; 44] = [
+pub(super) const KEYS: [&str; 45] = [
     "provider",
     "project",
     "environment",
@@ -44,6 +44,7 @@ pub(super) const KEYS: [&str; 44] = [
     "backups",
     "backup_days",
     "alerts",
+    "prometheus",
     "flow_log_days",
     "tls_policy",
     "certificate",
@@ -124,6 +125,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
         backups: reader.optional_text(&root, "backups"),
         backup_days: reader.number(&root, "backup_days"),
         alerts: reader.optional_text(&root, "alerts"),
+        prometheus: reader.optional_text(&root, "prometheus"),
         flow_log_days: reader.number(&root, "flow_log_days").unwrap_or(default.flow_log_days),
         tls_policy: reader.text(&root, "tls_policy").unwrap_or(default.tls_policy),
         certificate: reader.optional_text(&root, "certificate"),

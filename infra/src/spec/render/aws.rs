@@ -109,6 +109,7 @@ fn write_backups_and_alerts(text: &mut YamlWriter, draft: &NetworkSpec) {
     let days = draft.backup_days.map_or_else(|| "# backup_days: 14".to_owned(), |days| format!("backup_days: {days}"));
     text.line(&days, "retention of daily backups; the latest never expires");
     text.optional("alerts", draft.alerts.as_deref(), "ops@example.com", "email address or SNS topic ARN for alarms");
+    text.optional("prometheus", draft.prometheus.as_deref(), "./prometheus", "a Linux binary, which two nodes run");
 }
 
 fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {

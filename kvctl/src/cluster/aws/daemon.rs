@@ -12,6 +12,7 @@ use infra::network::{Network, NetworkSpec};
 use infra::provider::aws::{Aws, describe_image};
 use infra::topology::NodeName;
 use infra::user_data;
+use infra::user_data::scripts::JobDigests;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -35,6 +36,7 @@ pub(super) type HashedBinary = (PathBuf, String);
 enum Program {
     Kvnode,
     Kvctl,
+    Prometheus,
 }
 
 impl Program {
@@ -42,6 +44,7 @@ impl Program {
         match self {
             Self::Kvnode => "kvnode",
             Self::Kvctl => "kvctl",
+            Self::Prometheus => "prometheus",
         }
     }
 
@@ -61,6 +64,8 @@ struct DaemonRecord {
     is_arm: bool,
     /// The digest of the kvctl with which the nodes take backups.
     kvctl_sha256: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    prometheus_sha256: Option<String>,
     binary_rollout: Rollout,
     settings_rollout: Rollout,
     /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
@@ -123,13 +128,15 @@ fn recorded_kvctl_digest(target: &AwsTarget) -> Result<Option<String>, CommandEr
     Ok(kvctl_sha256.filter(|_| is_arm == target.network.has_arm_processors()))
 }
 
-/// Records the digest of the nodes' kvctl, which is empty without backups.
-pub(super) fn record_kvctl(target: &AwsTarget, sha256: &str) -> Result<(), CommandError> {
-    let (record, kvctl_sha256) = (load(target)?, (!sha256.is_empty()).then(|| sha256.to_owned()));
-    if record.kvctl_sha256 == kvctl_sha256 {
+/// Records the digests of the jobs' programs. That of a job that is off is empty.
+pub(super) fn record_job_programs(target: &AwsTarget, digests: JobDigests) -> Result<(), CommandError> {
+    let record = load(target)?;
+    let [kvctl_sha256, prometheus_sha256] =
+        [digests.kvctl, digests.prometheus].map(|digest| (!digest.is_empty()).then_some(digest));
+    if record.kvctl_sha256 == kvctl_sha256 && record.prometheus_sha256 == prometheus_sha256 {
         return Ok(());
     }
-    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { kvctl_sha256, ..record })
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { kvctl_sha256, prometheus_sha256, ..record })
 }
 
 pub(super) fn is_downloaded(target: &AwsTarget, binary: &Path) -> bool {
@@ -161,6 +168,29 @@ impl BinarySelector<'_> {
             self.target.network.has_backups().then(|| find_kvctl(self.session, self.target, kvnode)).transpose();
         let (Err(_), Some(digest)) = (&local, recorded_kvctl_digest(self.target)?) else { return local };
         self.download(Program::Kvctl, &digest).await?.map_or(local, |path| Ok(Some((path, digest))))
+    }
+
+    /// Returns the Prometheus that the specification names, or the cluster's if this machine lacks that file.
+    pub(super) async fn select_prometheus(&self) -> Result<Option<HashedBinary>, CommandError> {
+        let network = &self.target.network;
+        let Some(named) = network.draft().prometheus_path() else { return Ok(None) };
+        let mut path = PathBuf::from(named);
+        if !path.exists()
+            && let Some(digest) = load(self.target)?.prometheus_sha256
+            && let Some(download) = self.download(Program::Prometheus, &digest).await?
+        {
+            self.session.ui.note(format!("note: there is no {named}, so the nodes keep their Prometheus"));
+            path = download;
+        }
+        let instances = format!("instances {}", network.draft().instance_type);
+        binary_check::check(&path, [(instances, &instance_platform(network))]).map_err(|error| {
+            let platform = if network.has_arm_processors() { "linux-arm64" } else { "linux-amd64" };
+            CommandError::usage("`prometheus` in cluster.yaml cannot be used").because(&error).hint(format!(
+                "name the file `prometheus` of the {platform} archive at https://prometheus.io/download/"
+            ))
+        })?;
+        let digest = material::hash_file(&path)?;
+        Ok(Some((path, digest)))
     }
 
     async fn fetch_cluster_kvnode(&self) -> Result<HashedBinary, CommandError> {

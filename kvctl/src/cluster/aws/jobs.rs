@@ -1,4 +1,4 @@
-//! Installs the nodes' scheduled jobs, for backups and alerts, on running instances at the end of `cluster up`.
+//! Installs the nodes' scheduled jobs, for backups, alerts and Prometheus, on running instances at the end of `up`.
 //!
 //! New instances install the jobs at their first boot. The command is sent whenever jobs are on, which repairs any
 //! instance that missed a change. A marker file records that they were switched on or off, until every instance has
@@ -14,9 +14,9 @@ use infra::topology::NodeName;
 use infra::user_data::scripts;
 
 use super::failure::{self, CommandStage};
-use super::share;
 use super::state_dir::JOBS_PENDING_FILE;
 use super::target::{AwsConnection, AwsTarget};
+use super::{prometheus, share};
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -42,12 +42,16 @@ impl JobChange {
     /// Stops the jobs that were switched off, before the change takes their permissions away. A failure is left to
     /// [`install`], because it must not prevent the repair of an instance.
     pub(super) async fn stop_disabled(&self, session: &Session, target: &AwsTarget, connected: &AwsConnection) {
-        let script = match (self.stops_a_job, self.starts_a_job) {
-            (false, _) => return,
-            (true, false) => install_script(target, connected),
-            // The other job has no permissions yet.
-            (true, true) => scripts::stop_jobs_command(&target.network, &connected.caller.account),
-        };
+        if !self.stops_a_job {
+            return;
+        }
+        // A job that is being switched on has no permissions yet.
+        let script = scripts::stop_jobs_command(
+            &target.network,
+            &connected.caller.account,
+            &connected.job_digests(),
+            self.starts_a_job,
+        );
         let _repeated_by_install = Box::pin(send_command(session, target, connected, &script)).await;
     }
 }
@@ -57,14 +61,15 @@ impl JobChange {
 /// # Errors
 /// The cluster's directory cannot be written.
 pub(super) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> Result<JobChange, CommandError> {
-    let jobs = |network: &Network| [network.has_backups(), network.has_alerts()];
+    let jobs = |network: &Network| [network.has_backups(), network.has_alerts(), network.has_prometheus()];
     let before = read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default();
     let after = jobs(&target.network);
     let is_changed = before != after && observed.of(Kind::Instance).next().is_some();
     if is_changed {
         write_private(&marker_file(target), b"").map_err(state::Error::from)?;
     }
-    let has_switch = |switch| is_changed && before.into_iter().zip(after).any(|job| job == switch);
+    // Prometheus needs no permissions, so only the other two must stop early.
+    let has_switch = |switch| is_changed && before.into_iter().zip(after).take(2).any(|job| job == switch);
     Ok(JobChange { stops_a_job: has_switch((true, false)), starts_a_job: has_switch((false, true)) })
 }
 
@@ -82,19 +87,17 @@ pub(super) async fn install(
         return Ok(());
     }
     share::lock().await?;
-    let missed = send_command(session, target, connected, &install_script(target, connected)).await?;
+    Box::pin(prometheus::update_token(session, target)).await?;
+    let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());
+    let missed = send_command(session, target, connected, &script).await?;
     if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
-            .hint("the settings for backups and alerts have not reached these instances; to retry: kvctl cluster up"));
+            .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));
     }
     for (node, error) in missed {
         session.ui.warn(format!("the backup and metrics jobs of {node} were not checked: {}", error.why));
     }
     Ok(embedded::remove(&marker_file(target))?)
-}
-
-fn install_script(target: &AwsTarget, connected: &AwsConnection) -> String {
-    scripts::jobs_command(&target.network, &connected.caller.account, connected.kvctl_sha256())
 }
 
 /// Sends the jobs' settings to all instances, and returns those that did not apply them.

@@ -30,6 +30,7 @@ mod plan;
 mod progress;
 #[cfg(test)]
 mod progress_tests;
+mod prometheus;
 mod remains;
 mod repairer;
 mod replace;
@@ -66,6 +67,7 @@ pub(super) use health::checks;
 pub(super) use journals::logs;
 pub(super) use list::{clusters, discover};
 pub(super) use placement::suggest_network;
+pub(super) use prometheus::open as open_prometheus;
 pub(super) use repairer::DriftRepairer;
 pub(super) use ring_lock::with_ring_lock;
 pub(super) use rolling_restart::run as rolling_restart;

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use infra::network::{AwsNode, Network};
+use infra::network::{AwsNode, Network, PROMETHEUS_PORT};
 use infra::provider::aws::SessionOptions;
 use infra::topology::NodeName;
 use kvclient::{Client, Config};
+use kvnode_runtime::clock;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use super::failure::{self, CommandStage};
 use super::target::{AwsConnection, AwsTarget, resolve};
@@ -29,6 +32,7 @@ use crate::state::secrets::ca_file;
 const NODE_DOMAIN: &str = "kvnode.internal";
 /// Maximum number of tunnels for a command that does not need every node. Each tunnel is a process.
 pub(crate) const MAX_TUNNELS: usize = 12;
+const PROMETHEUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Local ports that are forwarded to the nodes' APIs until this is dropped.
 pub(crate) struct SsmTunnels {
@@ -92,7 +96,11 @@ impl SessionStarter {
         let mut silent = Vec::new();
         for node in nodes {
             match self.open(&instances, node, port).await {
-                Ok(tunnel) => return Ok(tunnel),
+                Ok(tunnel) if port != PROMETHEUS_PORT || is_prometheus_ready(&tunnel).await => return Ok(tunnel),
+                Ok(_) => {
+                    let why = "its Prometheus is not ready; see there: journalctl -u kvstore-prometheus".to_owned();
+                    silent.push((node.name.clone(), InstanceError { why, agentless: false }));
+                }
                 Err(why) => silent.push((node.name.clone(), why)),
             }
         }
@@ -125,6 +133,34 @@ pub(crate) async fn shell(session: &Session, node: &str) -> Result<Exit, Command
     // Best effort: the session also expires by itself.
     drop(starter.connected.cloud.clients().end_session(&begun.id).await);
     Err(CommandError::failed("session-manager-plugin cannot be started").because(&error))
+}
+
+/// Forwards `local_port` to the first Prometheus server that is ready.
+pub(super) async fn tunnel_to_prometheus(
+    session: &Session,
+    target: &AwsTarget,
+    local_port: u16,
+) -> Result<TunnelRelay, CommandError> {
+    let starter = SessionStarter::connect(session, target).await?;
+    let servers: Vec<AwsNode> = target.network.prometheus_servers().cloned().collect();
+    let tunnel = starter.open_any(&servers, PROMETHEUS_PORT).await?;
+    TunnelRelay::start(local_port, tunnel, starter.into_opener(servers, PROMETHEUS_PORT)).await.map_err(|error| {
+        CommandError::failed(format!("cannot listen on port {local_port}"))
+            .because(&error)
+            .hint("choose another --port")
+    })
+}
+
+/// A session opens even if nothing listens behind it.
+async fn is_prometheus_ready(tunnel: &SsmTunnel) -> bool {
+    let mut start = [0; "HTTP/1.0 200".len()];
+    let ask = async {
+        let mut stream = TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, tunnel.port)).await?;
+        stream.write_all(b"GET /-/ready HTTP/1.0\r\n\r\n").await?;
+        stream.read_exact(&mut start).await
+    };
+    matches!(clock::until(clock::monotonic_now() + PROMETHEUS_TIMEOUT, ask).await, Some(Ok(_)))
+        && start.ends_with(b" 200")
 }
 
 /// Opens tunnels to up to `count` nodes, spread over the zones.

@@ -12,6 +12,7 @@ use infra::provider::aws::{Aws, AwsClients, AwsOptions, CallerIdentity};
 use infra::resource::{DesiredResource, Kind};
 use infra::spec::{self, Specification};
 use infra::topology::NodeName;
+use infra::user_data::scripts::JobDigests;
 use kvclient::Trust;
 use kvnode_runtime::clock;
 
@@ -38,21 +39,25 @@ pub(super) struct AwsConnection {
     pub(super) binary: HashedBinary,
     /// The path and digest of the kvctl for the nodes; `None` without backups, or if nothing is deployed.
     pub(super) kvctl: Option<HashedBinary>,
+    /// Like `kvctl`, for Prometheus.
+    pub(super) prometheus: Option<HashedBinary>,
     /// The identity of the AWS credentials.
     pub(super) caller: CallerIdentity,
     pub(super) desired: Vec<DesiredResource>,
 }
 
 impl AwsConnection {
-    fn with_binaries(self, target: &AwsTarget, binary: HashedBinary, kvctl: Option<HashedBinary>) -> Self {
+    fn with_binaries(self, target: &AwsTarget, binary: HashedBinary) -> Self {
+        let job_programs = self.kvctl.iter().chain(&self.prometheus).cloned().collect();
         let material = ClusterDirMaterial::new(target.dir.clone(), binary.0.clone(), binary.1.clone());
-        let cloud = self.cloud.with_material(Arc::new(material.with_kvctl(kvctl.clone())));
-        let connected = Self { cloud, binary, kvctl, ..self };
+        let cloud = self.cloud.with_material(Arc::new(material.with_job_programs(job_programs)));
+        let connected = Self { cloud, binary, ..self };
         Self { desired: connected.resources(&target.network), ..connected }
     }
 
-    pub(super) fn kvctl_sha256(&self) -> &str {
-        self.kvctl.as_ref().map_or("", |(_, digest)| digest)
+    pub(super) fn job_digests(&self) -> JobDigests {
+        let digest = |program: &Option<HashedBinary>| program.clone().unwrap_or_default().1;
+        JobDigests { kvctl: digest(&self.kvctl), prometheus: digest(&self.prometheus) }
     }
 
     /// Returns the desired resources of another network, for the same account and binary.
@@ -77,7 +82,14 @@ impl AwsTarget {
         self.refuse_other_account(&caller)?;
         let material = ClusterDirMaterial::new(self.dir.clone(), PathBuf::new(), String::new());
         let cloud = Aws::new(clients, Arc::new(material));
-        Ok(AwsConnection { cloud, binary: Default::default(), kvctl: None, caller, desired: Vec::new() })
+        Ok(AwsConnection {
+            cloud,
+            binary: Default::default(),
+            kvctl: None,
+            prometheus: None,
+            caller,
+            desired: Vec::new(),
+        })
     }
 
     /// Connects to AWS and checks the caller's identity.
@@ -95,9 +107,10 @@ impl AwsTarget {
             BinarySelector { session, target: self, cloud: &connected.cloud, account: &connected.caller.account };
         let binary = Box::pin(selector.select_kvnode(binary)).await?;
         let kvctl = Box::pin(selector.select_kvctl(&binary.0)).await?;
-        let mut connected = connected.with_binaries(self, binary, kvctl);
-        let kvctl_sha256 = connected.kvctl_sha256().to_owned();
-        desired::add_job_files(&mut connected.desired, &self.network, &connected.caller.account, &kvctl_sha256);
+        let prometheus = Box::pin(selector.select_prometheus()).await?;
+        let mut connected = AwsConnection { kvctl, prometheus, ..connected }.with_binaries(self, binary);
+        let digests = connected.job_digests();
+        desired::add_job_files(&mut connected.desired, &self.network, &connected.caller.account, &digests);
         Ok(connected)
     }
 
@@ -108,7 +121,7 @@ impl AwsTarget {
     /// See [`AwsTarget::connect`].
     pub(super) async fn connect_without_binary(&self, session: &Session) -> Result<AwsConnection, CommandError> {
         let binary = daemon::find_cluster_kvnode(session, self).unwrap_or_default();
-        let mut connected = self.connect_to_account(session).await?.with_binaries(self, binary, None);
+        let mut connected = self.connect_to_account(session).await?.with_binaries(self, binary);
         if connected.binary.1.is_empty() {
             connected.desired.retain(|resource| resource.key.kind != Kind::Object);
         }

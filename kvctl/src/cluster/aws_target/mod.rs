@@ -68,6 +68,11 @@ pub(crate) fn resolve(
         None => load_saved(session, named, &contexts, &aws_dirs)?,
     };
     let mut draft = layout.apply_to_network(network.draft().clone())?;
+    // The path is relative to the file, and later commands read a copy of that file in another directory.
+    if let Some((file, named)) = layout.file.as_ref().zip(draft.prometheus_path()) {
+        let path = file.with_file_name("").join(named);
+        draft.prometheus = Some(std::path::absolute(&path).unwrap_or(path).display().to_string());
+    }
     let mut existing = network.existing().clone();
     if let Ok(known) = read_network(&saved_spec_file(&state_entry.dir)) {
         existing.keep_addresses(&mut draft, &known);

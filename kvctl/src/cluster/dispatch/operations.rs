@@ -121,6 +121,15 @@ pub(crate) async fn shell(session: &Session, node: &str) -> Result<Exit, Command
     Err(CommandError::usage(message).hint("see its log: kvctl logs"))
 }
 
+/// Forwards a local port to the Prometheus on an AWS cluster's nodes.
+pub(crate) async fn open_prometheus(session: &Session, name: Option<&str>, port: u16) -> Result<Exit, CommandError> {
+    match detect_provider(session, name, &LayoutOptions::default())? {
+        Provider::Aws => aws::open_prometheus(session, name, port).await,
+        _ => Err(CommandError::usage("--prometheus is for clusters in AWS")
+            .hint("to configure your own Prometheus: kvctl monitoring DIR")),
+    }
+}
+
 /// The processes of a context's nodes by name; empty unless they run on this machine.
 pub(crate) fn local_node_processes(session: &Session, context: &ClusterContext) -> Vec<(String, ProcessRecord)> {
     if context.provider == Provider::Local.name() {

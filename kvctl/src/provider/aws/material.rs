@@ -50,6 +50,10 @@ pub fn ensure_lasting_secrets(
         return Ok(());
     }
     secrets::ensure_planned(dir, &CertificatePlan::of_network(network), exists)?;
+    // A running cluster gets this token by a delivery instead.
+    if !exists && let Some(entries) = super::prometheus_token::updated_list(dir, network)? {
+        secrets::write_tokens(dir, &entries)?;
+    }
     secrets::ensure_balancer_certificate(dir, network, true, now + RENEW_BEFORE_SECONDS)
 }
 
@@ -126,19 +130,19 @@ pub struct ClusterDirMaterial {
     dir: ClusterDir,
     binary: PathBuf,
     sha256: String,
-    /// The path and digest of the kvctl that the nodes back up with.
-    kvctl: Option<(PathBuf, String)>,
+    /// The paths and digests of the programs of the nodes' jobs.
+    job_programs: Vec<(PathBuf, String)>,
 }
 
 impl ClusterDirMaterial {
     /// Serves the secrets in `dir` and the binary `binary`, whose digest is `sha256`.
     #[must_use]
     pub fn new(dir: ClusterDir, binary: PathBuf, sha256: String) -> Self {
-        Self { dir, binary, sha256, kvctl: None }
+        Self { dir, binary, sha256, job_programs: Vec::new() }
     }
 
-    pub(crate) fn with_kvctl(self, kvctl: Option<(PathBuf, String)>) -> Self {
-        Self { kvctl, ..self }
+    pub(crate) fn with_job_programs(self, job_programs: Vec<(PathBuf, String)>) -> Self {
+        Self { job_programs, ..self }
     }
 }
 
@@ -164,7 +168,7 @@ impl MaterialSource for ClusterDirMaterial {
     fn artifact(&self, sha256: &str) -> Result<PathBuf, MaterialError> {
         if sha256 == self.sha256 {
             Ok(self.binary.clone())
-        } else if let Some((path, _)) = self.kvctl.as_ref().filter(|(_, digest)| digest == sha256) {
+        } else if let Some((path, _)) = self.job_programs.iter().find(|(_, digest)| digest == sha256) {
             Ok(path.clone())
         } else {
             Err(MaterialError::Missing { what: format!("file with the digest {sha256}") })

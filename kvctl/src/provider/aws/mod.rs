@@ -4,7 +4,7 @@
 //! executes the decisions of `rolling`. `instances` delivers changed credentials, reads logs and opens sessions, whose
 //! local end is `plugin`. `boot` follows first boots. `agents` reaches the instances, `remote_command` and `node.sh`
 //! are the commands that run there, and `observation` interprets the results. Planning, API calls and waiting are in
-//! `infra`.
+//! `infra`. `relay` reopens closed tunnels, and `prometheus_token` derives the token of the nodes' Prometheus.
 
 mod agents;
 mod boot;
@@ -14,6 +14,7 @@ pub mod instances;
 pub mod material;
 mod observation;
 pub mod plugin;
+pub(crate) mod prometheus_token;
 pub(crate) mod relay;
 mod remote_command;
 pub mod roll;

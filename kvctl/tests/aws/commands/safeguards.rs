@@ -139,3 +139,18 @@ fn jobs_are_switched_on_and_off_on_instances_of_an_earlier_release() {
     assert_eq!(bed.client().s3("HEAD", BUCKET, "").status, 200);
     cluster.assert_converged("a1 b1 c1");
 }
+
+#[test]
+fn prometheus_is_checked_uploaded_and_kept_for_other_machines() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "prometheus: server\n");
+    run_expecting_refusal(&bed, UP_FILE, Vec::new(), 2, &["`prometheus` in cluster.yaml", "linux-amd64"]);
+    std::fs::write(bed.file("server"), "#!/bin/sh\n# Prometheus\n").expect("written");
+    bed.kvctl(UP_FILE).exits(0);
+    assert_prints(bed.kvctl("token list").exits(0), &["prometheus-on-nodes"]);
+    std::fs::remove_file(bed.file("server")).expect("removed");
+    bed.delete_state();
+    assert!(bed.kvctl("cluster plan -f cluster.yaml").exits(0).stderr.contains("the nodes keep their Prometheus"));
+    bed.kvctl(DOWN).exits(0);
+    assert_eq!(bed.inventory().of_kind("bucket").len(), 0);
+}

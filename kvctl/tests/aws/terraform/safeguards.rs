@@ -59,3 +59,13 @@ fn terraform_mutes_new_alarms_restores_groups_and_keeps_added_subscriptions() {
     lab.kvctl(UP_FILE).exits(0);
     crate::alerts::check_added_subscription_survives(bed, |line| lab.kvctl(line));
 }
+
+#[test]
+#[ignore = "deep: terraform"]
+fn both_engines_install_the_same_prometheus() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    write_spec(&lab.bed, &format!("{GUARDED}prometheus: bin/kvctl-x86_64\nnodes_per_zone: 2\n"));
+    lab.kvctl("compare engines -f cluster.yaml").exits(0);
+    let run = lab.kvctl("cluster plan -f cluster.yaml --engine terraform");
+    assert!(run.exits(10).stdout.contains("/kvstore.rules.yml"), "{run}");
+}

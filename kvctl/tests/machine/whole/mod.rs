@@ -10,6 +10,7 @@ mod existing;
 mod first_boot;
 mod graviton;
 mod hypervisor;
+mod prometheus;
 mod takeover;
 mod unreadable_volume;
 
@@ -86,7 +87,7 @@ fn run_full_scenario(
     }
     let mut command = acceptance_command(account, engine, "yes\n");
     let Some(tools) = engine_environment(engine, account) else { return };
-    command.envs(tools).args(options);
+    command.envs(tools).args(options).arg("--prometheus").arg(prometheus::unpack(account));
     let mut formatted = std::collections::BTreeSet::new();
     account.finish(command, 0, |hypervisor, _| {
         watch(hypervisor);
@@ -99,7 +100,7 @@ fn run_full_scenario(
     });
     let report = read_report(account);
     eprintln!("{report}");
-    assert_eq!(report.matches("| passed |").count(), 14, "{report}");
+    assert_eq!(report.matches("| passed |").count(), 15, "{report}");
     // Each of three nodes has a first instance, a restored one, one of the other type, and one after `down`. One more
     // is the repair. Only the restore needs new volumes.
     assert_eq!((account.hypervisor.launched, formatted.len()), (13, 6));

@@ -20,7 +20,7 @@ const ARTIFACT_PREFIX: &str = "kvnode/";
 
 fn is_artifact_path(key: &str) -> bool {
     let is_digest = |text: &str| text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let mut names = ["kvnode", "kvctl"].into_iter().chain(scripts::ALL.map(|script| script.name));
+    let mut names = ["kvnode", "kvctl", "prometheus"].into_iter().chain(scripts::ALL.map(|script| script.name));
     key.split('/')
         .nth(1)
         .is_some_and(|digest| is_digest(digest) && names.any(|name| key == Object::file_path(digest, name)))

@@ -219,7 +219,7 @@ pub(in crate::cluster::aws) async fn record_up(connected: &AwsConnection, shares
     let shared = current()?;
     let mut remote = shared.lock().await;
     daemon::record_binary(&remote.target, Some(&connected.binary.1))?;
-    daemon::record_kvctl(&remote.target, connected.kvctl_sha256())?;
+    daemon::record_job_programs(&remote.target, connected.job_digests())?;
     let is_required = remote.target.network.draft().share_secrets == Some(true);
     if shares && (is_required || remote.status != LockStatus::Unavailable) {
         match Box::pin(remote.share(None)).await? {

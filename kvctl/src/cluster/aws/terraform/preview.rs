@@ -15,6 +15,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::failure;
+use crate::cluster::aws::prometheus;
 use crate::cluster::aws_target::AwsTarget;
 use crate::error::CommandError;
 use crate::provider::terraform::{Error, PlanMode, RunControl, TerraformBinary, TerraformWorkspace};
@@ -76,6 +77,9 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
     };
     let mut given = build_variables(&target.network, &files);
     given["kvctl"] = given["artifact"].clone();
+    if target.network.has_prometheus() {
+        given["prometheus"] = prometheus::terraform_variable(given["artifact"].clone(), dir)?;
+    }
     if !is_known {
         given["account"] = Value::Null;
     }

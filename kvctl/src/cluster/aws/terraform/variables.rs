@@ -11,8 +11,9 @@ use kvnode_runtime::clock;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::cluster::aws::state_dir;
+use crate::cluster::aws::daemon::HashedBinary;
 use crate::cluster::aws::target::{AwsConnection, AwsTarget};
+use crate::cluster::aws::{prometheus, state_dir};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material;
@@ -107,10 +108,16 @@ pub(super) fn build(
         s3_path_style: session.settings.aws.endpoint.is_some(),
     };
     let mut variables = build_variables(network, &files);
+    // A destroy plan has no programs for the jobs, and accepts any file.
+    let program = |binary: &Option<HashedBinary>| {
+        let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
+        serde_json::json!(file.as_ref().unwrap_or(&files.artifact))
+    };
     if network.has_backups() {
-        // A destroy plan has no kvctl for the nodes, and accepts any file.
-        let kvctl = connected.kvctl.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
-        variables["kvctl"] = serde_json::json!(kvctl.unwrap_or(files.artifact));
+        variables["kvctl"] = program(&connected.kvctl);
+    }
+    if network.has_prometheus() {
+        variables["prometheus"] = prometheus::terraform_variable(program(&connected.prometheus), dir.root())?;
     }
     Ok(variables)
 }
