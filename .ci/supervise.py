@@ -8,6 +8,7 @@ import contextlib
 import ctypes
 import os
 import signal
+import subprocess
 import sys
 from pathlib import Path
 
@@ -58,6 +59,8 @@ def main() -> int:
         return wait_for(command)
     finally:
         kill_descendants()
+        if any(Path("/run/netns").glob(f"kvt{command}-*")):
+            subprocess.run(["sh", Path(__file__).with_name("sweep-machines.sh"), str(command)], check=False)
 
 
 if __name__ == "__main__":

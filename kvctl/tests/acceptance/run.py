@@ -64,7 +64,9 @@ def attempt(cluster: Cluster, step: Step) -> Result:
         error = "interrupted"
     except Exception as failure:
         error = str(failure) if isinstance(failure, Failed) else repr(failure)
-    return Result(cluster.engine, name, time.monotonic() - began, error)
+    seconds = time.monotonic() - began
+    say(f"{cluster.engine}: {name}: {'FAILED' if error else 'passed'} after {seconds:.0f} s")
+    return Result(cluster.engine, name, seconds, error)
 
 
 def remove(cluster: Cluster) -> None:

@@ -144,7 +144,10 @@ impl EmulatedAccount {
         let file = File::create(&path).expect("a file");
         let mut child = command.stdout(file.try_clone().expect("the file")).stderr(file).spawn().expect("it starts");
         let deadline = clock::monotonic_now() + RUN_TIMEOUT;
+        let mut log = File::open(&path).expect("its output");
         let status = loop {
+            // A scenario takes many minutes, so its output is shown as it comes.
+            drop(std::io::copy(&mut log, &mut std::io::stderr()));
             if let Some(status) = child.try_wait().expect("our child") {
                 break status;
             }
