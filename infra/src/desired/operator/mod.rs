@@ -61,7 +61,7 @@ impl PolicyPart {
     }
 }
 
-/// Returns one policy for every command. To fit a managed policy, it allows any action on the cluster's own resources.
+/// Returns one policy for every command. To fit a managed policy, it allows most actions on the cluster's resources.
 ///
 /// Pass `*` for an unknown `account`. With `shared`, the policy also covers the parameters in which `cluster share` of
 /// release 0.3.0 stored secrets, and the key of `share --kms-key`.

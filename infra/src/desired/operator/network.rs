@@ -23,17 +23,18 @@ const BALANCER_CHANGES: &str = "AddTags CreateListener CreateLoadBalancer Create
 pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let network = scope.network;
     // The ARNs of listeners and rules contain the load balancer's name.
-    let balancer = scope.regional_arn("elasticloadbalancing", &format!("*/app/{}/*", network.name("alb")));
+    let balancer = ["loadbalancer", "listener", "listener-rule"]
+        .map(|kind| scope.regional_arn("elasticloadbalancing", &format!("{kind}/app/{}/*", network.name("alb"))));
     let log_group = scope.regional_arn("logs", &format!("log-group:{}", network.name("lg-flow-logs")));
     let mut statements = network.vpc_id().map_or_else(|| own_vpc(scope), |vpc| existing_vpc(scope, vpc));
     statements.extend([
         scope.on_tagged("ChangeGroupsAndFlowLog", "ec2", &format!("{GROUP_CHANGES} {RULE_CHANGES} DeleteFlowLogs")),
         Statement::new("ChangeRulesOfThoseGroups", [scope.ec2_arn("security-group-rule/*")])
             .allow("ec2", RULE_CHANGES)
-            .condensed_to("ec2:AuthorizeSecurityGroup*"),
+            .condensed_to("ec2:Authorize* ec2:ModifySec*"),
         // A rule that was restored by hand has no tags. Its tags grant nothing, because a change also needs its group.
         scope.tag_unnamed("TagUnnamedRules", "security-group-rule"),
-        Statement::new("ChangeLoadBalancer", [balancer, scope.target_group()])
+        Statement::new("ChangeLoadBalancer", balancer.into_iter().chain([scope.target_group()]))
             .allow("elasticloadbalancing", BALANCER_CHANGES)
             .condensed_to("elasticloadbalancing:*"),
         Statement::new("ChangeLogGroup", [format!("{log_group}:*"), log_group])
@@ -41,9 +42,10 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("logs", "TagResource UntagResource")
             .condensed_to("logs:*"),
     ]);
+    statements.extend(certificate_request(scope));
     statements.extend(network.alias().map(|alias| {
-        // ACM validates a domain by a record whose name starts with an underscore.
-        let names = vec![format!("_*.{}", alias.name), alias.name];
+        // ACM's validation record has 32 digits after its underscore. `_*` would include `_dmarc` and subdomains.
+        let names = vec![format!("_{}.{}", "?".repeat(32), alias.name), alias.name];
         Statement::new("ChangeDnsName", scope.hosted_zone()).allow("route53", "ChangeResourceRecordSets").when(
             "ForAllValues:StringLike",
             "route53:ChangeResourceRecordSetsNormalizedRecordNames",
@@ -51,6 +53,13 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         )
     }));
     statements
+}
+
+/// ACM issues a certificate for any name that the account has validated before, so the name must be the cluster's.
+fn certificate_request(scope: &PolicyScope<'_>) -> Option<Statement> {
+    let domain = scope.network.alias()?.name;
+    let request = scope.on_new("RequestOwnCertificate").allow("acm", "RequestCertificate");
+    Some(request.when("ForAllValues:StringEquals", "acm:DomainNames", domain))
 }
 
 fn own_vpc(scope: &PolicyScope<'_>) -> Vec<Statement> {

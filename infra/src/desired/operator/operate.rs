@@ -14,12 +14,12 @@ const INSTANCE_CHANGES: &str = "AssociateIamInstanceProfile AttachVolume CreateS
 const CERTIFICATE_CHANGES: &str = "AddTagsToCertificate DeleteCertificate ImportCertificate RemoveTagsFromCertificate";
 
 pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
-    [instances(scope), storage(scope), remote_commands(scope)].concat()
+    [instances(scope), alerts(scope), storage(scope), remote_commands(scope)].concat()
 }
 
 fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let (draft, zones) = (scope.network.draft(), &scope.network.existing().zones);
-    let [alarms, topic] = scope.alerts();
+
     let subnets = zones.values().filter_map(|zone| zone.private_subnet.as_ref());
     // Terraform cannot tag an instance's interface. The launch still needs the cluster's subnet and security groups.
     let mut untagged = vec!["network-interface/*".to_owned(), "volume/*".to_owned()];
@@ -30,7 +30,7 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
     vec![
         scope
             .on_new("CreateWithClusterTag")
-            .allow("acm", "ImportCertificate RequestCertificate")
+            .allow("acm", "ImportCertificate")
             .allow("ec2", "CreateSnapshot CreateVolume RunInstances"),
         Statement::new("TagOnlyAtCreation", ["*"]).allow("ec2", "CreateTags").when("Null", "ec2:CreateAction", "false"),
         scope.on_tagged("ChangeInstancesAndVolumes", "ec2", INSTANCE_CHANGES),
@@ -43,12 +43,6 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
             "amazon",
         ),
         pass_roles(scope),
-        // An alarm names its instance, and is replaced with it.
-        Statement::new("ChangeAlarms", [alarms])
-            .allow("cloudwatch", "DeleteAlarms PutMetricAlarm TagResource UntagResource")
-            .condensed_to("cloudwatch:*"),
-        // SNS drops an unconfirmed subscription, and the next `up` restores it, even if that is a repair.
-        Statement::new("RestoreSubscription", [topic]).allow("sns", "Subscribe").condensed_to("sns:*"),
         Statement::new("CreateServiceLinkedRoles", ["*"]).allow("iam", "CreateServiceLinkedRole").when(
             "StringEquals",
             "iam:AWSServiceName",
@@ -62,6 +56,25 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("kms", "CreateGrant Decrypt DescribeKey GenerateDataKeyWithoutPlaintext ReEncryptFrom ReEncryptTo")
             .when("StringLike", "kms:ViaService", "ec2.*")
             .condensed_to("kms:*"),
+    ]
+}
+
+fn alerts(scope: &PolicyScope<'_>) -> Vec<Statement> {
+    let [alarms, topic] = scope.alerts();
+    // An alarm can name any instance, so it may reboot and recover, but neither stop nor terminate.
+    let actions = ["sns:*", "automate:*:ec2:re*"].map(|action| format!("arn:{}:{action}", scope.network.partition()));
+    vec![
+        // An alarm names its instance, and is replaced with it.
+        Statement::new("WriteAlarms", [&alarms]).allow("cloudwatch", "PutMetricAlarm").when(
+            "ForAllValues:StringLike",
+            "cloudwatch:AlarmActions",
+            actions.to_vec(),
+        ),
+        Statement::new("ChangeAlarms", [alarms])
+            .allow("cloudwatch", "DeleteAlarms TagResource UntagResource")
+            .condensed_to("cloudwatch:*Resource"),
+        // SNS drops an unconfirmed subscription, and the next `up` restores it, even if that is a repair.
+        Statement::new("RestoreSubscription", [topic]).allow("sns", "Subscribe").condensed_to("sns:*"),
     ]
 }
 

@@ -14,6 +14,11 @@ const EC2_LISTINGS: &str = "DescribeAccountAttributes DescribeAddresses Describe
     DescribeSnapshots DescribeSubnets DescribeTags DescribeVolumes DescribeVolumesModifications DescribeVpcAttribute \
     DescribeVpcEndpointServices DescribeVpcEndpoints DescribeVpcs GetEbsDefaultKmsKeyId GetManagedPrefixListEntries \
     GetSecurityGroupsForVpc";
+/// `ec2:Describe*` would include other teams' user data, launch templates, spot requests and VPN keys.
+const CONDENSED_LISTINGS: &str = "acm:List* ec2:DescribeA* ec2:DescribeFlow* ec2:DescribeIam* ec2:DescribeImages \
+    ec2:DescribeIn*s ec2:DescribeN* ec2:Describe*Lists ec2:DescribeRoute* ec2:DescribeSe* ec2:DescribeSn* \
+    ec2:DescribeSu* ec2:DescribeVo* ec2:DescribeVpc* ec2:GetEbs* ec2:GetManagedP* ec2:GetSec* \
+    elasticloadbalancing:Describe* logs:ListTags* ssm:ListTags*";
 const BALANCER_LISTINGS: &str = "DescribeCapacityReservation DescribeListenerAttributes DescribeListeners \
     DescribeLoadBalancerAttributes DescribeLoadBalancers DescribeRules DescribeTags DescribeTargetGroupAttributes \
     DescribeTargetGroups DescribeTargetHealth";
@@ -39,7 +44,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("logs", "DescribeLogGroups ListTagsForResource")
             .allow("servicequotas", "GetServiceQuota")
             .allow("ssm", "DescribeParameters ListTagsForResource")
-            .condensed_to("acm:List* ec2:Describe* elasticloadbalancing:Describe*"),
+            .condensed_to(CONDENSED_LISTINGS),
         scope.on_tagged("ReadInstances", "ec2", "DescribeInstanceAttribute GetConsoleOutput"),
         Statement::new("ReadRoles", scope.own_identities())
             .allow("iam", "GetRolePolicy ListAttachedRolePolicies ListInstanceProfilesForRole ListRolePolicies")
@@ -58,7 +63,9 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         )
         .allow("s3", "GetObject GetObjectTagging")
         .condensed_to("s3:*"),
-        Statement::new("ReadAlarms", [alarms]).allow("cloudwatch", "ListTagsForResource").condensed_to("cloudwatch:*"),
+        Statement::new("ReadAlarms", [alarms])
+            .allow("cloudwatch", "ListTagsForResource")
+            .condensed_to("cloudwatch:*Resource"),
         Statement::new("ReadAlertTopic", [topic])
             .allow("sns", "GetSubscriptionAttributes GetTopicAttributes ListSubscriptionsByTopic ListTagsForResource")
             .condensed_to("sns:*"),

@@ -93,7 +93,8 @@ impl PolicyScope<'_> {
             .when("StringEquals", &format!("aws:ResourceTag/{CLUSTER_TAG}"), self.network.cluster())
             // Otherwise a resource could be retagged into another cluster.
             .when("StringEqualsIfExists", &format!("aws:RequestTag/{CLUSTER_TAG}"), self.network.cluster())
-            .condensed_to("acm:* ec2:*")
+            // `acm:*` would export private keys.
+            .condensed_to("acm:Add* acm:Delete* acm:Import* acm:Remove* ec2:*")
     }
 
     /// Starts a statement about new resources, which must get the cluster's tag.

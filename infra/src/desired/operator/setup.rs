@@ -1,6 +1,6 @@
 //! The statements for creating and deleting a cluster: its roles, its buckets, its topic and the VPC itself.
 //!
-//! Every change that IAM cannot limit to one cluster is here, so that a role for daily operation has none of them.
+//! The far-reaching changes that IAM cannot limit to one cluster are here, so that daily operation lacks them.
 //! docs/aws/permissions.md lists them.
 
 use super::scope::PolicyScope;
@@ -32,7 +32,7 @@ fn identities(scope: &PolicyScope<'_>) -> Vec<Statement> {
         None => Statement::new("WriteRolesWithAnyPermission", roles).allow("iam", "DeleteRolePermissionsBoundary"),
     };
     vec![
-        grants.allow("iam", ROLE_GRANTS),
+        grants.allow("iam", ROLE_GRANTS).condensed_to("iam:*RolePolicy"),
         Statement::new("MaintainRoles", scope.own_identities())
             .allow("iam", "DeleteRole DeleteRolePolicy DetachRolePolicy TagRole UntagRole")
             .allow("iam", if scope.network.existing().instance_profile.is_none() { PROFILE_CHANGES } else { "" })

@@ -77,6 +77,7 @@ fn the_check_finds_unsupported_and_unlimited_statements() {
         "read-only: ec2:DeleteVolumes is not an action",
         "read-only: ec2:DescribeVolumes supports none of the resources",
         "0.3.0: allows ec2:TerminateInstances on instance/other",
+        "0.3.0: reaches others by ec2:DescribeVpnConnections",
     ] {
         assert!(found.contains(expected), "{expected}: {found:#?}");
     }

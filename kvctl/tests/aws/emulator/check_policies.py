@@ -2,7 +2,7 @@
 
 The argument is a JSON file with pairs of name and policy. IAM accepts a statement whose action does not support its
 resource or condition, and then never applies it. A policy named `read-only` may have no changing action. A change that is
-allowed on an untagged resource named `other` is reported too.
+allowed on an untagged resource named `other` is reported too, and so is each request in `INDIRECT`.
 """
 
 import json
@@ -16,6 +16,30 @@ from strict.policies import Permission, Statement, allows, listed
 
 REQUEST_TAG = "aws:RequestTag/kvstore:cluster"
 CREATION = re.compile(r"\w+:(Allocate|Authorize|Create(?!Tags)|Import|Request|Run)")
+
+
+# Requests that reach another team although they only read, or only change something of the cluster's.
+OWN = {REQUEST_TAG: ["kvstore-dev"], "aws:ResourceTag/kvstore:cluster": ["kvstore-dev"]}
+ALARM = "arn:aws:cloudwatch:us-east-1:123456789012:alarm:kvstore-dev-alarm-a1-reboot"
+SECRET_READS = (
+    "BundleTasks ClientVpnEndpoints ConversionTasks Fleets ImportImageTasks InstanceAttribute LaunchTemplateVersions "
+    "SpotFleetRequests SpotInstanceRequests VerifiedAccessTrustProviders VpnConnections"
+)
+INDIRECT = [
+    Permission("acm:RequestCertificate", "*", {**OWN, "acm:DomainNames": ["kv.example.com", "shop.example.com"]}),
+    Permission("acm:ExportCertificate", "arn:aws:acm:us-east-1:123456789012:certificate/own", OWN),
+    Permission(
+        "route53:ChangeResourceRecordSets",
+        "arn:aws:route53:::hostedzone/Z0123456789",
+        {"route53:ChangeResourceRecordSetsNormalizedRecordNames": ["_acme-challenge.shop.kv.example.com"]},
+    ),
+    *(
+        Permission(action, ALARM, {"cloudwatch:AlarmActions": [f"arn:aws:automate:us-east-1:ec2:{verb}"]})
+        for action in reference.expand("cloudwatch:Put*Alarm")
+        for verb in ("stop", "terminate")
+    ),
+    *(Permission(f"ec2:Describe{name}") for name in SECRET_READS.split()),
+]
 
 
 def problems(statement: Statement, read_only: bool) -> Iterator[str]:
@@ -67,6 +91,9 @@ def main() -> None:
         for statement in listed(policy["Statement"]):
             for problem in (*problems(statement, name == "read-only"), *foreign_changes(statement)):
                 print(f"{name}: {problem}")
+        for permission in INDIRECT:
+            if allows(listed(policy["Statement"]), permission, {"aws:RequestedRegion": ["us-east-1"]}):
+                print(f"{name}: reaches others by {permission.action}")
 
 
 if __name__ == "__main__":

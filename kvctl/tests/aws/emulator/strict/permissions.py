@@ -22,7 +22,7 @@ from moto.secretsmanager.models import secretsmanager_backends
 from moto.ssm.models import ssm_backends
 
 from . import reference
-from .policies import Context, Permission
+from .policies import Context, Permission, listed
 from .requests import TAGGABLE
 
 # The caller is an assumed role, which has no `aws:username`. `sessions` names its sessions after the part behind the colon.
@@ -279,6 +279,8 @@ def _acm(request: Request) -> Iterator[Permission]:
     # A new certificate is authorized as if it had the requested tags already.
     tags = requested if is_new else stored.tags if stored else {}
     context = {**_tag_keys(requested, "aws:RequestTag"), **_tag_keys(tags, "aws:ResourceTag")}
+    if domains := request.values("DomainName"):
+        context["acm:DomainNames"] = domains + request.fields.get("SubjectAlternativeNames", [])
     yield Permission(request.action, arn, context)
     if is_new and requested:
         yield Permission("acm:AddTagsToCertificate", arn, context)
@@ -353,8 +355,9 @@ def _cloudwatch(request: Request) -> Iterator[Permission]:
         yield Permission(action, "*", {"cloudwatch:namespace": request.values("Namespace")})
         return
     names = request.fields.get("AlarmNames") or request.values(r"AlarmName|AlarmNames\..*") or ["*"]
+    targets = [one for value in request.values(r"(Alarm|OK|InsufficientData)Actions.*") for one in listed(value) if one]
     for arn in request.values("ResourceARN") or [request.arn("cloudwatch", f"alarm:{name}") for name in names]:
-        yield Permission(action, arn)
+        yield Permission(action, arn, {"cloudwatch:AlarmActions": targets} if targets else {})
         if request.operation == "PutMetricAlarm" and any(request.values("Tags.*")):
             yield Permission("cloudwatch:TagResource", arn)
     if ":automate:" in str(request.values("AlarmActions.*")):
