@@ -57,7 +57,9 @@ marked() {
     for name in $names; do
         echo "$found" | grep -q " $name\$" || { echo "the deep test $name was not found in this build" >&2; exit 1; }
     done
-    tests --run-ignored only -- --exact $names
+    # The scenarios on machines report each step as they go.
+    case $1 in whole-aws | takeover | arm) live=--no-capture ;; *) live= ;; esac
+    tests --run-ignored only $live -- --exact $names
 }
 
 run() {
