@@ -110,11 +110,12 @@ class Round:
             # Two silent nodes suggest an overload, which a third attempt would make worse.
             self._hedge_seconds *= 3
             self._launch(self.untried)
-        elif self._may_hedge and self._has_one_url and self._spare_attempts:
-            # A hung node completes no handshake, so a second attempt that was sent suggests an overload too.
-            if len(self.pending) == 1 or not silent.is_sent:
-                self._spare_attempts -= 1
-                self._launch([silent.endpoint])
+            return
+        # A hung node completes no handshake, so a second attempt that was sent suggests an overload too.
+        may_be_hung = len(self.pending) == 1 or not silent.is_sent
+        if self._may_hedge and self._has_one_url and self._spare_attempts and may_be_hung:
+            self._spare_attempts -= 1
+            self._launch([silent.endpoint])
 
     def _record_silence(self, exchange: Exchange) -> None:
         self._endpoints.record_failure(exchange.endpoint, now())
