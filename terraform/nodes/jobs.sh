@@ -258,7 +258,7 @@ remove_timer() {
     systemctl daemon-reload
 }
 
-is_prometheus_server() { [[ " ${SERVERS:-} " == *" $NODE "* ]]; }
+is_prometheus_server() { [[ -n ${SERVERS:-} && " $SERVERS " == *" $NODE "* ]]; }
 
 prometheus_address() { node_setting listen-api | sed 's/:[0-9]*$/:9090/'; }
 

@@ -10,7 +10,7 @@ use infra::user_data::scripts;
 const FAKES: &str = r#"
 CLUSTER=kv REGION=r BUCKET=b BACKUP_BUCKET=backups METRICS=yes
 KVCTL_SHA256=$(sha256sum <"$ROOT/usr/local/lib/kvstore/kvctl" | cut -d ' ' -f 1)
-systemctl() { :; }
+systemctl() { case "$*" in *NRestarts*) echo 0 ;; esac; }
 aws() {
     case "$*" in
         *list-objects*latest/*) cat "$ROOT/latest" ;;
