@@ -164,8 +164,7 @@ pub fn desired_resources_for_reading(
         });
         found.unwrap_or_default()
     };
-    let digests =
-        crate::user_data::scripts::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") };
+    let digests = desired::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") };
     let mut resources = desired::resources(network, &inputs);
     // Only Terraform's files list the jobs' objects; `verify` does not observe them.
     if !details.places.is_empty() {

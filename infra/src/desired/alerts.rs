@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use super::list::{ResourceList, bucket_key};
-use crate::observed::ObservedCluster;
 use crate::resource::{ALERTS_TAG, Alarm, AlarmRule, DesiredResource, EMAIL_TAG, Kind, ResourceKey, Spec, Topic};
 
 const DEFINITIONS: &str = include_str!("../../../terraform/alerts/alarms.json");
@@ -70,10 +69,11 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
 
 /// Reduces `desired` to the alarms of release 0.4.0, if the cluster has only those. That is no drift, and the next `up`
 /// adds the rest.
-pub fn accept_earlier_alarms(desired: &mut Vec<DesiredResource>, observed: &ObservedCluster) {
+pub fn accept_earlier_alarms<'a>(desired: &mut Vec<DesiredResource>, deployed: impl Iterator<Item = &'a Spec>) {
     let is_added =
         |spec: &Spec| matches!(spec, Spec::Alarm(alarm) if matches!(&*alarm.rule.metric, "Crashes" | "TokenDaysLeft"));
-    if observed.of(Kind::Alarm).next().is_none() || observed.found.iter().any(|found| is_added(&found.spec)) {
+    let mut alarms = deployed.filter(|spec| matches!(spec, Spec::Alarm(_))).peekable();
+    if alarms.peek().is_none() || alarms.any(is_added) {
         return;
     }
     desired.retain(|resource| !is_added(&resource.spec));
@@ -213,7 +213,7 @@ mod tests {
         let drift = |deployed: &[DesiredResource]| {
             let observed = CloudModel::of(deployed).observed;
             let mut accepted = desired.clone();
-            accept_earlier_alarms(&mut accepted, &observed);
+            accept_earlier_alarms(&mut accepted, observed.found.iter().map(|found| &found.spec));
             Plan::between(&accepted, &observed).steps.len()
         };
         let mut deployed = desired.clone();

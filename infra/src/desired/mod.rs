@@ -26,6 +26,8 @@ pub use alerts::accept_earlier_alarms;
 pub use instances::DATA_DEVICE;
 #[doc(hidden)]
 pub use jobs::add_job_files;
+// The argument of `add_job_files`.
+pub(crate) use crate::user_data::scripts::JobDigests;
 pub use operator::operator_policy;
 #[doc(hidden)]
 pub use operator::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};

@@ -111,7 +111,7 @@ mod tests {
         for (principal, action, expected) in [
             (json!({ "AWS": "*" }), json!(["SNS:Subscribe", "SNS:Publish"]), true),
             (json!({ "Service": ["cloudwatch.amazonaws.com"] }), json!("sns:*"), true),
-            (json!({ "Service": "events.amazonaws.com" }), json!("sns:Publish"), false),
+            (json!({ "Service": "events.amazonaws.com" }), json!("SNS:Publish"), false),
             (json!("*"), json!("sns:Subscribe"), false),
         ] {
             let policy = json!({ "Statement": { "Effect": "Allow", "Principal": principal, "Action": action } });

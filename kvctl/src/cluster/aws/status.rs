@@ -150,7 +150,10 @@ pub(super) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
     let mut observation = observation::observe(target, &connected, CommandStage::Untouched).await?;
-    infra::desired::accept_earlier_alarms(&mut connected.desired, &observation.observed);
+    infra::desired::accept_earlier_alarms(
+        &mut connected.desired,
+        observation.observed.found.iter().map(|found| &found.spec),
+    );
     observation.plan = observation::plan_as_current_manager(&connected.desired, &observation.observed);
     let observed = &observation.observed;
     let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();

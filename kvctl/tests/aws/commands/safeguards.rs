@@ -41,7 +41,7 @@ fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
     let client = bed.client();
     write_spec(&bed, &format!("{GUARDED}nat: none\n"));
     let costs =
-        ["\nsummary  1 VPC, ", "backups: add 0.99 USD a month", "alerts: 23 alarms and their metrics cost 7.81 USD"];
+        ["\nsummary  1 vpc, ", "backups: add 0.99 USD a month", "alerts: 23 alarms and their metrics cost 7.81 USD"];
     assert_prints(bed.kvctl("cluster plan -f cluster.yaml").exits(10), &costs);
     assert_prints(bed.kvctl(UP_FILE).exits(0), &[&format!("s3:/{BUCKET}/daily/")]);
     assert_eq!(count_alerts(&bed), (23, 1));
