@@ -29,8 +29,9 @@ pub(crate) async fn run(session: &Session, name: Option<&str>, layout: &LayoutOp
 async fn turn_off(session: &Session, target: &AwsTarget) -> Result<bool, CommandError> {
     let name = target.name.as_str();
     let mut config = cache::read_config(session, target)?.ok_or_else(|| {
-        CommandError::usage(format!("there is no cluster {name} in {}", target.network.region()))
-            .hint("to see the account's clusters: kvctl cluster list --provider aws")
+        let region = target.network.region();
+        CommandError::usage(format!("there is no cluster {name} in {region}"))
+            .hint(format!("to see the account's clusters: kvctl cluster list --provider aws --region {region}"))
     })?;
     let shared = current()?;
     let mut remote = shared.lock().await;
