@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use kvclient::PutOptions;
+use kvnode::runtime::clock;
 use kvnode::storage::{DiskFloor, Engine, Storage, StorageConfig, WriteError, WriteOrigin};
 use protocol::id::PartitionId;
 use protocol::key::Key;
@@ -286,6 +287,14 @@ async fn disk_that_is_full_of_expired_values_frees_itself() {
         for number in 0..100 {
             put(number, Some(Duration::from_secs(1))).await.expect("there is room");
         }
+        // A compaction would take or return space while the disk is being filled.
+        eventually("an idle engine", WAIT_TIMEOUT, async || {
+            let before = disk.free_bytes();
+            clock::sleep(Duration::from_secs(3)).await;
+            let change = disk.free_bytes().abs_diff(before);
+            (change < 1 << 16).then_some(()).ok_or_else(|| format!("the free space changed by {change} bytes"))
+        })
+        .await;
         // The floor is 30 MiB.
         disk.leave_free(20 << 20);
         for number in 100..130 {
