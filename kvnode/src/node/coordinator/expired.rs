@@ -29,7 +29,7 @@ use crate::runtime::safeguard::Safeguard;
 /// How long GC waits for the round on one key.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who needs the votes of a key settled.
+/// The caller for which the votes of a key are settled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SettleFor {
     /// A read, which needs no round once the key has no expired value.

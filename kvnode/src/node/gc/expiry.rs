@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Which expired values a pass erases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Erase {
-    /// Those that expired an hour ago.
+    /// Values that expired at least an hour ago.
     Old,
     All,
 }
