@@ -56,6 +56,8 @@ pub(super) struct RemoteState {
     pub(super) parameters: Option<ParameterRevision>,
     pub(super) data_key: Option<DataKey>,
     etag: Option<String>,
+    /// Whether the last write failed because S3 did not find the record. The lock's renewal may have made that write.
+    is_missing: bool,
 }
 
 pub(super) fn now_seconds() -> u64 {
@@ -97,6 +99,7 @@ impl RemoteState {
             parameters: None,
             data_key: None,
             etag: None,
+            is_missing: false,
         })
     }
 
@@ -168,6 +171,12 @@ impl RemoteState {
     }
 
     pub(super) fn conflict_error(&self) -> CommandError {
+        if self.is_missing {
+            let exit = if self.status == LockStatus::NotHeld { Exit::Refused } else { Exit::Partial };
+            return CommandError::new(exit, format!("S3 does not find {}", self.store.url())).hint(
+                "a new bucket can take 15 minutes to settle; unless the cluster was deleted, run the command again",
+            );
+        }
         let name = &self.target.name;
         match self.status {
             LockStatus::Lost => CommandError::new(Exit::Partial, format!("this command has lost the lock of {name}"))
@@ -270,12 +279,7 @@ impl RemoteState {
         if self.status == LockStatus::Held {
             self.status = LockStatus::Lost;
         }
-        if is_missing {
-            let exit = if self.status == LockStatus::NotHeld { Exit::Refused } else { Exit::Partial };
-            return Err(CommandError::new(exit, format!("S3 does not find {}", self.store.url())).hint(
-                "a new bucket can take 15 minutes to settle; unless the cluster was deleted, run the command again",
-            ));
-        }
+        self.is_missing = is_missing;
         Err(self.conflict_error())
     }
 
