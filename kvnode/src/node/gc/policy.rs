@@ -29,6 +29,8 @@ const PRESSURE_WAIT: Duration = Duration::from_secs(60);
 const BEHIND_AFTER: Duration = Duration::from_secs(3600);
 /// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
 const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
+/// After a start, a full disk gets one rewrite if more than one in this many records is a tombstone.
+const RECORDS_PER_OVERDUE_TOMBSTONE: u64 = 4;
 
 /// The garbage in this node's store.
 #[derive(Debug, Clone, Copy, Default)]
@@ -124,20 +126,27 @@ pub(super) struct RunTimes {
 }
 
 /// Decides when a store on a full disk is rewritten.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct RewriteSchedule {
     /// The bytes that sweeps had freed when the last rewrite began.
     freed_at_start: u64,
+    /// Whether an earlier process may have erased many values and stopped before it had rewritten the store.
+    is_overdue: bool,
 }
 
 impl RewriteSchedule {
+    /// The count of freed bytes does not survive a restart, but each erased value has left a tombstone.
+    pub(super) fn after_start(records: u64, tombstones: u64) -> Self {
+        Self { freed_at_start: 0, is_overdue: tombstones > records / RECORDS_PER_OVERDUE_TOMBSTONE }
+    }
+
     /// A rewrite fails if the live data does not fit beside the store, so it is tried again as soon as more has gone.
     pub(super) fn start_if_due(&mut self, last: &ReclaimProgress, freed_bytes: u64, store_bytes: u64) -> bool {
         let has_failed = matches!(last.outcome, Some(Err(_)));
         let enough = if has_failed { last.bytes_copied } else { store_bytes } / STORE_BYTES_PER_FREED_BYTE;
-        let is_due = !last.running && freed_bytes - self.freed_at_start > enough;
+        let is_due = !last.running && (self.is_overdue || freed_bytes - self.freed_at_start > enough);
         if is_due {
-            self.freed_at_start = freed_bytes;
+            *self = Self { freed_at_start: freed_bytes, is_overdue: false };
         }
         is_due
     }
@@ -203,7 +212,7 @@ mod tests {
         let done = ReclaimProgress::default();
         let running = ReclaimProgress { running: true, ..done.clone() };
         let failed = ReclaimProgress { bytes_copied: 320, outcome: Some(Err("no room".to_owned())), ..done.clone() };
-        let mut schedule = RewriteSchedule::default();
+        let mut schedule = RewriteSchedule::after_start(100, 25);
         for (last, freed_bytes, expected) in [
             (&done, 100, false),
             (&running, 101, false),
@@ -214,6 +223,13 @@ mod tests {
         ] {
             assert_eq!(schedule.start_if_due(last, freed_bytes, 3200), expected, "{last:?} {freed_bytes}");
         }
+    }
+
+    #[test]
+    fn store_that_starts_with_many_tombstones_is_rewritten_once() {
+        let mut schedule = RewriteSchedule::after_start(100, 26);
+        assert!(schedule.start_if_due(&ReclaimProgress::default(), 0, 3200));
+        assert!(!schedule.start_if_due(&ReclaimProgress::default(), 0, 3200));
     }
 
     #[test]

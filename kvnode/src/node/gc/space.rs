@@ -14,11 +14,11 @@ use crate::runtime::clock;
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
-    let mut rewrites = RewriteSchedule::default();
+    let at_start = gc.storage.statistics();
+    let mut rewrites = RewriteSchedule::after_start(at_start.records, at_start.tombstones);
     loop {
         clock::sleep(MAINTENANCE_INTERVAL).await;
-        // Only a reading from before a step of the clocks protects values from it.
-        gc.steady_micros();
+        gc.record_time();
         let task = Arc::clone(&gc);
         rewrites = gc.tasks.run_blocking("disk space", move || maintain(&task, rewrites)).await.unwrap_or(rewrites);
     }

@@ -80,6 +80,11 @@ impl Gc {
         Some(self.steady_clock.lock().advance(clock::monotonic_now(), wall_micros))
     }
 
+    /// Gives the steady clock a reading. Only one from before a step of the clocks protects values from that step.
+    pub(super) fn record_time(&self) {
+        let _unneeded = self.steady_micros();
+    }
+
     /// Requests GC of all tombstones written so far, and returns the horizon in wall microseconds.
     pub(in crate::node) fn request(&self) -> u64 {
         // The corrected time, because a horizon in the future would block all later ones.
