@@ -6,9 +6,15 @@
 use std::time::Duration;
 
 use infra::topology::NodeName;
+use kvnode_runtime::clock;
 use protocol::lease::MAX_LEASE_SECONDS;
 
 use crate::rolling::driver::{LeaseBasis, LeaseRefused};
+
+/// Requests that may each end in a split vote, before the lease counts as held by another operator.
+const MAX_REQUESTS: u32 = 8;
+/// The longest pause after a split vote. Its length is random, so that one of the operators asks first.
+const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(500);
 
 /// One node's response to a lease request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +36,8 @@ pub enum LeaseVote {
 /// Acquires or renews the lease. `request` requests it from every node for the given seconds; 0 releases it.
 ///
 /// If another operator holds it, partial grants are released at once. If too few nodes respond they are kept, because
-/// the call may be a renewal that the holder relies on.
+/// the call may be a renewal that the holder relies on. Operators who ask at the same time may split the vote, and then
+/// ask again.
 ///
 /// # Errors
 /// Another operator holds the lease, or too few nodes responded.
@@ -39,11 +46,39 @@ pub async fn acquire_or_renew(
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
 ) -> Result<LeaseBasis, LeaseRefused> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX).clamp(1, MAX_LEASE_SECONDS);
-    let counted = count_votes(&request(seconds).await);
-    if matches!(counted, Err(LeaseRefused::Held { .. })) {
+    let pause = async || clock::sleep(MAX_SPLIT_PAUSE.mul_f64(rand::random())).await;
+    request_until_decided(seconds, request, pause).await
+}
+
+async fn request_until_decided(
+    seconds: u32,
+    request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
+    pause: impl AsyncFn(),
+) -> Result<LeaseBasis, LeaseRefused> {
+    let mut requests = 1;
+    loop {
+        let votes = request(seconds).await;
+        let counted = count_votes(&votes);
+        if !matches!(counted, Err(LeaseRefused::Held { .. })) {
+            return counted;
+        }
         request(0).await;
+        if requests == MAX_REQUESTS || has_majority_holder(&votes) {
+            return counted;
+        }
+        requests += 1;
+        pause().await;
     }
-    counted
+}
+
+/// Whether one other operator is seen to hold the lease. Otherwise the others may be releasing their grants too.
+fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
+    let voters = votes.iter().filter(|(_, vote)| *vote != LeaseVote::Unaware).count();
+    let holders: Vec<&String> = votes
+        .iter()
+        .filter_map(|(_, vote)| if let LeaseVote::Held { holder, .. } = vote { Some(holder) } else { None })
+        .collect();
+    holders.iter().any(|holder| holders.iter().filter(|other| *other == holder).count() > voters / 2)
 }
 
 pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
@@ -75,7 +110,7 @@ pub use self::{LeaseVote as Vote, acquire_or_renew as take};
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
+    use std::cell::{Cell, RefCell};
 
     use super::*;
 
@@ -83,6 +118,7 @@ mod tests {
         let vote = |letter: char| match letter {
             'g' => LeaseVote::Granted,
             'h' => LeaseVote::Held { holder: "ann".to_owned(), until: "noon".to_owned() },
+            'b' => LeaseVote::Held { holder: "bob".to_owned(), until: "noon".to_owned() },
             'u' => LeaseVote::Unaware,
             _ => LeaseVote::Silent { why: "refused".to_owned() },
         };
@@ -115,16 +151,18 @@ mod tests {
         check("uuu", "NobodyKnows");
     }
 
-    /// Checks the durations that are requested from nodes with fixed votes.
+    /// Checks the durations that are requested. Each word of `letters` has the votes until the next pause.
     #[track_caller]
     fn check_requests(letters: &str, granted: bool, expected: &[u32]) {
         let requested = RefCell::new(Vec::new());
+        let pauses = Cell::new(0);
         let request = async |seconds| {
             requested.borrow_mut().push(seconds);
-            votes(letters)
+            votes(letters.split(' ').cycle().nth(pauses.get()).expect("a word"))
         };
-        let taken = futures_util::FutureExt::now_or_never(acquire_or_renew(Duration::from_secs(60), request))
-            .expect("nothing waits");
+        let pause = async || pauses.set(pauses.get() + 1);
+        let taken =
+            futures_util::FutureExt::now_or_never(request_until_decided(60, request, pause)).expect("nothing waits");
         assert_eq!((taken.is_ok(), requested.into_inner().as_slice()), (granted, expected), "{letters}");
     }
 
@@ -134,5 +172,12 @@ mod tests {
         check_requests("ghh", false, &[60, 0]);
         // The request may be a renewal in the middle of a roll.
         check_requests("g--", false, &[60]);
+    }
+
+    #[test]
+    fn split_vote_is_repeated_until_one_operator_has_a_majority() {
+        check_requests("ggghhh gggggg", true, &[60, 0, 60]);
+        check_requests("ghb hhb", false, &[60, 0, 60, 0]);
+        check_requests("gh-", false, &[60, 0].repeat(8));
     }
 }
