@@ -284,12 +284,16 @@ async fn retries_cross_between_releases() {
     };
     // The key stores 72 results, so the first ones move to the caches.
     let mut results = Vec::new();
+    let began = clock::monotonic_now();
     for number in 0..120 {
         results.push(send(number / 10 % 3, number).await);
     }
     for node in 0..3 {
         for (number, first) in results.iter().enumerate() {
             let retry = send(node, number).await;
+            // A later retry without an issue time counts as a new request, which must not look like a lost result.
+            let window = protocol::register::history::RETRY_WINDOW_SECONDS;
+            assert!(began.elapsed().as_secs() < window.into(), "this machine is too slow to retry within {window} s");
             assert!(retry.status < 300, "{retry:?}");
             assert_eq!((retry.header("etag"), &retry.body), (first.header("etag"), &first.body));
         }

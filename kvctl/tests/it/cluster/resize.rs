@@ -110,19 +110,16 @@ fn killed_resize_resumes() {
 fn aborted_rebalance_resumes() {
     let local = LocalTestCluster::with_six_nodes();
     write_keys(&local);
-    // A move takes about a second. If the abort comes too late, try again on the reverse move.
-    let was_aborted = |line: &&str| {
-        local.succeeds(&format!("node {line} c2 --no-wait"));
-        let ring = local.json(0, "ring abort");
-        if ring["change"].is_null() { false } else { ring["change"]["held"] == true }
-    };
-    let line = ["drain", "undrain", "drain", "undrain"].into_iter().find(was_aborted).expect("one of four in time");
-    assert!(local.succeeds("cluster status").contains("the rebalance was aborted"));
+    // Without its receiver, the move cannot finish before the abort.
+    local.kill([&local.pids()["c1"]]);
+    local.succeeds("node drain c2 --accept-risk --no-wait");
+    assert_eq!(local.json(0, "ring abort")["change"]["held"], true);
+    assert!(local.run("cluster status").stdout.contains("the rebalance was aborted"));
     assert!(local.succeeds("ring show").contains("the rebalance was aborted"));
     check_keys(&local);
-    local.succeeds(&format!("node {line} c2"));
-    let held = if line == "drain" { [256, 0] } else { [128, 128] };
-    assert_eq!(partitions_per_node(&local)[4..], to_owned_shares(&[("c1", held[0]), ("c2", held[1])]));
+    local.succeeds("cluster up");
+    local.succeeds("node drain c2");
+    assert_eq!(partitions_per_node(&local)[4..], to_owned_shares(&[("c1", 256), ("c2", 0)]));
     let epochs = local.json(0, "ring history");
     let last = epochs.as_array().and_then(|epochs| epochs.last()).expect("epochs");
     assert_eq!(last["epoch"], local.json(0, "ring show")["ring"]["epoch"], "{last}");
