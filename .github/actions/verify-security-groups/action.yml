@@ -13,6 +13,9 @@ inputs:
   fail-on:
     description: The lowest severity that fails the step.
     default: high
+  strict:
+    description: Whether to also check the rules that -target may have left out of an OpenTofu plan.
+    default: "false"
   name:
     description: The stack's name. Each name has its own comment. The default is the plan's path.
     default: ""
@@ -49,6 +52,7 @@ runs:
         INPUT_SOURCE_DIR: ${{ inputs.source-dir }}
         INPUT_POLICY: ${{ inputs.policy }}
         INPUT_FAIL_ON: ${{ inputs.fail-on }}
+        INPUT_STRICT: ${{ inputs.strict }}
         INPUT_NAME: ${{ inputs.name }}
         INPUT_COMMENT: ${{ inputs.comment }}
         INPUT_CODE_SCANNING: ${{ inputs.code-scanning }}

@@ -91,6 +91,10 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "DIR", requires = "any_groups")]
     #[doc(hidden)]
     pub source_dir: Option<PathBuf>,
+    /// Also check the rules that a plan lacks, if their `count` cannot be evaluated and -target may have left them out
+    #[arg(long, requires = "any_groups")]
+    #[doc(hidden)]
+    pub strict: bool,
     /// Region for --all-groups [default: from the file, AWS_REGION or the profile]
     #[arg(long, requires = "all_groups")]
     pub region: Option<String>,
@@ -226,6 +230,7 @@ async fn observe_and_report(session: &Session, verify: &VerifyArgs) -> Result<Ex
         all_groups: verify.all_groups || verify.changes,
         changes: verify.changes,
         source_dir: verify.source_dir.clone(),
+        strict: verify.strict,
         region: verify.region.clone(),
     };
     dispatch::verify(session, &options, parse_source(&verify.from)?).await

@@ -182,6 +182,29 @@ fn tofu_file_replaces_its_twin_only_for_opentofu_and_syntax_errors_are_named() {
     }
 }
 
+#[test]
+fn rule_that_may_be_turned_off_blocks_a_plan_only_with_strict() {
+    let home = TestHome::new();
+    let constant = |value: Value| json!({"constant_value": value});
+    let expressions = json!({
+        "type": constant("ingress".into()), "protocol": constant("tcp".into()), "from_port": constant(22.into()),
+        "to_port": constant(22.into()), "cidr_blocks": constant(json!(["0.0.0.0/0"])),
+    });
+    let rule = json!({
+        "address": "aws_security_group_rule.debug", "mode": "managed", "type": "aws_security_group_rule", "name": "debug",
+        "count_expression": {"references": ["var.debug"]}, "expressions": expressions,
+    });
+    let plan = json!({
+        "format_version": "1.2", "planned_values": {"root_module": {}},
+        "configuration": {"root_module": {"resources": [rule]}},
+    });
+    write(&home, "plan.json", plan.to_string());
+    for (flag, exit, text) in [("", 0, "checked only with --strict"), ("--strict", 11, "KV-OPEN-007")] {
+        let output = home.run(&format!("{CHANGES} plan.json {flag}"));
+        assert!(output.exit == exit && output.to_string().contains(text), "{output}");
+    }
+}
+
 /// The layout is that of Terragrunt 1.0. One unit has a local source, and the other a remote one.
 #[test]
 fn units_of_terragrunt_are_checked_together() {

@@ -27,7 +27,7 @@ pub use details::{ResourceLocation, TerraformDetails, UnknownAttribute};
 pub use inventory::{AllGroups, read_all_groups};
 #[doc(hidden)]
 pub use {
-    inventory::{read_all_groups_with_source, read_unit},
+    inventory::{UndecidedBlocks, read_all_groups_with_source, read_unit},
     source::SourceFiles,
 };
 

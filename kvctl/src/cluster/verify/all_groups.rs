@@ -9,7 +9,7 @@ use infra::spec;
 use infra::verify::check::Topic;
 use infra::verify::exposure::{inventory::Inventory, read_described_groups};
 use infra::verify::snapshot::{self, SnapshotSource};
-use infra::verify::terraform::{AllGroups, SourceFiles, read_unit};
+use infra::verify::terraform::{AllGroups, SourceFiles, UndecidedBlocks, read_unit};
 
 use super::files::{now_rfc3339, read};
 use super::input::{self, check_source, terraform_read_error};
@@ -26,6 +26,7 @@ pub(super) struct AllGroupsScope {
     pub(super) policy: GroupPolicy,
     pub(super) only_changes: bool,
     source_dir: Option<PathBuf>,
+    undecided_blocks: UndecidedBlocks,
     region: Option<String>,
     profile: Option<String>,
 }
@@ -51,6 +52,9 @@ impl AllGroupsScope {
             return Err(CommandError::usage("--changes needs a Terraform plan")
                 .hint("run `terraform plan -out tfplan`, and use --from terraform-plan tfplan"));
         }
+        if verify.strict && !matches!(from, Input::TerraformPlan(_)) {
+            return Err(CommandError::usage("--strict needs a Terraform plan").hint("omit --strict"));
+        }
         if verify.source_dir.is_some() && !matches!(from, Input::TerraformPlan(_) | Input::TerraformState(_)) {
             return Err(CommandError::usage("--source-dir needs a Terraform plan or state").hint("omit --source-dir"));
         }
@@ -62,6 +66,7 @@ impl AllGroupsScope {
             policy: GroupPolicy::default(),
             only_changes: verify.changes,
             source_dir: verify.source_dir.clone(),
+            undecided_blocks: if verify.strict { UndecidedBlocks::MaybeLeftOut } else { UndecidedBlocks::TurnedOff },
             region: verify.region.clone(),
             profile: None,
         };
@@ -111,7 +116,7 @@ impl AllGroupsScope {
         for unit in input::read_units(session, path, self.source_dir.as_deref()).await? {
             let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
             let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
-            let groups = read_unit(&unit.text, &unit.name, &candidates)
+            let groups = read_unit(&unit.text, &unit.name, &candidates, self.undecided_blocks)
                 .map_err(|error| terraform_read_error(&unit.path, &error))?;
             check_source(&unit.path, &groups.source, expected)?;
             has_any_source |= groups.has_source_files;

@@ -65,7 +65,17 @@ pub fn read_all_groups(text: &str) -> Result<AllGroups, ReadError> {
 /// See [`ReadError`].
 #[doc(hidden)]
 pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) -> Result<AllGroups, ReadError> {
-    read_unit(text, "", candidates)
+    read_unit(text, "", candidates, UndecidedBlocks::TurnedOff)
+}
+
+/// How to read a block without instances whose `count` cannot be evaluated, in a plan that may be targeted.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UndecidedBlocks {
+    /// The block gets only a note, so that a complete plan still passes.
+    TurnedOff,
+    /// What the block would open is unknown.
+    MaybeLeftOut,
 }
 
 /// Like [`read_all_groups_with_source`], for one of several configurations. `unit` is put before each address.
@@ -73,7 +83,12 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
 /// # Errors
 /// See [`ReadError`].
 #[doc(hidden)]
-pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Result<AllGroups, ReadError> {
+pub fn read_unit(
+    text: &str,
+    unit: &str,
+    candidates: &[&dyn SourceFiles],
+    undecided_blocks: UndecidedBlocks,
+) -> Result<AllGroups, ReadError> {
     let mut whole = formats::parse_json(text)?;
     let mut document = TerraformJson::from_json(&mut whole)?;
     let mut before = prior::read_prior_resources(&whole)?;
@@ -98,7 +113,10 @@ pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Res
         gap = omissions.is_certain.then_some(InputGap::Partial);
         undecided = omissions.undecided;
         undecided.iter_mut().for_each(|block| block.address.insert_str(0, &prefix));
-        notes.extend(undecided.first().map(|block| undecided_note(&block.address, source.is_some())));
+        notes.extend(undecided.first().map(|block| undecided_note(&block.address, source.is_some(), undecided_blocks)));
+        if undecided_blocks == UndecidedBlocks::TurnedOff {
+            undecided.clear();
+        }
     }
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     if document.is_plan {
@@ -119,9 +137,15 @@ pub fn read_unit(text: &str, unit: &str, candidates: &[&dyn SourceFiles]) -> Res
     Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })
 }
 
-fn undecided_note(block: &str, has_source: bool) -> String {
+fn undecided_note(block: &str, has_source: bool, undecided_blocks: UndecidedBlocks) -> String {
     let advice = if has_source { "" } else { "; to decide that, pass --source-dir DIR" };
-    format!("this plan does not say whether blocks such as {block} are turned off, or left out by -target{advice}")
+    let checked = match undecided_blocks {
+        UndecidedBlocks::TurnedOff => "; they are checked only with --strict",
+        UndecidedBlocks::MaybeLeftOut => "",
+    };
+    format!(
+        "this plan does not say whether blocks such as {block} are turned off, or left out by -target{checked}{advice}"
+    )
 }
 
 /// `has_all_members` stays false, because resources of other configurations may use the groups too.

@@ -1,8 +1,8 @@
 //! Finds the resources that a configuration has and its plan lacks, which shows that the plan was targeted.
 //!
 //! OpenTofu, and Terraform before 1.8, do not say whether a plan is complete. A block without instances may just as
-//! well be turned off by `count`, `for_each` or `enabled`, so these are evaluated. Where that fails, the block's rules
-//! count as possible ones, so that only those that would open something keep the plan from passing.
+//! well be turned off by `count`, `for_each` or `enabled`, so these are evaluated. Where that fails, the block is
+//! undecided, and `--strict` counts its rules as possible ones.
 
 use std::collections::BTreeSet;
 

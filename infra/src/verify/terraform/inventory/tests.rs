@@ -8,7 +8,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{Inventory, SourceFiles, read_all_groups, read_all_groups_with_source};
+use super::{Inventory, SourceFiles, UndecidedBlocks, read_all_groups, read_unit};
 use crate::verify::exposure::{list_changes, verify, verify_changes};
 use crate::verify::finding::{Finding, FindingStatus};
 
@@ -60,7 +60,8 @@ fn change(resource: &Value, action: &str) -> Value {
 }
 
 fn read(document: &Value, files: &[(&str, &str)]) -> Inventory {
-    read_all_groups_with_source(&document.to_string(), &[&MemoryFiles(files)]).expect("readable").inventory
+    let groups = read_unit(&document.to_string(), "", &[&MemoryFiles(files)], UndecidedBlocks::MaybeLeftOut);
+    groups.expect("readable").inventory
 }
 
 /// The fingerprints of confirmed findings, and the check and severity of unknown ones.
