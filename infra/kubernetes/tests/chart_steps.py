@@ -378,7 +378,7 @@ def upgrades_that_cannot_be_applied() -> None:
         "persistence.size=2Gi": "delete statefulsets kv-a kv-b kv-c --cascade=orphan",
         "podLabels.team=two words": "spec.template.labels",
         "resources.limits.memory=2GB": "quantities must match",
-        "service.loadBalancerSourceRanges={office}": 'Service "kv" is invalid',
+        "service.loadBalancerSourceRanges={office}": "must be a valid CIDR value",
     }.items():
         upgrade(f"nodesPerZone=2,tokens.late.role=read,{values}", error=error)
         assert state() == before, values

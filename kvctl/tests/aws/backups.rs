@@ -84,9 +84,11 @@ fn s3_backup_and_restore_round_trip() {
     bed.kvctl_with("restore s3://vault/kv", vec![one_shot_fault("GET object", FaultEffect::DropAfter)], 0).exits(0);
     assert!(bed.kvctl("kv export").stdout == lines, "what came back differs");
     check_retention_counts_multipart_keys(&bed);
-    bed.kvctl("backup s3://vault/kv.zst").exits(2);
+    allow_actions(&bed, &["s3:*"]);
+    assert!(bed.kvctl("backup s3://vault/kv.zst").exits(0).stderr.contains("is taken as a prefix"));
     bed.kvctl("backup s3://vault/kv --schedule monthly --unit-dir units").exits(0);
-    bed.kvctl("backup s3://vault/kv/ --schedule hourly --unit-dir units").exits(13);
+    let run = bed.kvctl("backup s3://vault/kv/ --schedule hourly --unit-dir units");
+    assert!(run.exits(0).stderr.contains("replaces the schedule \"monthly\""), "{run}");
 }
 
 /// Retention learns the key count of a multipart upload without the permission to read.

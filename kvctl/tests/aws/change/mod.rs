@@ -85,7 +85,9 @@ fn zone_and_node_changes_resume_after_up_is_killed() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);
     cluster.write_spec(OTHER_ZONE);
-    for call in ["CreateSubnet", "RunInstances", "AttachVolume", "TerminateInstances", "DeleteSubnet", "DeleteVolume"] {
+    // Subnets and volumes are deleted concurrently, so either may come first.
+    let deletions = ["DeleteSubnet|DeleteVolume", "Delete*"];
+    for call in ["CreateSubnet", "RunInstances", "AttachVolume", "TerminateInstances"].into_iter().chain(deletions) {
         cluster.up_killed_at(KillAfter, call);
     }
     cluster.kvctl(UP, 0);

@@ -53,12 +53,15 @@ pub(crate) fn replace_failed_volume(cluster: &RunningAwsCluster<'_>) {
 
 /// Zone c can neither start nor delete anything, until it recovers.
 pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
+    // Alarms refer to instances, and must not bring back the dead one. Turning them on is no repair.
+    let alerts = "alerts: ops@example.com";
+    cluster.write_spec(alerts);
+    cluster.kvctl(UP, 0);
     cluster.restrict_to_repairs();
     let client = cluster.bed.client();
     client.ec2("TerminateInstances", &[("InstanceId.1", &resource_id(cluster, "node-c1"))]).xml();
     client.configure(&json!({ "dead_zones": ["us-east-1c"], "full_zones": ["us-east-1c"] }));
-    // Alarms refer to instances, and must not bring back the dead one.
-    cluster.write_spec(&format!("{OTHER_ZONE}\nalerts: arn:aws:sns:us-east-1:123456789012:pager"));
+    cluster.write_spec(&format!("{OTHER_ZONE}\n{alerts}"));
     assert_prints(&cluster.kvctl(UP, 0), "not all resources could be deleted");
     assert_eq!(cluster.ring(), "a1 b1 d1");
     assert!(!client.elb("DescribeLoadBalancers", &[]).body.contains("us-east-1c"));
