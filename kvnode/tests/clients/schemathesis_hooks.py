@@ -24,6 +24,8 @@ def key_is_wrong(case):
         or writes and "Kv-Operation" in headers and not conditions and not is_update
         or writes and (bool(conditions) or is_update) and query.get("consistency") == "one"
         or "Kv-Sequence" in headers and not (is_update and "Kv-Operation" in headers)
+        or writes and "Kv-Issued" in headers and not {"Kv-Operation", "Idempotency-Key"} & set(headers)
+        or writes and "Kv-Session" in headers and (is_update or not {"Kv-Operation", "Kv-Issued"} <= set(headers))
         or query.get("op") == "renew" and ("by" in query or "ttl" not in query)
     )
 
