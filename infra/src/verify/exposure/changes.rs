@@ -5,16 +5,20 @@
 
 use std::collections::BTreeMap;
 
+use ipnet::IpNet;
 use packets::PacketSet;
 
 use super::exposed::{GroupExposure, find_exposures, unread_groups};
 use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
 use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
-use super::sets::{describe_sources, family, to_rows, to_set, with_sources};
+use super::sets::{NON_PUBLIC, describe_sources, family, from_sources, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::finding::{ChangedTraffic, GroupChange};
 use crate::verify::layers::groups::RuleTraffic;
+
+/// A new address is taken to lie outside any smaller block, such as that of an office or of an earlier Elastic IP.
+const LARGE_BLOCK_PREFIX: u8 = 16;
 
 /// A group before or after the plan, if it exists then.
 type GroupVersion<'a> = (&'a InventoryIndex<'a>, Option<&'a InventoryGroup>);
@@ -87,7 +91,9 @@ fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut G
         let mut by_peer: BTreeMap<&str, Vec<&ParsedRule<'_>>> = BTreeMap::new();
         difference.iter().for_each(|rule| by_peer.entry(rule.peer.name()).or_default().push(rule));
         for (peer, rules) in by_peer {
-            let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain())).difference(&doubtful);
+            let maybe_admitted = ports_that_may_admit(&rules[0].peer, others);
+            let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));
+            let certain = certain.difference(&doubtful).difference(&maybe_admitted);
             let possible = packets_of(rules.into_iter()).difference(&certain);
             for (set, is_certain) in [(certain, true), (possible, false)] {
                 rows.extend(to_rows(&set).iter().map(|row| describe(row, peer, direction, is_certain, &redaction)));
@@ -95,6 +101,18 @@ fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut G
         }
         rows.dedup();
     }
+}
+
+/// The ports on which `others` admit a large block, in which AWS may assign the address of `peer`.
+fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet {
+    let RulePeer::Own { is_public, .. } = peer else { return PacketSet::none() };
+    let may_hold = |block: &IpNet| {
+        let sources = from_sources(vec![*block]);
+        let has_that_kind = if *is_public { !sources.is_subset_of(&NON_PUBLIC) } else { sources.overlaps(&NON_PUBLIC) };
+        block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && has_that_kind
+    };
+    let large = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
+    to_set(&large.map(|rule| with_sources(&rule.form, family(true))).collect::<Vec<_>>())
 }
 
 /// The address family of a named peer is not shown, so it must not split rows.

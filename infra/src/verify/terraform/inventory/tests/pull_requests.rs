@@ -301,6 +301,21 @@ fn nested_blocks_expose_a_resource_too() {
 }
 
 #[test]
+fn new_elastic_ip_may_lie_in_a_large_block_that_is_already_admitted() {
+    let source = "resource \"aws_eip\" \"e\" {}\nresource \"aws_security_group\" \"g\" {}\n\
+        resource \"aws_security_group_rule\" \"r\" { cidr_blocks = [\"${aws_eip.e.public_ip}/32\"] }\n";
+    for (port, block, is_certain) in
+        [(22, "0.0.0.0/1", false), (22, "8.8.8.0/24", true), (22, "10.0.0.0/8", true), (443, "0.0.0.0/1", true)]
+    {
+        let kept = group("g", Some("sg-1"), "g", port, block);
+        let after = [kept.clone(), resource("aws_eip.e", json!({})), rule(json!({"cidr_blocks": "?"}))];
+        let changes = review(&plan_between(&[kept], &after), source, "");
+        let mark = if is_certain { "" } else { "?" };
+        assert!(changes.ends_with(&format!("+{mark}tcp/22 from eip.e.public_ip")), "{block}: {changes}");
+    }
+}
+
+#[test]
 fn forgotten_rule_stays_and_revoked_rule_closes() {
     let separate = rule(json!({"id": "sgrule-1"}));
     let listing = group("g", Some("sg-1"), "g", 22, "0.0.0.0/0");
