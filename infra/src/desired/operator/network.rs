@@ -34,7 +34,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .condensed_to("ec2:Authorize* ec2:ModifySec*"),
         // A rule that was restored by hand has no tags. Its tags grant nothing, because a change also needs its group.
         scope.tag_unnamed("TagUnnamedRules", "security-group-rule"),
-        Statement::new("ChangeLoadBalancer", balancer.into_iter().chain([scope.target_group()]))
+        Statement::new("ChangeLoadBalancer", balancer.into_iter().chain([scope.target_groups()]))
             .allow("elasticloadbalancing", BALANCER_CHANGES)
             .condensed_to("elasticloadbalancing:*"),
         Statement::new("ChangeLogGroup", [format!("{log_group}:*"), log_group])

@@ -48,7 +48,7 @@ fn instances(scope: &PolicyScope<'_>) -> Vec<Statement> {
             "iam:AWSServiceName",
             vec!["elasticloadbalancing.amazonaws.com", "events.amazonaws.com"],
         ),
-        Statement::new("RegisterNodes", [scope.target_group()])
+        Statement::new("RegisterNodes", [scope.target_groups()])
             .allow("elasticloadbalancing", "DeregisterTargets RegisterTargets")
             .condensed_to("elasticloadbalancing:*"),
         // EC2 uses the key on the caller's behalf.

@@ -55,8 +55,9 @@ impl PolicyScope<'_> {
         format!("{}/{}/{name}", self.terraform_bucket(), self.network.cluster())
     }
 
-    pub(super) fn target_group(&self) -> String {
-        self.regional_arn("elasticloadbalancing", &format!("targetgroup/{}/*", self.network.name("tg-nodes")))
+    /// The cluster's target group and any copy of it, which `up` deletes.
+    pub(super) fn target_groups(&self) -> String {
+        self.regional_arn("elasticloadbalancing", &format!("targetgroup/{}", self.network.name("tg-*")))
     }
 
     /// The cluster's alarms and its own topic.
