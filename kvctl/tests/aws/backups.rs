@@ -85,7 +85,7 @@ fn s3_backup_and_restore_round_trip() {
     assert!(bed.kvctl("kv export").stdout == lines, "what came back differs");
     check_retention_counts_multipart_keys(&bed);
     allow_actions(&bed, &["s3:*"]);
-    assert!(bed.kvctl("backup s3://vault/kv.zst").exits(0).stderr.contains("is taken as a prefix"));
+    assert!(bed.kvctl("backup s3://vault/kv/odd.zst").exits(0).stderr.contains("is taken as a prefix"));
     bed.kvctl("backup s3://vault/kv --schedule monthly --unit-dir units").exits(0);
     let run = bed.kvctl("backup s3://vault/kv/ --schedule hourly --unit-dir units");
     assert!(run.exits(0).stderr.contains("replaces the schedule \"monthly\""), "{run}");
