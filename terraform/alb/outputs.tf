@@ -12,7 +12,8 @@ output "load_balancer_arn_suffix" {
 
 output "certificate_arn" {
   description = "ARN of the listener's certificate; null without one."
-  value       = try(values(aws_acm_certificate.lb)[0].arn, var.certificate_arn)
+  # The variable comes first: in a plan's references, one that follows a resource looks like that resource's index.
+  value = var.certificate_arn != null ? var.certificate_arn : try(values(aws_acm_certificate.lb)[0].arn, null)
 }
 
 output "dns_name" {
