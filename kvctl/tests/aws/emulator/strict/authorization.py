@@ -41,7 +41,8 @@ def enforce(application: WSGIApplication) -> WSGIApplication:
         with STATE.lock:
             STATE.run_due()
             denied = _denied(request)
-            STATE.denied.extend(one for one in denied if not one.endswith(PLACEHOLDER))
+            if denied and not _is_terminating(request):
+                STATE.denied.extend(one for one in denied if not one.endswith(PLACEHOLDER))
         if not denied:
             return application(environ, start_response)
         refusal = _refusal(request, denied[0])
@@ -59,6 +60,12 @@ def _read(environ: WSGIEnvironment, access_key: str, region: str, service: str) 
     query = dict(parse_qsl(environ.get("QUERY_STRING", ""), keep_blank_values=True))
     headers = {name.lower(): value for name, value in EnvironHeaders(environ)}
     return Request(access_key, region, service, environ["REQUEST_METHOD"], environ["PATH_INFO"], query, headers, body)
+
+
+def _is_terminating(request: Request) -> bool:
+    """A machine may make one last call after its instance has lost its role. That denial is no fault of a policy."""
+    instances = ec2_backends[ACCOUNT][request.region].all_instances()
+    return any(one.id == request.access_key and one.state in ("shutting-down", "terminated") for one in instances)
 
 
 def _denied(request: Request) -> list[str]:
