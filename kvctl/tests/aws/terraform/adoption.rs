@@ -96,7 +96,7 @@ fn adoption_round_trip_recreates_nothing() {
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
     let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
     let made = reported["made"].as_array().expect("a list").len();
-    assert_eq!((&reported["imported"], made), (&119.into(), 3), "{run}");
+    assert_eq!((&reported["imported"], made), (&120.into(), 3), "{run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 
