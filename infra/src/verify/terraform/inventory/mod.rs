@@ -74,7 +74,7 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
 pub enum UndecidedBlocks {
     /// The block gets only a note, so that a complete plan still passes.
     TurnedOff,
-    /// What the block would open is unknown.
+    /// The rules of the block count as unknown ones.
     MaybeLeftOut,
 }
 
