@@ -11,6 +11,7 @@ use packets::PacketSet;
 use super::exposed::{GroupExposure, find_exposures, unread_groups};
 use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
+use super::opening;
 use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
 use super::sets::{NON_PUBLIC, describe_sources, family, from_sources, to_rows, to_set, with_sources};
 use crate::resource::Direction;
@@ -106,11 +107,11 @@ fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut G
 /// The ports on which `others` admit a large block, in which AWS may assign the address of `peer`.
 fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet {
     let RulePeer::Own { is_public, .. } = peer else { return PacketSet::none() };
-    let may_hold = |block: &IpNet| {
-        let sources = from_sources(vec![*block]);
-        let has_that_kind = if *is_public { !sources.is_subset_of(&NON_PUBLIC) } else { sources.overlaps(&NON_PUBLIC) };
-        block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && has_that_kind
+    let has_that_kind = |block: &IpNet| {
+        if *is_public { opening::is_public(block) } else { from_sources(vec![*block]).overlaps(&NON_PUBLIC) }
     };
+    let may_hold =
+        |block: &IpNet| block.addr().is_ipv4() && block.prefix_len() <= LARGE_BLOCK_PREFIX && has_that_kind(block);
     let large = others.iter().filter(|rule| rule.has_known_addresses() && rule.form.remotes.iter().any(may_hold));
     to_set(&large.map(|rule| with_sources(&rule.form, family(true))).collect::<Vec<_>>())
 }

@@ -71,9 +71,14 @@ async fn request_until_decided(
     }
 }
 
+/// Nodes that do not know the lease have no vote.
+fn count_voters(votes: &[(NodeName, LeaseVote)]) -> usize {
+    votes.iter().filter(|(_, vote)| *vote != LeaseVote::Unaware).count()
+}
+
 /// Whether one other operator is seen to hold the lease. Otherwise the others may be releasing their grants too.
 fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
-    let voters = votes.iter().filter(|(_, vote)| *vote != LeaseVote::Unaware).count();
+    let voters = count_voters(votes);
     let holders: Vec<&String> = votes
         .iter()
         .filter_map(|(_, vote)| if let LeaseVote::Held { holder, .. } = vote { Some(holder) } else { None })
@@ -82,9 +87,8 @@ fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
 }
 
 pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
-    let of = |desired: fn(&LeaseVote) -> bool| votes.iter().filter(|(_, vote)| desired(vote)).count();
-    let voters = votes.len() - of(|vote| *vote == LeaseVote::Unaware);
-    let granted = of(|vote| *vote == LeaseVote::Granted);
+    let voters = count_voters(votes);
+    let granted = votes.iter().filter(|(_, vote)| *vote == LeaseVote::Granted).count();
     let needed = voters / 2 + 1;
     if voters == 0 {
         return Ok(LeaseBasis::NobodyKnows);
