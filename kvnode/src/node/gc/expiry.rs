@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::policy::{Erase, ExpirySchedule, ROUTINE_RETENTION};
 use super::state::Gc;
 use super::sweep::{AWAITED_PAUSE_FACTOR, ROUTINE_PAUSE_FACTOR, SweepTotals, Sweeper};
 use crate::node::repair::gc_progress::micros;
@@ -14,47 +15,23 @@ use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 use crate::storage::{Sweep, SweptPage};
 
-/// The interval between routine passes, and the time for which they keep a value after its expiry.
-const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
 /// Until this long after an expiry, a node whose clock is behind may still find the value live.
 const MIN_RETENTION: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Which expired values a pass erases.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Erase {
-    /// Values that expired at least an hour ago.
-    Old,
-    All,
-}
-
-/// Erases expired values hourly, and continually while the disk is short of space. Passes are skipped while the store
-/// has no values with a TTL.
+/// Makes the passes that [`ExpirySchedule`] asks for.
 pub(in crate::node) async fn run(gc: Arc<Gc>) {
-    let mut nothing_since = None;
-    let mut routine_at = clock::monotonic_now() + ROUTINE_RETENTION;
+    let mut schedule = ExpirySchedule::new(clock::monotonic_now());
     loop {
         clock::sleep(POLL_INTERVAL).await;
-        let began = clock::monotonic_now();
-        let is_short = gc.schedule.lock().garbage().is_short_of_space;
-        if !is_short && began < routine_at {
-            continue;
+        let is_short_of_space = gc.schedule.lock().garbage().is_short_of_space;
+        let ttl_writes = gc.storage.statistics().ending;
+        let Some(pass) = schedule.due_pass(clock::monotonic_now(), is_short_of_space, ttl_writes) else { continue };
+        let pause_factor = if is_short_of_space { AWAITED_PAUSE_FACTOR } else { ROUTINE_PAUSE_FACTOR };
+        let Some(totals) = erase(&gc, pass.which, pause_factor).await else { continue };
+        if let Some(rest) = schedule.finish_pass(pass, totals, clock::monotonic_now()) {
+            clock::sleep(rest).await;
         }
-        let written = gc.storage.statistics().ending;
-        if nothing_since != Some(written) {
-            let pass = if is_short {
-                erase(&gc, Erase::All, AWAITED_PAUSE_FACTOR)
-            } else {
-                erase(&gc, Erase::Old, ROUTINE_PAUSE_FACTOR)
-            };
-            let Some(totals) = pass.await else { continue };
-            nothing_since = (totals.postponed == 0).then_some(written);
-            if is_short && totals.selected * u64::from(ROUTINE_PAUSE_FACTOR) < totals.postponed {
-                // A disk that is filled with live values must not be scanned without rest.
-                clock::sleep((began.elapsed() * ROUTINE_PAUSE_FACTOR).min(ROUTINE_RETENTION)).await;
-            }
-        }
-        routine_at = began + ROUTINE_RETENTION;
     }
 }
 

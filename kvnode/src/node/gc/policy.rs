@@ -1,4 +1,5 @@
-//! Decides when GC starts, stops yielding to clients or counts as falling behind, and when a store is rewritten.
+//! Decides when GC starts, stops yielding to clients or counts as falling behind, when expired values are erased, and
+//! when a store is rewritten.
 //!
 //! A run reads the whole store, so it waits for garbage in proportion to the live keys, which bounds its cost per dead
 //! key. An epoch carries only the horizon. Its age shows the other nodes why the run was started.
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use protocol::register::gc_horizon::GcHorizon;
 
+use super::sweep::{ROUTINE_PAUSE_FACTOR, SweepTotals};
 use crate::node::repair::gc_progress::{GC_INTERVAL, micros};
 use crate::storage::{DiskSpace, ReclaimProgress};
 
@@ -27,6 +29,8 @@ const AMOUNT_WAIT: Duration = Duration::from_secs(300);
 const PRESSURE_WAIT: Duration = Duration::from_secs(60);
 /// How long most keys may be dead without a run that removes a tenth of them.
 const BEHIND_AFTER: Duration = Duration::from_secs(3600);
+/// The interval between routine passes over expired values, and the time for which they keep a value after its expiry.
+pub(super) const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
 /// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
 const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
 /// After a start, a full disk gets one rewrite if more than one in this many records is a tombstone.
@@ -125,6 +129,59 @@ pub(super) struct RunTimes {
     pub(super) last_horizon_age: Duration,
 }
 
+/// Which expired values a pass erases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Erase {
+    /// Values that expired at least an hour ago.
+    Old,
+    All,
+}
+
+/// A pass over the expired values that has begun.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ExpiryPass {
+    pub(super) which: Erase,
+    began: Instant,
+    ttl_writes: u64,
+}
+
+/// Asks for a pass hourly, and continually while the disk is short of space. Passes are skipped while the store has no
+/// values with a TTL.
+#[derive(Debug)]
+pub(super) struct ExpirySchedule {
+    routine_at: Instant,
+    /// The count of writes with a TTL before the last pass, if that pass left no such value.
+    empty_at_ttl_writes: Option<u64>,
+}
+
+impl ExpirySchedule {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { routine_at: now + ROUTINE_RETENTION, empty_at_ttl_writes: None }
+    }
+
+    /// `ttl_writes` counts the values that were written with a TTL. A pass that is never finished stays due.
+    pub(super) fn due_pass(&mut self, now: Instant, is_short_of_space: bool, ttl_writes: u64) -> Option<ExpiryPass> {
+        if !is_short_of_space && now < self.routine_at {
+            return None;
+        }
+        if self.empty_at_ttl_writes == Some(ttl_writes) {
+            self.routine_at = now + ROUTINE_RETENTION;
+            return None;
+        }
+        let which = if is_short_of_space { Erase::All } else { Erase::Old };
+        Some(ExpiryPass { which, began: now, ttl_writes })
+    }
+
+    /// Returns how long to rest, because a disk that is filled with live values must not be scanned without a pause.
+    pub(super) fn finish_pass(&mut self, pass: ExpiryPass, totals: SweepTotals, now: Instant) -> Option<Duration> {
+        self.empty_at_ttl_writes = (totals.postponed == 0).then_some(pass.ttl_writes);
+        self.routine_at = pass.began + ROUTINE_RETENTION;
+        let is_mostly_live = totals.selected * u64::from(ROUTINE_PAUSE_FACTOR) < totals.postponed;
+        let rest = now.saturating_duration_since(pass.began) * ROUTINE_PAUSE_FACTOR;
+        (pass.which == Erase::All && is_mostly_live).then(|| rest.min(ROUTINE_RETENTION))
+    }
+}
+
 /// Decides when a store on a full disk is rewritten.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RewriteSchedule {
@@ -205,6 +262,33 @@ mod tests {
         assert!(schedule.is_behind(began + BEHIND_AFTER));
         schedule.finish_run(50_000);
         assert!(!schedule.is_behind(began + BEHIND_AFTER));
+    }
+
+    #[test]
+    fn expired_values_are_erased_hourly_while_any_value_has_a_ttl() {
+        let began = clock::monotonic_now();
+        let hour = |count| began + ROUTINE_RETENTION * count;
+        let mut schedule = ExpirySchedule::new(began);
+        assert!(schedule.due_pass(began + ROUTINE_RETENTION / 2, false, 7).is_none());
+        let aborted = schedule.due_pass(hour(1), false, 7).expect("an hour has passed");
+        assert_eq!(aborted.which, Erase::Old);
+        let pass = schedule.due_pass(hour(1), false, 7).expect("the aborted pass is repeated");
+        assert_eq!(schedule.finish_pass(pass, SweepTotals::default(), hour(1)), None);
+        assert!(schedule.due_pass(hour(1), false, 8).is_none());
+        assert!(schedule.due_pass(hour(2), false, 7).is_none(), "no value has a TTL");
+        assert!(schedule.due_pass(hour(3), false, 8).is_some());
+    }
+
+    #[test]
+    fn disk_that_is_short_of_space_is_scanned_at_once_but_rests_if_most_values_are_live() {
+        let began = clock::monotonic_now();
+        let mut schedule = ExpirySchedule::new(began);
+        for (selected, expected) in [(100, None), (99, Some(Duration::from_secs(18)))] {
+            let pass = schedule.due_pass(began, true, 7).expect("the disk is short of space");
+            assert_eq!(pass.which, Erase::All);
+            let totals = SweepTotals { selected, postponed: 900, bytes: 0 };
+            assert_eq!(schedule.finish_pass(pass, totals, began + Duration::from_secs(2)), expected);
+        }
     }
 
     #[test]

@@ -15,8 +15,8 @@ use protocol::id::{EpochNumber, NodeId};
 use protocol::ring::epoch::RingEpoch;
 use protocol::ring::tombstone_gc;
 
-use super::expiry::{self, Erase};
-use super::policy::{self, RunTimes};
+use super::expiry;
+use super::policy::{self, Erase, RunTimes};
 use super::state::Gc;
 use super::sweep::{AWAITED_PAUSE_FACTOR, Sweeper};
 use super::votes;
