@@ -35,8 +35,13 @@ def main() -> None:
     bed.use(bed.source)
     digest = hashlib.sha256((bed.source / "nodes/machine.sh").read_bytes()).hexdigest()
     script = {f'module.nodes.aws_s3_object.support["kvnode/{digest}/machine.sh"]': ["create"]}
-    same("changes since the release", bed.terraform.changes(), CHANGED_SINCE | script)
+    binary_digest = hashlib.sha256((bed.work / "kvnode").read_bytes()).hexdigest()
+    binary = f'module.nodes.aws_s3_object.artifact["kvnode/{binary_digest}/kvnode"]'
+    same("changes since the release", bed.terraform.changes(), CHANGED_SINCE | script | {binary: ["update"]})
     plan = json.loads(bed.terraform.run("show", "-json", "change.plan").stdout)
+    (change,) = [one["change"] for one in plan["resource_changes"] if one["address"] == binary]
+    changed = [name for name, value in change["before"].items() if change["after"].get(name) != value]
+    same("changed attributes of the binary, which is not uploaded again", changed, ["override_provider"])
     moves = [one for one in plan["resource_changes"] if "previous_address" in one]
     same("moves", [one["address"].removeprefix(one["previous_address"]) for one in moves], ["[0]"] * MOVED)
     bed.terraform.run("apply", "-input=false", "-no-color", "change.plan")
