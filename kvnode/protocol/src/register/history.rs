@@ -135,11 +135,13 @@ impl UpdateHistory {
         self.entries.iter().map(|entry| entry.seconds).fold(self.mark, u32::max)
     }
 
-    /// Lowers the times that were stored while all clocks were far ahead, which would otherwise refuse every request.
-    /// Entry nodes now reject the requests with those times. `now` must come from a confirmed clock.
+    /// Lowers the times that were stored while all clocks were far ahead, which would otherwise refuse every request and
+    /// stop the window. Entry nodes now reject the requests with those times. `now` must come from a confirmed clock: a
+    /// time that has merely passed can be hours behind, and would make recent results look old.
     pub(super) fn lower_future_times(&mut self, now: u32) {
         let entries = self.entries.iter_mut().map(|entry| &mut entry.seconds);
-        let times = entries.chain([&mut self.mark, &mut self.untimed_until]);
+        let spans = self.spans.iter_mut().map(|(_, seconds)| seconds);
+        let times = entries.chain(spans).chain([&mut self.mark, &mut self.untimed_until]);
         // One second back, so that a request that is issued now is new, and its proposal stores the correction.
         times
             .filter(|time| **time > now.saturating_add(RETRY_WINDOW_SECONDS))
@@ -218,12 +220,6 @@ impl UpdateHistory {
 
     /// Advances the window. `now` is a time that has certainly passed, or 0 if none is known.
     pub(super) fn advance_window(&mut self, now: u32) {
-        for (_, seconds) in &mut self.spans {
-            // A wrong clock must not keep the window from ever moving.
-            if now > 0 && *seconds > now.saturating_add(RETRY_WINDOW_SECONDS) {
-                *seconds = now;
-            }
-        }
         let is_old = |(_, seconds): &&(u64, u32)| seconds.saturating_add(RETRY_WINDOW_SECONDS + 1) < now;
         let old = self.spans.iter().take_while(is_old).count();
         self.stale = self.spans.drain(..old).next_back().map_or(self.stale, |(serial, _)| serial);
@@ -416,6 +412,32 @@ mod tests {
         history.advance_window(100 + RETRY_WINDOW_SECONDS);
         assert_eq!(history.recently_evicted(), Some((0, 1100 - MAX_HISTORY_ENTRIES as u64)));
         history.advance_window(102 + RETRY_WINDOW_SECONDS);
+        assert_eq!(history.recently_evicted(), None);
+    }
+
+    fn history_with_evictions_at(seconds: u32) -> UpdateHistory {
+        let mut history = UpdateHistory::default();
+        for slot in 0..100 {
+            history.record(&result(slot, 0, seconds), seconds);
+        }
+        history
+    }
+
+    #[test]
+    fn clock_that_is_behind_does_not_shorten_the_window() {
+        let mut history = history_with_evictions_at(10_000);
+        history.advance_window(10_000 - 7200);
+        history.advance_window(10_001);
+        assert_eq!(history.recently_evicted(), Some((0, 100 - MAX_HISTORY_ENTRIES as u64)));
+    }
+
+    #[test]
+    fn window_moves_again_after_all_clocks_were_ahead() {
+        let mut history = history_with_evictions_at(10_000 + 7200);
+        history.lower_future_times(10_000);
+        history.advance_window(10_000 + RETRY_WINDOW_SECONDS);
+        assert!(history.recently_evicted().is_some());
+        history.advance_window(10_002 + RETRY_WINDOW_SECONDS);
         assert_eq!(history.recently_evicted(), None);
     }
 }
