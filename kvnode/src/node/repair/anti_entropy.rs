@@ -2,6 +2,7 @@
 //!
 //! Root hashes are compared first, so replicas that agree cost ten bytes per partition and no disk reads. Writes in
 //! flight make replicas differ briefly, so a partition is read only if the same segment differs several times in a row.
+//! Under heavy load a replica can lag for longer than that, so each partition is compared once more when its turn comes.
 //! Every node pulls and none pushes. `full` is the repair that reads every key.
 
 use std::collections::{BTreeMap, HashMap};
@@ -48,6 +49,9 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         clock::sleep(ROUND_INTERVAL).await;
         let before = std::mem::replace(&mut gc_horizon, in_force());
         if before.is_some() && before != gc_horizon {
+            // GC may have dropped a tombstone that only this node had, and left the peer's new copy. The difference is
+            // then the same as before, but this node is the one that is behind.
+            examined.clear();
             clock::sleep(PAUSE_AFTER_GC).await;
             continue;
         }
@@ -61,7 +65,7 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
                 let differences = lasting_differences(&repair, &ring, source, partitions).await;
                 for (partition, difference) in differences.unwrap_or_default() {
                     let is_known = examined.get(&(source, partition)) == Some(&difference.root());
-                    if is_known || pull_newer(&repair, &ring, source, partition).await {
+                    if is_known || pull_newer(&repair, &ring, source, partition, &difference).await {
                         found.insert((source, partition), difference.root());
                     }
                 }
@@ -82,7 +86,18 @@ fn shared_partitions_by_peer(ring: &RingEpoch, me: NodeId) -> BTreeMap<NodeId, V
     by_node
 }
 
-async fn pull_newer(repair: &Arc<Repair>, ring: &RingEpoch, source: NodeId, partition: PartitionId) -> bool {
+/// Pulls a partition, unless writes in flight explain the difference by now. Returns whether it was pulled.
+async fn pull_newer(
+    repair: &Arc<Repair>,
+    ring: &RingEpoch,
+    source: NodeId,
+    partition: PartitionId,
+    difference: &PartitionDigest,
+) -> bool {
+    let now = compare_digests(repair, ring.number(), source, vec![partition]).await.unwrap_or_default();
+    if !now.get(&partition).is_some_and(|now| has_unchanged_segment(difference, now)) {
+        return false;
+    }
     let pull = PartitionPull {
         repair,
         ring,
@@ -93,6 +108,12 @@ async fn pull_newer(repair: &Arc<Repair>, ring: &RingEpoch, source: NodeId, part
         skips_corrupt: false,
     };
     pull.records().await.is_some()
+}
+
+/// Whether a segment still differs in the same way. A missed write does that, whereas a replica that only lags differs
+/// by other writes each time. A missed write that shares its segment with writes in flight waits for a later round.
+fn has_unchanged_segment(earlier: &PartitionDigest, now: &PartitionDigest) -> bool {
+    earlier.0.iter().zip(&now.0).any(|(earlier, now)| *earlier != 0 && earlier == now)
 }
 
 /// Returns the segments that differ in every one of several comparisons; `None` if digests are unavailable.
@@ -191,4 +212,37 @@ async fn local_digests(
         clock::sleep(HASHING_PAUSE).await;
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use protocol::stamp::Stamp;
+
+    use super::*;
+
+    /// The difference between replicas of which only one has these keys.
+    fn difference_of(keys: impl IntoIterator<Item = u32>) -> PartitionDigest {
+        let mut digest = PartitionDigest::default();
+        for key in keys {
+            digest.change(&key.to_be_bytes(), None, Some(Stamp { time: 1, writer: 7, rmw: 0 }));
+        }
+        digest
+    }
+
+    #[test]
+    fn replica_that_only_lags_is_not_pulled() {
+        let earlier = difference_of(0..200);
+        let later = difference_of(200..400);
+        assert_ne!(later.lasting(&earlier).root(), 0, "the same segments differ both times");
+        assert!(!has_unchanged_segment(&earlier, &later));
+        assert!(!has_unchanged_segment(&earlier, &difference_of([])));
+    }
+
+    #[test]
+    fn missed_write_is_pulled_among_writes_in_flight() {
+        let with_missed_write = |in_flight: Range<u32>| difference_of(in_flight.chain([1000]));
+        assert!(has_unchanged_segment(&with_missed_write(0..5), &with_missed_write(5..10)));
+    }
 }
