@@ -7,9 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::policy::{Erase, ExpirySchedule, ROUTINE_RETENTION};
+use super::policy::{
+    AWAITED_PAUSE_FACTOR, Erase, ExpirySchedule, ROUTINE_PAUSE_FACTOR, ROUTINE_RETENTION, SweepTotals,
+};
 use super::state::Gc;
-use super::sweep::{AWAITED_PAUSE_FACTOR, ROUTINE_PAUSE_FACTOR, SweepTotals, Sweeper};
+use super::sweep::Sweeper;
 use crate::node::repair::gc_progress::micros;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use protocol::register::gc_horizon::GcHorizon;
 
-use super::sweep::{ROUTINE_PAUSE_FACTOR, SweepTotals};
 use crate::node::repair::gc_progress::{GC_INTERVAL, micros};
 use crate::storage::{DiskSpace, ReclaimProgress};
 
@@ -31,6 +30,9 @@ const PRESSURE_WAIT: Duration = Duration::from_secs(60);
 const BEHIND_AFTER: Duration = Duration::from_secs(3600);
 /// The interval between routine passes over expired values, and the time for which they keep a value after its expiry.
 pub(super) const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
+/// The pause after a page of a sweep, as a multiple of its duration, for routine and for awaited work.
+pub(super) const ROUTINE_PAUSE_FACTOR: u32 = 9;
+pub(super) const AWAITED_PAUSE_FACTOR: u32 = 1;
 /// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
 const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
 /// After a start, a full disk gets one rewrite if more than one in this many records is a tombstone.
@@ -127,6 +129,14 @@ pub(super) struct RunTimes {
     pub(super) now: Instant,
     pub(super) uptime: Duration,
     pub(super) last_horizon_age: Duration,
+}
+
+/// The sums over the pages of a sweep.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct SweepTotals {
+    pub(super) selected: u64,
+    pub(super) postponed: u64,
+    pub(super) bytes: u64,
 }
 
 /// Which expired values a pass erases.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use protocol::id::PartitionId;
 use protocol::ring::epoch::RingEpoch;
 
+use super::policy::SweepTotals;
 use super::state::Gc;
 use crate::node::replica::local::successor_key;
 use crate::runtime::clock;
@@ -20,17 +21,6 @@ const MAX_PAGE_ROWS: usize = 4096;
 /// The rows to scan for each write, because only a part of them is garbage.
 const ROWS_PER_WRITE: usize = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a page as a multiple of its duration, for routine and for awaited work.
-pub(super) const ROUTINE_PAUSE_FACTOR: u32 = 9;
-pub(super) const AWAITED_PAUSE_FACTOR: u32 = 1;
-
-/// The sums over the pages of a sweep.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct SweepTotals {
-    pub(super) selected: u64,
-    pub(super) postponed: u64,
-    pub(super) bytes: u64,
-}
 
 /// A sweep in progress. Its methods return `None` if the store refuses the work, or if the ring has changed.
 pub(super) struct Sweeper<'a> {

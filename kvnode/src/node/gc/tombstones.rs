@@ -16,9 +16,9 @@ use protocol::ring::epoch::RingEpoch;
 use protocol::ring::tombstone_gc;
 
 use super::expiry;
-use super::policy::{self, Erase, RunTimes};
+use super::policy::{self, AWAITED_PAUSE_FACTOR, Erase, RunTimes};
 use super::state::Gc;
-use super::sweep::{AWAITED_PAUSE_FACTOR, Sweeper};
+use super::sweep::Sweeper;
 use super::votes;
 use crate::node::membership::clocks;
 use crate::node::operation::MemberState;

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use protocol::ring::epoch::RingEpoch;
 
+use super::policy::AWAITED_PAUSE_FACTOR;
 use super::state::Gc;
-use super::sweep::{AWAITED_PAUSE_FACTOR, Sweeper};
+use super::sweep::Sweeper;
 use crate::node::membership::clocks;
 use crate::peer::FailureKind;
 use crate::storage::{Sweep, SweptPage};
