@@ -15,12 +15,16 @@ use super::tombstone_gc::run_tombstone_gc;
 
 const KEYS_PER_VISIT: usize = 5;
 const SMALL_CYCLE_KEYS: usize = 40_000;
+/// Over a million of them are stored, because the refused renewal leaves no row.
+const LARGE_CYCLE_KEYS: usize = 1_300_000;
 const CONCURRENT_VISITS: usize = 128;
 const TTL: Duration = Duration::from_secs(60);
 /// GC keeps votes for two minutes.
 const VOTE_RETENTION: Duration = Duration::from_secs(122);
 const GC_TIMEOUT: Duration = Duration::from_secs(1800);
 const MIB: f64 = 1_048_576.0;
+/// The peak of `docs/operations/limits.md` for a cache of 128 MiB: the cache, the key index, two budgets and the process.
+const DOCUMENTED_PEAK_MIB: f64 = 3.0 * 128.0 + 16.0 + 2.0 * 128.0 + 200.0;
 
 fn new_key(prefix: &str) -> Vec<u8> {
     format!("{prefix}/{:032x}", rand::random::<u128>()).into_bytes()
@@ -55,6 +59,17 @@ struct CycleMetrics {
     relative_latency: f64,
 }
 
+impl CycleMetrics {
+    fn peak(cycles: &[Self]) -> Self {
+        let highest = |metric: fn(&Self) -> f64| cycles.iter().map(metric).fold(0.0, f64::max);
+        Self {
+            store_mib: highest(|cycle| cycle.store_mib),
+            resident_mib: highest(|cycle| cycle.resident_mib),
+            relative_latency: highest(|cycle| cycle.relative_latency),
+        }
+    }
+}
+
 async fn measure(cluster: &ProcessCluster) -> CycleMetrics {
     let client = cluster.client(0);
     let mut ratios = Vec::new();
@@ -83,7 +98,6 @@ async fn create_dead_keys(cluster: &ProcessCluster, keys: usize) -> CycleMetrics
     let took = began.elapsed();
     let metrics = measure(cluster).await;
     println!("{keys} keys in {took:.0?}: {metrics:.1?}");
-    clock::sleep(VOTE_RETENTION).await;
     metrics
 }
 
@@ -104,35 +118,61 @@ async fn collect_all(cluster: &ProcessCluster) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "deep: churn"]
-async fn disk_memory_and_latency_level_off_under_churn() {
+async fn start_cluster(cache_mib: u32) -> ProcessCluster {
     let mut cluster = ProcessCluster::prepare(3).await;
-    cluster.extra_flags.push("--cache-size=128MiB".to_owned());
+    cluster.extra_flags.push(format!("--cache-size={cache_mib}MiB"));
     cluster.start_all();
     cluster.bootstrap().await;
     cluster.await_ready().await;
-    let mut small = Vec::new();
-    for _ in 0..4 {
-        small.push(create_dead_keys(&cluster, SMALL_CYCLE_KEYS).await);
-        collect_all(&cluster).await;
+    cluster
+}
+
+async fn run_small_cycle(cluster: &ProcessCluster) -> CycleMetrics {
+    let metrics = create_dead_keys(cluster, SMALL_CYCLE_KEYS).await;
+    clock::sleep(VOTE_RETENTION).await;
+    collect_all(cluster).await;
+    metrics
+}
+
+/// One cycle fills this cache. With a larger one, a cache that is still filling would look like a leak.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: churn"]
+async fn disk_memory_and_latency_level_off_over_gc_cycles() {
+    let cluster = start_cluster(8).await;
+    let mut cycles = Vec::new();
+    for _ in 0..7 {
+        cycles.push(run_small_cycle(&cluster).await);
     }
-    assert!(small[3].store_mib <= 1.25 * small[1].store_mib + 32.0, "{small:.1?}");
-    assert!(small[3].resident_mib <= 1.25 * small[1].resident_mib, "{small:.1?}");
+    // Each metric swings with the engine's segments, so the peaks of several cycles are compared.
+    let early = CycleMetrics::peak(&cycles[1..4]);
+    let late = CycleMetrics::peak(&cycles[4..]);
+    assert!(late.store_mib <= 1.25 * early.store_mib + 32.0, "{cycles:.1?}");
+    assert!(late.resident_mib <= 1.25 * early.resident_mib, "{cycles:.1?}");
+    assert!(late.relative_latency <= 2.0 * early.relative_latency, "{cycles:.1?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: churn"]
+async fn million_dead_keys_are_collected_and_leave_no_cost() {
+    let cluster = start_cluster(128).await;
+    let first = run_small_cycle(&cluster).await;
 
     let collected = async || cluster.metric(0, "kvnode_forgotten_deletes_total").await;
     let by_request = collected().await;
-    let large = create_dead_keys(&cluster, env_number("KVSTORE_CHURN_KEYS").unwrap_or(1_100_000)).await;
+    let keys = env_number("KVSTORE_CHURN_KEYS").unwrap_or(LARGE_CYCLE_KEYS);
+    let halfway = create_dead_keys(&cluster, keys / 2).await;
+    let large = create_dead_keys(&cluster, keys / 2).await;
+    clock::sleep(VOTE_RETENTION).await;
     eventually("a run of GC that nobody requested", GC_TIMEOUT, async || {
         if collected().await > by_request { Ok(()) } else { Err("no tombstone was dropped".to_owned()) }
     })
     .await;
     collect_all(&cluster).await;
 
-    let last = create_dead_keys(&cluster, SMALL_CYCLE_KEYS).await;
-    collect_all(&cluster).await;
-    assert!(last.store_mib <= 1.25 * large.store_mib, "{large:.1?} {last:.1?}");
-    assert!(last.resident_mib.max(large.resident_mib) <= 2.0 * small[3].resident_mib, "{large:.1?} {last:.1?}");
-    let usual_latency = small.iter().map(|cycle| cycle.relative_latency).fold(0.0, f64::max);
-    assert!(last.relative_latency <= 2.0 * usual_latency, "{small:.1?} {last:.1?}");
+    let last = run_small_cycle(&cluster).await;
+    let all = [first, halfway, large, last];
+    assert!(last.store_mib <= 1.25 * large.store_mib, "{all:.1?}");
+    assert!(CycleMetrics::peak(&all).resident_mib <= DOCUMENTED_PEAK_MIB, "{all:.1?}");
+    assert!(last.resident_mib <= 1.25 * halfway.resident_mib.max(large.resident_mib), "{all:.1?}");
+    assert!(last.relative_latency <= 2.0 * first.relative_latency, "{all:.1?}");
 }
