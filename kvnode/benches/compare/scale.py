@@ -31,6 +31,8 @@ MAX_REQUEST_RATIO = 2
 MAX_TASK_RATIO = 15
 VALUE_BYTES = 200
 HOT_KEYS = 10_000
+# After this many gets per hot key, each replica has read about 96 % of them.
+WARMING_GETS_PER_KEY = 5
 # `drive` uses the value size as the prefix of its keys.
 SESSIONS: dict[str, object] = {"size": VALUE_BYTES, "keys": HOT_KEYS}
 SETTINGS: dict[str, object] = {"size": 256, "keys": 1000}
@@ -129,6 +131,12 @@ class Cluster:
             self.kvctl("kv", "import", "--overwrite", file)
         file.unlink()
 
+    def warm_up(self) -> None:
+        """Makes the hot keys hot. A fixed time would leave most of them unread on a slow machine."""
+        gets = 0.0
+        while gets < WARMING_GETS_PER_KEY * HOT_KEYS:
+            gets += measure(self.store, connections=16, warmup=0, seconds=1, **REQUESTS["get"])["rate"]
+
     def backup(self) -> None:
         file = self.store.folder / "backup.jsonl"
         with self.timing("backup"):
@@ -161,6 +169,7 @@ class Cluster:
 def measure_clusters(clusters: list[Cluster]) -> None:
     for cluster in clusters:
         cluster.import_sessions()
+        cluster.warm_up()
     for name, load in REQUESTS.items():
         for cluster in clusters * ROUNDS:
             found = measure(cluster.store, connections=16, warmup=1, **load)
