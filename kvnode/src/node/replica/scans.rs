@@ -64,7 +64,22 @@ impl ScanRunner {
         {
             self.tasks.spawn("index", build_index(build, self.storage.clone(), self.tasks.clone()));
         }
-        page.map(page_to_reply)
+        page.map(|page| self.reply_to_listing(request, options, page))
+    }
+
+    /// Also reads ahead of a listing that walks many keys, unless other scans need all permits.
+    fn reply_to_listing(&self, request: &ScanRequest, options: PageOptions, page: ScanPage) -> PeerReply {
+        if let Some(start) = self.storage.take_read_ahead(&page, options)
+            && let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned()
+        {
+            let storage = self.storage.clone();
+            let ScanRequest { partitions, end, .. } = request.clone();
+            self.tasks.spawn_blocking("read ahead", move || {
+                let _permit = permit;
+                storage.fill_index(&partitions, &start, &end, options);
+            });
+        }
+        PeerReply::Scanned { items: page.items, more: page.more }
     }
 
     /// Reads one page; none if the deadline comes first, for example because the disk hangs.
@@ -80,19 +95,25 @@ impl ScanRunner {
             }
         }
         let permit = clock::until(deadline, Arc::clone(&self.permits).acquire_owned()).await?.ok()?;
-        let (storage, now) = (self.storage.clone(), clocks::time_lower_bound_micros(&self.members));
+        let runner = self.clone();
+        let now = clocks::time_lower_bound_micros(&self.members);
         let scanned = self.tasks.run_blocking("scan", move || {
             let _permit = permit;
             match kind {
-                ScanKind::Records => listing_options(&request, || now)
-                    .and_then(|options| {
-                        storage.indexed_page(&request.partitions, &request.start, &request.end, options)
-                    })
-                    .map_or_else(|| local::scan(&storage, &request, now), page_to_reply),
-                ScanKind::Votes => local::scan_votes(&storage, &request),
+                ScanKind::Records => runner.scan_records(&request, now),
+                ScanKind::Votes => local::scan_votes(&runner.storage, &request),
             }
         });
         clock::until(deadline, scanned).await?
+    }
+
+    fn scan_records(&self, request: &ScanRequest, now: u64) -> PeerReply {
+        if let Some(options) = listing_options(request, || now)
+            && let Some(page) = self.storage.indexed_page(&request.partitions, &request.start, &request.end, options)
+        {
+            return self.reply_to_listing(request, options, page);
+        }
+        local::scan(&self.storage, request, now)
     }
 }
 
@@ -104,10 +125,6 @@ fn listing_options(request: &ScanRequest, now: impl FnOnce() -> u64) -> Option<P
         live_at: request.has(ScanRequest::LIVE_ONLY).then(now),
         ..PageOptions::new(request.max_items().clamp(1, MAX_ITEMS), request.with_values)
     })
-}
-
-fn page_to_reply(page: ScanPage) -> PeerReply {
-    PeerReply::Scanned { items: page.items, more: page.more }
 }
 
 async fn build_index(mut build: IndexBuild, storage: Storage, tasks: Tasks) {

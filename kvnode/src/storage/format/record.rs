@@ -116,7 +116,7 @@ pub(crate) fn decode(row: &[u8], stored: &[u8]) -> Result<RecordHead, Corruption
     decode_without_checksum(stored)
 }
 
-/// Reads a head whose bytes are known to be intact.
+/// Reads a head whose bytes are known to be intact, or are verified afterwards.
 pub(crate) fn decode_without_checksum(stored: &[u8]) -> Result<RecordHead, Corruption> {
     let mut reader = Reader::<_, Corruption>::new(stored);
     let [format, flags] = reader.array("format")?;

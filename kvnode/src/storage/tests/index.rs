@@ -191,6 +191,25 @@ fn a_hot_range_outlasts_a_walk_over_more_keys_than_fit() {
 }
 
 #[test]
+fn a_walk_with_read_ahead_misses_only_its_first_pages() {
+    let storage = open_large_store();
+    let options = PageOptions { live_at: Some(0), ..PageOptions::new(200, false) };
+    let mut misses = Vec::new();
+    for from in (0..10_000).step_by(200) {
+        if !list_hits(&storage, from, 200) {
+            misses.push(from);
+        }
+        let page = storage.indexed_page(&ALL, numbered_key(from).as_bytes(), b"", options).expect("a page");
+        if let Some(start) = storage.take_read_ahead(&page, options) {
+            assert_ne!(from, 0, "a single page is no walk");
+            assert_eq!(storage.take_read_ahead(&page, options), None, "one fill is enough");
+            storage.fill_index(&ALL, &start, b"", options);
+        }
+    }
+    assert_eq!(misses, [0, 200]);
+}
+
+#[test]
 fn writes_cannot_grow_a_range_past_the_bound() {
     let storage = open_large_store();
     assert!(!list_hits(&storage, 10_000, 10) && !list_hits(&storage, 0, 10));

@@ -2,6 +2,9 @@
 //!
 //! A fill is registered before its scan, and collects the changes that become durable in its range from then on. The
 //! scan sees all earlier ones and returns only durable records, so its result with those changes applied is current.
+//!
+//! A listing that walks many keys, as a backup does, would wait for a scan every few pages. So the first page that ends
+//! in a range of such a walk starts the fill of the next range.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,7 +19,7 @@ use super::page::MOVE_DELAY_MICROS;
 use super::ranges::Contents;
 use super::tree::{IndexKey, PackedMap};
 use crate::storage::format::keyspace;
-use crate::storage::read::scan::{self, OnCorrupt, PageOptions, PageWithRows, RowKind, ScanQuery};
+use crate::storage::read::scan::{self, OnCorrupt, PageOptions, PageWithRows, RowKind, ScanPage, ScanQuery};
 use crate::storage::{ReadError, Storage};
 
 /// Sorts after every key.
@@ -82,11 +85,32 @@ pub(in crate::storage) struct Fill<'a> {
     partitions: Vec<PartitionId>,
     keys: Range<Bytes>,
     options: PageOptions,
+    /// Whether the listing has run past the end of a range.
+    is_walking: bool,
 }
 
 /// Replaces the empty end, which means that there is no bound.
 pub(super) fn exclusive_end(end: &[u8]) -> &[u8] {
     if end.is_empty() { &AFTER_ALL_KEYS } else { end }
+}
+
+impl Storage {
+    /// Returns where the index should be filled ahead of the listing that got this page, at most once for each range.
+    pub(crate) fn take_read_ahead(&self, page: &ScanPage, options: PageOptions) -> Option<Bytes> {
+        if !page.more {
+            return None;
+        }
+        let (last, _) = page.items.last()?;
+        self.shared().index.state.lock().ranges.take_read_ahead(Contents::of(options), last.as_bytes())
+    }
+
+    /// Adds the range of a page to the index, unless it is unreadable. Blocks like [`Fill::scan`].
+    pub(crate) fn fill_index(&self, partitions: &[PartitionId], start: &[u8], end: &[u8], page: PageOptions) {
+        let fill = Fill::begin(self, partitions, start, end, page);
+        if let Ok(scanned) = fill.scan() {
+            fill.finish(&scanned);
+        }
+    }
 }
 
 impl<'a> Fill<'a> {
@@ -107,7 +131,8 @@ impl<'a> Fill<'a> {
         });
         let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
         let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
-        let limit = if state.ranges.covering(Contents::of(page), start).is_some() {
+        let is_walking = state.ranges.reach(Contents::of(page), start);
+        let limit = if is_walking {
             (needed * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
         } else {
             state.cold_listings += 1;
@@ -123,7 +148,7 @@ impl<'a> Fill<'a> {
             live_at: page.live_at.map(|now| now.saturating_sub(MOVE_DELAY_MICROS)),
             ..PageOptions::new(limit.min(MAX_RECORDS), false)
         };
-        Self { storage, number, partitions, keys, options }
+        Self { storage, number, partitions, keys, options, is_walking }
     }
 
     /// Reads the first records of the range. Blocks on disk I/O, and may wait for a sync.
@@ -167,7 +192,9 @@ impl<'a> Fill<'a> {
         for Change { key, partition, version } in collected.changes.iter().filter(|it| keys.contains(&it.key)) {
             tables.set((key, *partition), *version);
         }
-        state.ranges.insert(keys, tables);
+        // A short scan is not worth the risk that nobody lists its keys.
+        let starts_read_ahead = self.is_walking && page.more && page.items.len() > MIN_READ_AHEAD_RECORDS;
+        state.ranges.insert(keys, tables, starts_read_ahead);
         state.evict_ranges(index.max_bytes);
     }
 }

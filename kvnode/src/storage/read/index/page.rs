@@ -12,7 +12,7 @@ use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Value, Version};
 
-use super::fill::{Fill, exclusive_end};
+use super::fill::exclusive_end;
 use super::ranges::Contents;
 use super::tree::Cursor;
 use super::{CORRUPT, IndexState, IndexTables};
@@ -49,9 +49,7 @@ impl Storage {
         let read = || PageCollector::new(partitions, start, end, options, false).page(self.shared());
         match read() {
             Err(Miss::NotCovered) => {
-                let fill = Fill::begin(self, partitions, start, end, options);
-                let scanned = fill.scan().ok()?;
-                fill.finish(&scanned);
+                self.fill_index(partitions, start, end, options);
                 read().ok()
             }
             other => other.ok(),

@@ -41,6 +41,8 @@ pub(super) struct ListedRange {
     pub(super) tables: IndexTables,
     /// The range's key in [`ListedRanges::by_use`].
     last_use: u64,
+    /// Whether the next listing of this range should fill the range after it.
+    starts_read_ahead: bool,
 }
 
 struct RangeId {
@@ -88,8 +90,20 @@ impl ListedRanges {
         }
     }
 
+    /// Whether a range covers a key, or ends at it.
+    pub(super) fn reach(&self, contents: Contents, key: &[u8]) -> bool {
+        let mut before = self.by_start[contents as usize].range::<[u8], _>((Unbounded, Included(key)));
+        before.next_back().is_some_and(|(_, range)| key <= &range.end[..])
+    }
+
+    /// Returns where to read ahead of a listing that has reached a key, at most once for each range.
+    pub(super) fn take_read_ahead(&mut self, contents: Contents, key: &[u8]) -> Option<Bytes> {
+        let take = |range: &mut ListedRange| std::mem::take(&mut range.starts_read_ahead).then(|| range.end.clone());
+        self.change(contents, key, take)?.filter(|end| self.covering(contents, end).is_none())
+    }
+
     /// The bounds of the range that covers a key.
-    pub(super) fn covering(&self, contents: Contents, key: &[u8]) -> Option<Range<Bytes>> {
+    fn covering(&self, contents: Contents, key: &[u8]) -> Option<Range<Bytes>> {
         let (start, range) =
             self.by_start[contents as usize].range::<[u8], _>((Unbounded, Included(key))).next_back()?;
         (key < &range.end[..]).then(|| start.clone()..range.end.clone())
@@ -103,14 +117,14 @@ impl ListedRanges {
     }
 
     /// Adds a range that is not empty and has no partial overlaps. It replaces the ranges inside it.
-    pub(super) fn insert(&mut self, Range { start, end }: Range<Bytes>, tables: IndexTables) {
+    pub(super) fn insert(&mut self, Range { start, end }: Range<Bytes>, tables: IndexTables, starts_read_ahead: bool) {
         let contents = tables.contents;
         let inside = (Included(&start[..]), Excluded(&end[..]));
         while let Some((_, replaced)) = self.by_start[contents as usize].range::<[u8], _>(inside).next() {
             self.remove(replaced.last_use);
         }
         self.uses += 1;
-        let range = ListedRange { end, tables, last_use: self.uses };
+        let range = ListedRange { end, tables, last_use: self.uses, starts_read_ahead };
         self.bytes += range_bytes(&start, &range);
         self.by_use.insert(self.uses, RangeId { contents, start: start.clone() });
         self.by_start[contents as usize].insert(start, range);
