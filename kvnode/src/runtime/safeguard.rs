@@ -150,6 +150,10 @@ pub enum Safeguard {
     SettledBeforeGc,
     /// GC drops the votes of keys that have no record.
     OrphanedVotesDropped,
+    /// A read asks further replicas before it writes back a tombstone that GC may have dropped.
+    ReadsSpareGc,
+    /// After a slow self-test, commits count as failing until one is prompt again.
+    SlowCommitsFail,
 }
 
 impl Safeguard {

@@ -4,10 +4,14 @@
 //! round suffices. Otherwise the newest record is fetched, if needed, and written back to a quorum before it is
 //! returned, so that no later read sees an older value. Replicas report only durable state, so a crash cannot undo a
 //! read. The machine reads no clock: `Hedge` and `Deadline` are events.
+//!
+//! Replicas drop a tombstone at different times, and a write-back would undo that. So a read that may have met GC asks
+//! further replicas first. A quorum that has no record is then its result, as if no other replica had been asked.
 
 use super::super::quorum::Consistency;
 use super::super::record::{Record, Version, version_of};
 use super::super::stamp::Stamp;
+use super::gc_horizon::GcHorizon;
 use super::replicas::{
     Participants, QuorumEvent, QuorumFailure, QuorumTracker, ReplicaIndex, ReplicaRequestKind, SendRequest,
 };
@@ -27,6 +31,9 @@ pub struct QuorumRead {
     /// A replica that reported `newest_value`, and was not yet asked for its record.
     value_holder: Option<ReplicaIndex>,
     repaired: bool,
+    /// Tombstones below this horizon are written back only if no quorum agrees in time.
+    gc_horizon: GcHorizon,
+    has_ignored_hedge: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,10 +79,19 @@ impl QuorumRead {
             newest_value: Version::NONE,
             value_holder: None,
             repaired: false,
+            gc_horizon: GcHorizon::NONE,
+            has_ignored_hedge: false,
         };
         get.ask_one(ReplicaRequestKind::Read, out);
         while get.replicas.asked() < get.required && get.ask_one(ReplicaRequestKind::ReadVersion, out) {}
         get
+    }
+
+    /// Avoids writing back the tombstones that GC is dropping. The caller must repeat `Hedge` while a replica is silent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_gc_horizon(self, gc_horizon: GcHorizon) -> Self {
+        Self { gc_horizon, ..self }
     }
 
     /// Returns the record to send with [`ReplicaRequestKind::Write`].
@@ -106,6 +122,13 @@ impl QuorumRead {
             }
             QuorumEvent::Reply { from, ask, reply } => self.on_reply(from, ask, reply, out),
             QuorumEvent::Unreached { from, ask, .. } => self.on_failure(from, ask, None, out),
+            QuorumEvent::Hedge if self.may_have_met_gc() => {
+                // The first hedge is timed for a single round trip, so only the second shows a silent replica.
+                if std::mem::replace(&mut self.has_ignored_hedge, true) {
+                    return self.write_back(out);
+                }
+                ReadProgress::Pending
+            }
             QuorumEvent::Hedge => {
                 self.ask_another_replica(self.next_request_kind(), out);
                 ReadProgress::Pending
@@ -190,7 +213,27 @@ impl QuorumRead {
         if best == Stamp::ZERO || self.holder_count() >= self.write_back_required {
             return self.finish();
         }
-        self.write_back(out)
+        if self.may_have_met_gc() { self.seek_agreeing_quorum(out) } else { self.write_back(out) }
+    }
+
+    /// Whether a quorum has replied, each replica with the same tombstone below the GC horizon or with no record.
+    fn may_have_met_gc(&self) -> bool {
+        let best = version_of(self.best.as_ref());
+        let mut stamps = self.replicas.preferred().filter_map(|replica| self.replicas.stamp_of(replica));
+        self.phase == ReadPhase::Query
+            && self.replicas.answers() >= self.required
+            && (1..self.write_back_required).contains(&self.holder_count())
+            && self.gc_horizon.may_collect(best, true)
+            && stamps.all(|stamp| stamp == Stamp::ZERO || stamp == best.stamp)
+    }
+
+    fn seek_agreeing_quorum(&mut self, out: &mut Vec<SendRequest>) -> ReadProgress {
+        if self.replicas.without_record() >= self.required {
+            self.best = None;
+            return self.finish();
+        }
+        while self.ask_one(ReplicaRequestKind::ReadVersion, out) {}
+        if self.replicas.awaited() > 0 { ReadProgress::Pending } else { self.write_back(out) }
     }
 
     /// Counts the replicas known to store the newest record durably.
@@ -235,6 +278,9 @@ impl QuorumRead {
         if self.replicas.usable() < self.required_replies() {
             return self.fail(self.replicas.too_few(self.required_replies(), false));
         }
+        if self.may_have_met_gc() {
+            return self.seek_agreeing_quorum(out);
+        }
         // The record is on its way from a nearer replica, so a version is replaced by a version.
         let ask = if ask == ReplicaRequestKind::ReadVersion { ask } else { self.next_request_kind() };
         self.ask_another_replica(ask, out);
@@ -270,6 +316,58 @@ pub use self::{QuorumRead as Get, ReadProgress as Progress};
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Content;
+
+    const TOMBSTONE: Record = Record { stamp: Stamp { time: 5, writer: 1, rmw: 2 }, content: Content::Tombstone };
+    const WRITE_BACK: [SendRequest; 1] = [SendRequest { to: ReplicaIndex(1), ask: ReplicaRequestKind::Write }];
+
+    fn version_reply(from: u8, version: Version) -> QuorumEvent {
+        let reply = ReplicaReply::Version(version);
+        QuorumEvent::Reply { from: ReplicaIndex(from), ask: ReplicaRequestKind::ReadVersion, reply }
+    }
+
+    /// Starts a read whose first replica has a tombstone, and whose second has no record.
+    fn read_half_dropped_tombstone(in_force: u64, out: &mut Vec<SendRequest>) -> QuorumRead {
+        let mut read = QuorumRead::start(&[0, 1, 2].map(ReplicaIndex), Consistency::Quorum, &mut Vec::new())
+            .with_gc_horizon(GcHorizon { announced: 9, in_force });
+        let reply = ReplicaReply::Record(Some(TOMBSTONE));
+        read.on_event(QuorumEvent::Reply { from: ReplicaIndex(0), ask: ReplicaRequestKind::Read, reply }, out);
+        assert_eq!(read.on_event(version_reply(1, Version::NONE), out), ReadProgress::Pending);
+        read
+    }
+
+    #[test]
+    fn third_replica_decides_on_a_tombstone_that_gc_is_dropping() {
+        for record in [None, Some(TOMBSTONE)] {
+            let mut out = Vec::new();
+            let mut read = read_half_dropped_tombstone(5, &mut out);
+            let progress = read.on_event(version_reply(2, version_of(record.as_ref())), &mut out);
+            assert_eq!(progress, ReadProgress::Done { record, repaired: false });
+            assert_eq!(out, [SendRequest { to: ReplicaIndex(2), ask: ReplicaRequestKind::ReadVersion }]);
+        }
+    }
+
+    #[test]
+    fn tombstone_is_written_back_if_the_third_replica_may_hold_the_deleted_value() {
+        let deleted = Version { stamp: Stamp { rmw: 1, ..TOMBSTONE.stamp }, is_value: true, expires_at: None };
+        let ask = ReplicaRequestKind::ReadVersion;
+        let unreached = QuorumEvent::Unreached { from: ReplicaIndex(2), ask, may_have_acted: false };
+        for event in [version_reply(2, deleted), unreached, QuorumEvent::Hedge] {
+            let mut out = Vec::new();
+            let mut read = read_half_dropped_tombstone(5, &mut Vec::new());
+            read.on_event(QuorumEvent::Hedge, &mut out);
+            assert_eq!(out, [], "the third replica is not late yet");
+            assert_eq!(read.on_event(event, &mut out), ReadProgress::Pending);
+            assert!(out.starts_with(&WRITE_BACK), "{out:?}");
+        }
+    }
+
+    #[test]
+    fn tombstone_above_the_horizon_is_written_back_at_once() {
+        let mut out = Vec::new();
+        read_half_dropped_tombstone(4, &mut out);
+        assert_eq!(out, WRITE_BACK);
+    }
 
     #[test]
     fn record_is_requested_again_only_if_its_request_failed() {

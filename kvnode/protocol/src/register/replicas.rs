@@ -222,6 +222,11 @@ impl QuorumTracker {
         self.count_matching(|status| matches!(status, ReplicaStatus::Answered(found) if found >= stamp))
     }
 
+    /// Counts the replicas that reported no record.
+    pub(super) fn without_record(&self) -> usize {
+        self.count_matching(|status| status == ReplicaStatus::Answered(Stamp::ZERO))
+    }
+
     /// Counts the replicas that have replied or have a request outstanding.
     #[must_use]
     pub fn asked(&self) -> usize {

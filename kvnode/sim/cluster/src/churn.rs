@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use kvsim_world::time;
 
 use crate::clients::PendingWrite;
@@ -48,6 +48,27 @@ pub(crate) async fn create_garbage(sim: &Sim, node: usize) {
     join_all(recipes.map(&run)).await;
 }
 
+/// Hosts that resumed together would have their timers in step, and drop each tombstone in the same instant.
+async fn suspend_and_resume_in_turn(sim: &Sim) {
+    let hosts: Vec<_> = (0..sim.plan.hosts).map(|index| sim.nodes.get(index).host).collect();
+    hosts.iter().for_each(|host| host.set_paused(true));
+    time::skip(TIME_BEFORE_RUN);
+    for host in hosts {
+        host.set_paused(false);
+        sleep_millis(150).await;
+    }
+}
+
+/// Keeps reading a dead key while its replicas drop it, which begins 10 s after the request for GC.
+async fn poll_during_gc(sim: &Sim, node: usize, key: &str) {
+    sleep_millis(10_000).await;
+    for _ in 0..50 {
+        let response = SimRequest::new(format!("GET /v1/kv/{key}")).send(sim, node).await;
+        sim.count("reads of a dead key during GC", response.is_ok_and(|it| it.status == 404).into());
+        sleep_millis(100).await;
+    }
+}
+
 pub(crate) async fn check_nothing_stays(sim: &Sim, node: usize) -> Option<()> {
     let mut dead_keys = sim.history.borrow().keys();
     for key in &dead_keys {
@@ -57,11 +78,13 @@ pub(crate) async fn check_nothing_stays(sim: &Sim, node: usize) -> Option<()> {
         })
         .await?;
     }
+    let polled_key = dead_keys.first().cloned().unwrap_or_else(|| CHURN_PREFIX.to_owned());
     dead_keys.insert(CHURN_PREFIX.to_owned());
     for run in 1..=MAX_GC_RUNS {
-        time::skip(TIME_BEFORE_RUN);
+        suspend_and_resume_in_turn(sim).await;
         sleep_millis(3000).await;
-        eventually(sim, Rule::Liveness, async || compact(sim).await).await?;
+        let collected = eventually(sim, Rule::Liveness, async || compact(sim).await);
+        join(collected, poll_during_gc(sim, node, &polled_key)).await.0?;
         let left = sim.stores.borrow().rows_naming(&dead_keys);
         if left.is_empty() {
             sim.count("stores emptied of garbage", 1);

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 72] = [
+const ALL_SAFEGUARDS: [Safeguard; 74] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -80,6 +80,8 @@ const ALL_SAFEGUARDS: [Safeguard; 72] = [
     Safeguard::ErasuresInFeed,
     Safeguard::SettledBeforeGc,
     Safeguard::OrphanedVotesDropped,
+    Safeguard::ReadsSpareGc,
+    Safeguard::SlowCommitsFail,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

@@ -55,6 +55,8 @@ pub enum Fault {
     FailingSyncs,
     /// Syncs succeed and make nothing durable. No guarantee survives this; it tests the checkers.
     IgnoredSyncs,
+    /// Each disk access takes 11 to 15 s, so the disk seems to hang and to recover in turn.
+    Crawling,
 }
 
 impl Fault {
@@ -272,8 +274,12 @@ pub fn fault(host: Host) -> Fault {
 }
 
 pub(crate) fn latency(host: Host) -> Duration {
-    let max_micros = if fault(host) == Fault::Slow { 300_000 } else { 2_000 };
-    Duration::from_micros(crate::random(|random| random.random_range(50..max_micros)))
+    let micros = match fault(host) {
+        Fault::Crawling => 11_000_000..15_000_000,
+        Fault::Slow => 50..300_000,
+        _ => 50..2_000,
+    };
+    Duration::from_micros(crate::random(|random| random.random_range(micros)))
 }
 
 /// Accesses the rows of the store that was opened last, synced or not. `None` if the host never had one.

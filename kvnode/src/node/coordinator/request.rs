@@ -152,7 +152,10 @@ pub(super) fn start_read(
     outbox: &mut Outbox,
 ) -> oneshot::Receiver<Result<VersionedRecord, FailedOperation>> {
     let ((result_tx, result_rx), mut sends) = (oneshot::channel(), Sends::new());
-    let machine = QuorumRead::start(target.route.participants(), target.options.consistency, &mut sends);
+    let mut machine = QuorumRead::start(target.route.participants(), target.options.consistency, &mut sends);
+    if Safeguard::ReadsSpareGc.is_on() {
+        machine = machine.with_gc_horizon(target.route.epoch.floor());
+    }
     let reader =
         ReadOperation { machine, progress: get::ReadProgress::Pending, result_tx, sharing, is_repeated: false };
     flight::start(target, reader, sends, sharing, outbox);

@@ -80,20 +80,31 @@ fn reset_unless_serving<const KINDS: usize>(outcomes: &Outcomes, path: &Mutex<Pa
     }
 }
 
-/// Has no deadline, so that tests do not pile up on a hung disk. Health reports that as a stuck sync.
+/// Tests until a commit ends in time. A disk that finishes a sync now and then serves no request, so the commits of real
+/// work do not count meanwhile.
 async fn test_commit(outcomes: &Outcomes) -> Outcome {
-    if outcomes.is_disk_full() || outcomes.storage.has_lost_files() {
-        return Outcome::Explained;
-    }
-    let began = clock::monotonic_now();
-    let (done, result) = oneshot::channel();
-    outcomes.storage.test_commit(move |result| drop(done.send(result)));
-    match result.await {
-        Ok(Ok(())) if began.elapsed() > DEFAULT_TIMEOUT => {
-            Outcome::Failed(format!("a commit takes longer than a request may, over {} s", DEFAULT_TIMEOUT.as_secs()))
+    loop {
+        if outcomes.is_disk_full() || outcomes.storage.has_lost_files() {
+            return Outcome::Explained;
         }
-        Ok(result) => commit_outcome(result),
-        Err(_) => Outcome::Unknown,
+        let (done, mut result) = oneshot::channel();
+        outcomes.storage.test_commit(move |result| drop(done.send(result)));
+        if let Some(result) = clock::until(clock::monotonic_now() + DEFAULT_TIMEOUT, &mut result).await {
+            return result.map_or(Outcome::Unknown, commit_outcome);
+        }
+        record_slow_commit(outcomes);
+        // There is no deadline, so that tests do not pile up on a hung disk.
+        while clock::until(clock::monotonic_now() + ROUND_INTERVAL, &mut result).await.is_none() {
+            record_slow_commit(outcomes);
+        }
+    }
+}
+
+fn record_slow_commit(outcomes: &Outcomes) {
+    if Safeguard::SlowCommitsFail.is_on() {
+        let error = format!("a commit takes longer than a request may, over {} s", DEFAULT_TIMEOUT.as_secs());
+        reset_unless_serving(outcomes, &outcomes.commits);
+        outcomes.commits.lock().record([Outcome::Unknown], Outcome::Failed(error), clock::monotonic_now());
     }
 }
 

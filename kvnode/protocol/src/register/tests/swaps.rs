@@ -214,7 +214,9 @@ impl RegisterWorld {
             let preference = swap.preference;
             swap.step = step.clone();
             operation.machine = match step {
-                CasStep::Read => ModelMachine::Get(QuorumRead::start(&preference, Consistency::Quorum, &mut out)),
+                CasStep::Read => ModelMachine::Get(
+                    QuorumRead::start(&preference, Consistency::Quorum, &mut out).with_gc_horizon(floor),
+                ),
                 CasStep::Prepare(_) => {
                     ModelMachine::Vote(Vote::start(&preference, ReplicaRequestKind::Prepare, &mut out))
                 }

@@ -297,7 +297,9 @@ impl RegisterWorld {
         let mut out = Vec::new();
         let mut progress = put::WriteProgress::Pending;
         let machine = if self.random.random_bool(0.5) {
-            ModelMachine::Get(QuorumRead::start(&preference, consistency, &mut out))
+            ModelMachine::Get(
+                QuorumRead::start(&preference, consistency, &mut out).with_gc_horizon(self.current_epoch().1),
+            )
         } else {
             let (put, first) = QuorumWrite::start(&preference, &self.zones, consistency, &mut out);
             progress = first;

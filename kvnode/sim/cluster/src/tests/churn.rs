@@ -64,6 +64,12 @@ fn refuted_gc_that_leaves_half_finished_writes() {
 }
 
 #[test]
+fn refuted_reads_that_undo_gc() {
+    let steps = [PutCold(A1), SECOND, Churn(A1)];
+    check_refuted(Safeguard::ReadsSpareGc, Rule::Garbage, &scripted_plan(IDLE, &steps));
+}
+
+#[test]
 fn one_gc_run_empties_a_healthy_cluster_and_a_single_node() {
     for members in [1, 3] {
         let plan = Plan { members, hosts: members, replicas: members, ..scripted_plan(IDLE, &[SECOND, Churn(A1)]) };

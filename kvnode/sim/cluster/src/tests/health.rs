@@ -20,6 +20,17 @@ fn refuted_healthy_while_no_disk_takes_writes() {
 }
 
 #[test]
+fn refuted_healthy_between_the_hangs_of_two_disks() {
+    let crawling = [SECOND, Disk(B1, Fault::Crawling), Disk(C1, Fault::Crawling), LASTING, LASTING];
+    let steps = [&crawling[..], &all_disks(Fault::None), &[LASTING, ExpectHealthy]].concat();
+    let writers =
+        Workload { clients: 6, most_pause_millis: 1500, conditional_percent: 100, named_percent: 100, ..CLIENTS };
+    let plan = scripted_plan(writers, &steps);
+    check_refuted(Safeguard::SlowCommitsFail, Rule::Health, &plan);
+    assert_passes(plan);
+}
+
+#[test]
 fn refuted_ready_without_connections() {
     let steps = [SECOND, CutStreams(A1), LASTING];
     check_refuted(Safeguard::HealthFromOutcomes, Rule::Health, &scripted_plan(CLIENTS, &steps));
