@@ -10,7 +10,7 @@
 #   kvsim       the daemon simulated: 10 000 seeds, days, 99 nodes        63  kvnode
 #   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
-#   churn       sessions, locks and rate limits through many GC cycles   45   kvnode/src/node/gc, kvnode/src/storage
+#   churn       sessions, locks and rate limits through many GC cycles   70   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.4.0 and back; the tests and clients of 0.3.0 and 0.4.0 25  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws

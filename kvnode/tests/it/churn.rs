@@ -11,7 +11,7 @@ use kvnode::runtime::clock;
 
 use super::bulk::{env_number, long_timeout_options};
 use super::cluster::{ProcessCluster, WAIT_TIMEOUT, eventually};
-use super::tombstone_gc::run_tombstone_gc;
+use super::tombstone_gc::{fetch_gc_status, run_tombstone_gc};
 
 const KEYS_PER_VISIT: usize = 5;
 const SMALL_CYCLE_KEYS: usize = 40_000;
@@ -30,23 +30,30 @@ fn new_key(prefix: &str) -> Vec<u8> {
     format!("{prefix}/{:032x}", rand::random::<u128>()).into_bytes()
 }
 
-/// Leaves an abandoned and a closed session, a refused renewal, a released lock and a counter. No request may fail.
-async fn visit(client: &Client) {
+fn expiring_put() -> PutOptions {
+    PutOptions { ttl: Some(TTL), options: long_timeout_options(), ..PutOptions::default() }
+}
+
+/// Leaves a closed session and a released lock. No request may fail.
+async fn leave_deleted_keys(client: &Client) {
     let options = long_timeout_options();
-    let put = PutOptions { ttl: Some(TTL), options, ..PutOptions::default() };
     let session = new_key("sessions");
-    for key in [&new_key("sessions"), &session] {
-        client.put(key, vec![b's'; 200].into(), &put).await.expect("a session");
-    }
-    let renew = async |key: &[u8]| client.renew(key, TTL, None, options).await.expect("a renewal");
-    assert!(matches!(renew(&session).await, Renewed::Done { .. }));
+    client.put(&session, vec![b's'; 200].into(), &expiring_put()).await.expect("a session");
+    assert!(matches!(client.renew(&session, TTL, None, options).await, Ok(Renewed::Done { .. })));
     client.delete(&session, options).await.expect("a logout");
-    assert_eq!(renew(&new_key("sessions")).await, Renewed::Absent);
     let lock = new_key("locks");
-    let taken = client.put_if(&lock, "holder".into(), &put, &Precondition::Absent, Some("take")).await;
+    let taken = client.put_if(&lock, "holder".into(), &expiring_put(), &Precondition::Absent, Some("take")).await;
     let Ok(Changed::Done(receipt)) = taken else { panic!("{taken:?}") };
     let released = client.delete_if(&lock, options, &Precondition::Is(receipt.etag), Some("release")).await;
     assert!(matches!(released, Ok(Changed::Done(_))), "{released:?}");
+}
+
+/// Also leaves an abandoned session, a refused renewal and a counter.
+async fn visit(client: &Client) {
+    let options = long_timeout_options();
+    leave_deleted_keys(client).await;
+    client.put(&new_key("sessions"), vec![b's'; 200].into(), &expiring_put()).await.expect("a session");
+    assert_eq!(client.renew(&new_key("sessions"), TTL, None, options).await.expect("a renewal"), Renewed::Absent);
     assert_eq!(client.increment(&new_key("rate"), 1, Some(TTL), options).await.expect("a counter"), 1);
 }
 
@@ -134,7 +141,7 @@ async fn run_small_cycle(cluster: &ProcessCluster) -> CycleMetrics {
     metrics
 }
 
-/// One cycle fills this cache. With a larger one, a cache that is still filling would look like a leak.
+/// The cache is small, because one that is still filling would look like a leak.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "deep: churn"]
 async fn disk_memory_and_latency_level_off_over_gc_cycles() {
@@ -175,4 +182,42 @@ async fn million_dead_keys_are_collected_and_leave_no_cost() {
     assert!(CycleMetrics::peak(&all).resident_mib <= DOCUMENTED_PEAK_MIB, "{all:.1?}");
     assert!(last.resident_mib <= 1.25 * halfway.resident_mib.max(large.resident_mib), "{all:.1?}");
     assert!(last.relative_latency <= 2.0 * first.relative_latency, "{all:.1?}");
+}
+
+/// Waits for an automatic run, and returns whether it removed more keys than the clients created meanwhile.
+#[expect(clippy::print_stdout, reason = "the numbers of the manual")]
+async fn next_run_shrinks_store(cluster: &ProcessCluster) -> bool {
+    let epoch = async || cluster.metric(0, "kvnode_ring_epoch").await;
+    let horizon = async || fetch_gc_status(cluster, 0).await.expect("a status").forgotten_up_to_micros;
+    let collected = async || cluster.metric(0, "kvnode_forgotten_deletes_total").await;
+    let last_epoch = epoch().await;
+    let last_horizon = horizon().await;
+    let collected_earlier = collected().await;
+    while epoch().await <= last_epoch {
+        clock::sleep(Duration::from_secs(1)).await;
+    }
+    let began = clock::monotonic_now();
+    let before = stored_keys(cluster, 0).await;
+    while horizon().await == last_horizon {
+        clock::sleep(Duration::from_secs(1)).await;
+    }
+    let after = stored_keys(cluster, 0).await;
+    let removed = collected().await - collected_earlier;
+    println!("GC under load removed {removed} keys in {:.0?}: from {before} to {after}", began.elapsed());
+    after < before
+}
+
+/// Expired keys are left out, because they only become garbage after an hour.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: churn"]
+async fn automatic_gc_outpaces_clients_at_full_rate() {
+    let cluster = start_cluster(128).await;
+    let clients = [0, 1, 2].map(|node| cluster.client_with_timeout(node, Role::Write, WAIT_TIMEOUT));
+    let load = stream::iter(clients.iter().cycle()).for_each_concurrent(CONCURRENT_VISITS, leave_deleted_keys);
+    // The first run finds mostly keys that are too young, and runs yield to the clients until a million keys are dead.
+    let runs = async { while !next_run_shrinks_store(&cluster).await {} };
+    tokio::select! {
+        () = runs => {}
+        _ = clock::until(clock::monotonic_now() + 3 * GC_TIMEOUT, load) => panic!("every run of GC lost to the clients"),
+    }
 }

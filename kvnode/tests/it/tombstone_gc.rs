@@ -9,7 +9,7 @@ use super::cluster::{ProcessCluster, WAIT_TIMEOUT, eventually};
 use super::replacement::await_epoch;
 use super::workload::{find_mismatches, options, put_options};
 
-async fn fetch_gc_status(cluster: &ProcessCluster, node: usize) -> Result<DeletesDocument, String> {
+pub(super) async fn fetch_gc_status(cluster: &ProcessCluster, node: usize) -> Result<DeletesDocument, String> {
     let document = cluster.client(node).cluster().await.map_err(|error| error.to_string())?;
     document.this_node.deletes.ok_or_else(|| "it forgets none".to_owned())
 }

@@ -7,9 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::policy::{
-    AWAITED_PAUSE_FACTOR, Erase, ExpirySchedule, ROUTINE_PAUSE_FACTOR, ROUTINE_RETENTION, SweepTotals,
-};
+use super::policy::{Erase, ExpirySchedule, ROUTINE_RETENTION, SweepTotals};
 use super::state::Gc;
 use super::sweep::Sweeper;
 use crate::node::repair::gc_progress::micros;
@@ -29,8 +27,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
         let is_short_of_space = gc.schedule.lock().garbage().is_short_of_space;
         let ttl_writes = gc.storage.statistics().ending;
         let Some(pass) = schedule.due_pass(clock::monotonic_now(), is_short_of_space, ttl_writes) else { continue };
-        let pause_factor = if is_short_of_space { AWAITED_PAUSE_FACTOR } else { ROUTINE_PAUSE_FACTOR };
-        let Some(totals) = erase(&gc, pass.which, pause_factor).await else { continue };
+        let Some(totals) = erase(&gc, pass.which, pass.pause_factor).await else { continue };
         if let Some(rest) = schedule.finish_pass(pass, totals, clock::monotonic_now()) {
             clock::sleep(rest).await;
         }

@@ -31,7 +31,7 @@ const BEHIND_AFTER: Duration = Duration::from_secs(3600);
 /// The interval between routine passes over expired values, and the time for which they keep a value after its expiry.
 pub(super) const ROUTINE_RETENTION: Duration = Duration::from_secs(3600);
 /// The pause after a page of a sweep, as a multiple of its duration, for routine and for awaited work.
-pub(super) const ROUTINE_PAUSE_FACTOR: u32 = 9;
+const ROUTINE_PAUSE_FACTOR: u32 = 9;
 pub(super) const AWAITED_PAUSE_FACTOR: u32 = 1;
 /// A rewrite needs removed rows of this fraction of the store, whose files can take ten times the size of their rows.
 const STORE_BYTES_PER_FREED_BYTE: u64 = 32;
@@ -151,6 +151,7 @@ pub(super) enum Erase {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ExpiryPass {
     pub(super) which: Erase,
+    pub(super) pause_factor: u32,
     began: Instant,
     ttl_writes: u64,
 }
@@ -179,7 +180,8 @@ impl ExpirySchedule {
             return None;
         }
         let which = if is_short_of_space { Erase::All } else { Erase::Old };
-        Some(ExpiryPass { which, began: now, ttl_writes })
+        let pause_factor = if is_short_of_space { AWAITED_PAUSE_FACTOR } else { ROUTINE_PAUSE_FACTOR };
+        Some(ExpiryPass { which, pause_factor, began: now, ttl_writes })
     }
 
     /// Returns how long to rest, because a disk that is filled with live values must not be scanned without a pause.

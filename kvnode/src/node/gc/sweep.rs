@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use protocol::id::PartitionId;
 use protocol::ring::epoch::RingEpoch;
 
-use super::policy::SweepTotals;
+use super::policy::{AWAITED_PAUSE_FACTOR, SweepTotals};
 use super::state::Gc;
 use crate::node::replica::local::successor_key;
 use crate::runtime::clock;
@@ -113,7 +113,9 @@ impl<'a> Sweeper<'a> {
         let before = std::mem::replace(&mut self.operations, self.gc.storage.committed_operations());
         self.page_rows = next_page_rows(page.scanned, page.selected.len(), self.operations - before);
         let pause = (self.page_began.elapsed() * self.pause_factor).min(MAX_PAUSE);
-        if page.last.is_some() && self.page_rows == MIN_PAGE_ROWS {
+        let is_hurried =
+            self.pause_factor <= AWAITED_PAUSE_FACTOR && self.gc.repair.gc_progress.is_hurried.load(Ordering::Relaxed);
+        if page.last.is_some() && self.page_rows == MIN_PAGE_ROWS && !is_hurried {
             clock::sleep(pause).await;
         }
     }

@@ -23,7 +23,7 @@ pub(in crate::node) struct GcProgress {
     prepared: AtomicU64,
     /// The GC horizon up to which local tombstones were dropped.
     dropped: AtomicU64,
-    /// Whether there is so much garbage that the comparison for GC no longer yields to clients.
+    /// Whether there is so much garbage that GC no longer yields to clients.
     pub(in crate::node) is_hurried: AtomicBool,
     /// Whether GC is falling behind, which is a health condition.
     pub(in crate::node) is_behind: AtomicBool,
