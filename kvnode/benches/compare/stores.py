@@ -109,8 +109,8 @@ class Kvstore(Store):
         return [PROGRAMS / "kvctl", "--state-dir", self.folder / "state", "-qy", "-o", "json", *words]
 
     def start(self):
-        """Also brings back a node that was killed."""
-        up = json.loads(output(*self.command("cluster", "up", "-f", self.file)))
+        """Also brings back a node that was killed, and waits for its rebuild if it has lost its data."""
+        up = json.loads(output(*self.command("cluster", "up", "-f", self.file, "--timeout", "30m")))
         self.pids = [node["pid"] for node in up["nodes"]]
         self.endpoints, self.ca_file, self.token_file = up["endpoints"], up["ca_file"], up["token_file"]
 
