@@ -192,7 +192,7 @@ impl<'a> Fill<'a> {
         for Change { key, partition, version } in collected.changes.iter().filter(|it| keys.contains(&it.key)) {
             tables.set((key, *partition), *version);
         }
-        // A short scan is not worth the risk that nobody lists its keys.
+        // A short scan is not worth the risk that the listing ends before it.
         let starts_read_ahead = self.is_walking && page.more && page.items.len() > MIN_READ_AHEAD_RECORDS;
         state.ranges.insert(keys, tables, starts_read_ahead);
         state.evict_ranges(index.max_bytes);

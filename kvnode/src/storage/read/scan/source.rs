@@ -35,7 +35,7 @@ impl DeadRowSkipper {
     fn pass(&mut self, shared: &SharedStore, row: &[u8], stored: &[u8]) -> Option<u64> {
         let version = record::decode_without_checksum(stored).ok()?.version;
         let dead_from = dead_ranges::visibility_end_time(version).filter(|from| *from <= self.now)?;
-        // Only a skipped row is verified here. The others are verified when they join the page.
+        // Only a skipped row is verified here. The others are verified when their records are read.
         record::decode(row, stored).ok()?;
         self.budget = self.budget.checked_sub(1)?;
         (!shared.in_flight.contains(row, version.stamp)).then_some(dead_from)
