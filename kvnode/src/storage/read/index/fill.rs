@@ -131,7 +131,7 @@ impl<'a> Fill<'a> {
         });
         let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
         let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
-        let is_walking = state.ranges.reach(Contents::of(page), start);
+        let is_walking = state.ranges.is_continued_at(Contents::of(page), start);
         let limit = if is_walking {
             (needed * READ_AHEAD_PAGES).max(MIN_READ_AHEAD_RECORDS)
         } else {

@@ -41,8 +41,15 @@ pub(super) struct ListedRange {
     pub(super) tables: IndexTables,
     /// The range's key in [`ListedRanges::by_use`].
     last_use: u64,
-    /// Whether the next listing of this range should fill the range after it.
-    starts_read_ahead: bool,
+    read_ahead: ReadAhead,
+}
+
+/// Whether a listing of a range fills the range after it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadAhead {
+    Off,
+    Due,
+    Started,
 }
 
 struct RangeId {
@@ -90,15 +97,24 @@ impl ListedRanges {
         }
     }
 
-    /// Whether a range covers a key, or ends at it.
-    pub(super) fn reach(&self, contents: Contents, key: &[u8]) -> bool {
+    /// Whether a fill from this key continues a range. At the end of a range only its read-ahead does, because the next
+    /// prefix begins there too.
+    pub(super) fn is_continued_at(&self, contents: Contents, key: &[u8]) -> bool {
         let mut before = self.by_start[contents as usize].range::<[u8], _>((Unbounded, Included(key)));
-        before.next_back().is_some_and(|(_, range)| key <= &range.end[..])
+        before.next_back().is_some_and(|(_, range)| {
+            key < &range.end[..] || (range.end == key && range.read_ahead == ReadAhead::Started)
+        })
     }
 
     /// Returns where to read ahead of a listing that has reached a key, at most once for each range.
     pub(super) fn take_read_ahead(&mut self, contents: Contents, key: &[u8]) -> Option<Bytes> {
-        let take = |range: &mut ListedRange| std::mem::take(&mut range.starts_read_ahead).then(|| range.end.clone());
+        let take = |range: &mut ListedRange| {
+            if range.read_ahead != ReadAhead::Due {
+                return None;
+            }
+            range.read_ahead = ReadAhead::Started;
+            Some(range.end.clone())
+        };
         self.change(contents, key, take)?.filter(|end| self.covering(contents, end).is_none())
     }
 
@@ -124,7 +140,8 @@ impl ListedRanges {
             self.remove(replaced.last_use);
         }
         self.uses += 1;
-        let range = ListedRange { end, tables, last_use: self.uses, starts_read_ahead };
+        let read_ahead = if starts_read_ahead { ReadAhead::Due } else { ReadAhead::Off };
+        let range = ListedRange { end, tables, last_use: self.uses, read_ahead };
         self.bytes += range_bytes(&start, &range);
         self.by_use.insert(self.uses, RangeId { contents, start: start.clone() });
         self.by_start[contents as usize].insert(start, range);
