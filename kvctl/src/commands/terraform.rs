@@ -1,6 +1,6 @@
 //! The flags of `kvctl terraform`, which runs Terraform for an AWS cluster one step at a time.
 //!
-//! The steps are in `cluster::aws::terraform`, which `cluster … --engine terraform` uses too.
+//! The steps are in `cluster::aws::engine::terraform`, which `cluster … --engine terraform` uses too.
 
 use std::path::PathBuf;
 use std::time::Duration;

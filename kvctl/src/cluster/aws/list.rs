@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use infra::provider::aws::{self, AwsClients};
 use infra::topology::ClusterName;
 
-use super::failure::{self, CommandStage};
-use super::target;
+use super::account::connection;
+use super::account::failure::{self, CommandStage};
 use crate::cluster::aws_target::state_dirs::{AwsClusterDir, AwsClusterDirs};
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::context::Contexts;
@@ -37,8 +37,8 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
     }
     let mut rows = Vec::new();
     for region in regions {
-        let network = target::network_in_region(region, None).await?;
-        let clients = AwsClients::connect(&target::client_options(session, &network)).await;
+        let network = connection::network_in_region(region, None).await?;
+        let clients = AwsClients::connect(&connection::client_options(session, &network)).await;
         let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
         let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
         let account = clients.caller().await.map_err(failed)?.account;

@@ -4,53 +4,26 @@
 //! This file chooses between the SDK engine and `terraform`. Planning is in `infra`. An item that is exported here
 //! needs a counterpart in `without_aws.rs`.
 
-mod access;
-mod alerts;
-mod apply;
-mod backups;
-mod boot;
-mod bucket;
+mod account;
 mod change;
-mod daemon;
-mod delivery;
-mod down;
-mod events;
-mod failure;
-mod health;
-mod jobs;
-mod journals;
-mod kept_bucket;
+mod command;
+mod engine;
 mod list;
-mod lost_data;
-mod maintenance;
+mod nodes;
 mod observation;
-mod overview;
-mod placement;
-mod plan;
-mod progress;
-#[cfg(test)]
-mod progress_tests;
-mod prometheus;
-mod remains;
-mod repairer;
-mod replace;
-mod ring_lock;
-mod roll;
+mod resources;
 mod rolling_restart;
 mod safeguards;
-mod service;
-mod sessions;
-mod share;
-mod snapshot;
-mod state_dir;
+mod state;
 mod status;
-mod target;
-mod terraform;
-mod up;
+mod verify;
 
-use self::events::{end_event_stream, end_stream_on_error, resolve_for_command};
-use self::placement::{PlacementPurpose, place_in_vpc};
-use self::share::SecretUse;
+use self::account::connection::AwsTarget;
+use self::account::placement::{PlacementPurpose, place_in_vpc};
+use self::command::{end_event_stream, end_stream_on_error, resolve_for_command};
+use self::engine::sdk::{down, plan, up};
+use self::engine::terraform;
+use self::state::SecretUse;
 use super::layout::LayoutOptions;
 use super::options::{AdoptOptions, DownOptions, PlanOptions, ToolOptions, UpOptions};
 use crate::cluster::lifecycle::{certificates, partitions};
@@ -60,28 +33,28 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 
-pub(crate) use access::open as open_access;
-pub(crate) use bucket::{BackupBucket, BucketUpload, restore_session};
-pub(super) use delivery::CredentialDelivery;
-pub(super) use health::checks;
-pub(super) use journals::logs;
+pub(super) use account::connection::resolve;
+pub(super) use account::placement::suggest_network;
+pub(crate) use engine::terraform::{preview as terraform_preview, run_subcommand as terraform};
 pub(super) use list::{clusters, discover};
-pub(super) use placement::suggest_network;
-pub(super) use prometheus::open as open_prometheus;
-pub(super) use repairer::DriftRepairer;
-pub(super) use ring_lock::with_ring_lock;
+pub(crate) use nodes::access::open as open_access;
+pub(super) use nodes::credentials::CredentialDelivery;
+pub(super) use nodes::logs::logs;
+pub(super) use nodes::prometheus::open as open_prometheus;
+pub(super) use nodes::sessions::shell;
 pub(super) use rolling_restart::run as rolling_restart;
-pub(super) use sessions::shell;
-pub(super) use share::{
+pub(crate) use safeguards::backup_bucket::{BackupBucket, BucketUpload, restore_session};
+pub(super) use state::ring_lock::with_ring_lock;
+pub(super) use state::{
     check_unlocked, refresh_credentials, refresh_specification, run as share, unprotect, with_lock,
     with_sync as sharing,
 };
-pub(super) use snapshot::{all_groups, snapshot};
-pub(super) use target::resolve;
-pub(crate) use terraform::{preview as terraform_preview, run_subcommand as terraform};
+pub(super) use status::health::checks;
+pub(super) use verify::repairer::DriftRepairer;
+pub(super) use verify::snapshot::{all_groups, snapshot};
 
 /// Returns the engine from the command line, else the cluster's recorded engine, else the default.
-fn select_engine(tools: &ToolOptions, target: &target::AwsTarget) -> AwsEngine {
+fn select_engine(tools: &ToolOptions, target: &AwsTarget) -> AwsEngine {
     tools.engine.or(target.pinned.as_ref().map(|place| place.engine)).unwrap_or_default()
 }
 
@@ -99,7 +72,7 @@ async fn resolve_for_plan(
     name: Option<&str>,
     layout: &LayoutOptions,
     tools: &ToolOptions,
-) -> Result<target::AwsTarget, CommandError> {
+) -> Result<AwsTarget, CommandError> {
     let target = resolve_for_command(session, name, layout, SecretUse::IfCached).await?;
     match select_engine(tools, &target) {
         AwsEngine::Sdk => Ok(target),
@@ -107,7 +80,7 @@ async fn resolve_for_plan(
     }
 }
 
-fn warn_of_few_partitions(session: &Session, target: &target::AwsTarget) {
+fn warn_of_few_partitions(session: &Session, target: &AwsTarget) {
     let spec = target.network.draft();
     partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
 }
@@ -168,7 +141,7 @@ pub(super) async fn up(session: &Session, up: &UpOptions) -> Result<Exit, Comman
         accept_outage: up.accept_outage,
         skip_preflight: up.skip_preflight,
     };
-    end_event_stream(session, share::with_sync(session, &target, Box::pin(up::run(session, &target, &options))).await)
+    end_event_stream(session, state::with_sync(session, &target, Box::pin(up::run(session, &target, &options))).await)
 }
 
 /// Runs `cluster down` for an AWS cluster.
@@ -189,7 +162,7 @@ pub(super) async fn down(session: &Session, down: &DownOptions) -> Result<Exit, 
     };
     end_event_stream(
         session,
-        share::with_removal(session, &target, down.dry_run, Box::pin(down::run(session, &target, &options))).await,
+        state::with_removal(session, &target, down.dry_run, Box::pin(down::run(session, &target, &options))).await,
     )
 }
 
@@ -203,7 +176,7 @@ pub(super) async fn adopt(session: &Session, adopt: &AdoptOptions) -> Result<Exi
         terraform::TerraformRunOptions { terraform, kvnode, dry_run: adopt.dry_run, timeout, ..Default::default() };
     end_event_stream(
         session,
-        share::with_sync(session, &target, Box::pin(terraform::adopt(session, &target, adopt.engine, &options))).await,
+        state::with_sync(session, &target, Box::pin(terraform::adopt(session, &target, adopt.engine, &options))).await,
     )
 }
 
@@ -215,5 +188,5 @@ pub(super) async fn status(
 ) -> Result<Exit, CommandError> {
     let target = resolve_for_command(session, name, layout, SecretUse::IfCached).await?;
     let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
-    end_event_stream(session, status::run(session, &target).await)
+    end_event_stream(session, status::report::run(session, &target).await)
 }

@@ -19,12 +19,12 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 use time::OffsetDateTime;
 
+use super::account::connection::{AwsConnection, AwsTarget};
+use super::account::failure::{self, CommandStage};
 use super::change::{NodeChange, NodeChangePreview};
-use super::failure::{self, CommandStage};
-use super::overview;
-use super::progress::pluralize_kind;
-use super::share::StatePlan;
-use super::target::{AwsConnection, AwsTarget};
+use super::resources::overview;
+use super::resources::progress::pluralize_kind;
+use super::state::StatePlan;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

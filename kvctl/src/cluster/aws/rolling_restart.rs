@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 
 use infra::topology::NodeName;
 
-use super::roll::find_instances;
-use super::share::{self, SecretUse};
-use super::target::{AwsTarget, resolve};
-use super::{daemon, replace};
+use super::account::binaries;
+use super::account::connection::{AwsTarget, resolve};
+use super::nodes::replace;
+use super::nodes::roll_driver::find_instances;
+use super::state::{self, SecretUse};
 use crate::cluster::layout::LayoutOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -20,16 +21,16 @@ use crate::session::Session;
 
 pub(crate) async fn run(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
     // 0.3.0 shared the specification only together with the secrets.
-    let is_bundled = share::is_in_parameter_store(&resolve(session, None, &LayoutOptions::default())?.dir);
+    let is_bundled = state::is_in_parameter_store(&resolve(session, None, &LayoutOptions::default())?.dir);
     // Only new certificates need a secret, and a resumed roll may be issuing them.
     let uses_secrets = !options.dry_run && (options.change.certificates || options.resume || is_bundled);
     let secrets = if uses_secrets { SecretUse::Required } else { SecretUse::None };
-    let target = Box::pin(share::resolve_current(session, None, &LayoutOptions::default(), secrets)).await?;
+    let target = Box::pin(state::resolve_current(session, None, &LayoutOptions::default(), secrets)).await?;
     let roll = Box::pin(roll(session, &target, options));
     match secrets {
         _ if options.dry_run => roll.await,
-        SecretUse::Required => share::with_sync(session, &target, roll).await,
-        _ => share::with_lock(session, &target, roll).await,
+        SecretUse::Required => state::with_sync(session, &target, roll).await,
+        _ => state::with_lock(session, &target, roll).await,
     }
 }
 
@@ -57,11 +58,11 @@ async fn roll(session: &Session, target: &AwsTarget, options: &RollOptions) -> R
     let driver = find_instances(session, target, &change).await?;
     let rolled = rolled_nodes(target, options, unfinished.as_ref());
     if !options.dry_run {
-        if change.certificates && !options.abandon { share::lock_secrets().await } else { share::lock().await }?;
+        if change.certificates && !options.abandon { state::lock_secrets().await } else { state::lock().await }?;
     }
     let result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
     if matches!(result, Ok(Exit::Ok)) && !options.dry_run && !options.abandon {
-        daemon::record_roll(session, target, &change, &rolled)?;
+        binaries::record_roll(session, target, &change, &rolled)?;
     }
     driver.leave().await;
     if !options.dry_run && journal_file::load(&dir)?.is_none() {

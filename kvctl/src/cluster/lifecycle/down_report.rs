@@ -1,6 +1,6 @@
 //! The result of `cluster down` for local clusters and clusters on hosts, as text or JSON.
 //!
-//! AWS reports other fields, in `aws::down`.
+//! AWS reports other fields, in `aws::engine`.
 
 use serde::Serialize;
 

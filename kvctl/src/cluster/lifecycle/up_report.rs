@@ -1,6 +1,6 @@
 //! The JSON result of `cluster up` for local clusters and clusters on hosts.
 //!
-//! AWS reports other fields, in `aws::up`.
+//! AWS reports other fields, in `aws::engine`.
 
 use std::path::PathBuf;
 use std::time::Instant;

@@ -1,7 +1,7 @@
 //! The first boot of an instance: reading its state, and running it again.
 //!
 //! The SSM agent is preferred, because it knows whether the script is still running. Without an agent, the console
-//! output and a reboot are used instead. `cluster::aws::boot` decides when to poll and what to report.
+//! output and a reboot are used instead. `cluster::aws::nodes::boot` decides when to poll and what to report.
 
 use std::collections::BTreeMap;
 use std::slice::from_ref;

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
-use crate::cluster::aws::failure::CommandStage;
-use crate::cluster::aws::target::AwsTarget;
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure::CommandStage;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-pub(super) const COMMAND: &str = "kvctl cluster up";
+pub(crate) const COMMAND: &str = "kvctl cluster up";
 /// The stage for errors that occur after the first change.
-pub(super) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
+pub(crate) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
 
 /// Applies stages: the SDK engine in `sdk`, or Terraform.
-pub(in crate::cluster::aws) trait StageEngine {
+pub(crate) trait StageEngine {
     /// Returns the timeout of one stage.
     fn timeout(&self) -> Duration;
 
@@ -28,20 +28,20 @@ pub(in crate::cluster::aws) trait StageEngine {
 
 /// The nodes that a stage may stop.
 #[derive(Default, Clone, Copy)]
-pub(in crate::cluster::aws) struct StageScope<'a> {
+pub(crate) struct StageScope<'a> {
     /// Nodes that get new instances.
-    pub(in crate::cluster::aws) replaced: &'a [NodeName],
+    pub(crate) replaced: &'a [NodeName],
     /// Nodes that have left the ring and are deleted with their volumes and secrets.
-    pub(super) retired: &'a [NodeName],
+    pub(crate) retired: &'a [NodeName],
     /// Nodes that are already out of service.
-    pub(super) absent: &'a [NodeName],
+    pub(crate) absent: &'a [NodeName],
     /// Leaving nodes that are down. Nothing is created, started or awaited for them.
-    pub(in crate::cluster::aws) abandoned: &'a [NodeName],
+    pub(crate) abandoned: &'a [NodeName],
 }
 
 /// The state of a node change after its stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::cluster::aws) enum StagesOutcome {
+pub(crate) enum StagesOutcome {
     Complete,
     /// The ring is as desired, but the next `up` must delete some resources of retired nodes.
     DeletionsPending,
@@ -49,7 +49,7 @@ pub(in crate::cluster::aws) enum StagesOutcome {
 
 impl StageScope<'_> {
     /// Refuses a plan that stops nodes outside this stage's scope.
-    pub(in crate::cluster::aws) fn check_stopped_nodes(&self, stopped: &[&str]) -> Result<(), CommandError> {
+    pub(crate) fn check_stopped_nodes(&self, stopped: &[&str]) -> Result<(), CommandError> {
         let own = [self.replaced, self.retired, self.absent].concat();
         match stopped.iter().find(|node| own.iter().all(|one| one.as_str() != **node)) {
             None => Ok(()),

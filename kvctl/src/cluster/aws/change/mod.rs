@@ -4,12 +4,11 @@
 //! the change, `stages` orders it, and an `StageEngine` applies one stage. `repair` plans requested replacements, and
 //! `removal` deletes broken and retired nodes. Both engines use this path.
 
-mod engine;
+pub(super) mod engine;
 mod preview;
 mod removal;
 mod repair;
 mod ring;
-pub(super) mod sdk;
 mod stages;
 
 use std::path::PathBuf;
@@ -24,11 +23,11 @@ use infra::topology::NodeName;
 pub(super) use self::engine::{StageEngine, StageScope, StagesOutcome};
 pub(super) use self::preview::NodeChangePreview;
 use self::repair::RepairPlanner;
-use super::failure;
-use super::maintenance::{MaintenanceReport, join_names};
-use super::roll::find_instances;
-use super::target::{AwsConnection, AwsTarget};
-use crate::cluster::aws::replace;
+use super::account::connection::{AwsConnection, AwsTarget};
+use super::account::failure;
+use super::nodes::maintenance::{MaintenanceReport, join_names};
+use super::nodes::replace;
+use super::nodes::roll_driver::find_instances;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -37,7 +36,7 @@ use crate::session::Session;
 use crate::state::{self, read_bounded};
 
 /// Holds the [`TransitionState`] while a change is not finished.
-const FILE: &str = super::state_dir::TRANSITION_FILE;
+const FILE: &str = super::account::state_dir::TRANSITION_FILE;
 /// Size limit of [`FILE`] in bytes. It has one line per instance.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 

@@ -11,13 +11,13 @@ use infra::topology::NodeName;
 use serde::Serialize;
 
 use super::repair::DiscardedResources;
-use crate::cluster::aws::maintenance::join_names as names;
-use crate::cluster::aws::target::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::nodes::maintenance::join_names as names;
 use crate::cluster::ring::resize::ResizePlan;
 
 /// The preview of a node change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub(in crate::cluster::aws) struct NodeChangePreview {
+pub(crate) struct NodeChangePreview {
     /// `None` if the ring does not change or no node reports it.
     pub(super) ring: Option<ResizePlan>,
     /// Nodes that are deleted with their volumes.

@@ -11,11 +11,11 @@ use infra::topology::NodeName;
 
 use super::engine::{AFTER_CHANGES, COMMAND};
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome};
-use crate::cluster::aws::apply::apply_plan;
-use crate::cluster::aws::maintenance::join_names;
-use crate::cluster::aws::observation::ObservedPlan;
-use crate::cluster::aws::target::AwsConnection;
-use crate::cluster::aws::{failure, observation};
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::failure;
+use crate::cluster::aws::nodes::maintenance::join_names;
+use crate::cluster::aws::observation::{self, ObservedPlan};
+use crate::cluster::aws::resources::apply::apply_plan;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 

@@ -11,10 +11,10 @@ use infra::resource::Kind;
 use infra::topology::NodeName;
 use serde::Serialize;
 
-use crate::cluster::aws::failure::{self, CommandStage};
-use crate::cluster::aws::maintenance::{MaintenanceReport, join_names};
-use crate::cluster::aws::roll::find_instances;
-use crate::cluster::aws::target::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::nodes::maintenance::{MaintenanceReport, join_names};
+use crate::cluster::aws::nodes::roll_driver::find_instances;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::change::RollChange;

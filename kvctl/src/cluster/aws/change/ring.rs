@@ -10,8 +10,9 @@ use infra::plan::NodeTransition;
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
-use crate::cluster::aws::target::AwsTarget;
-use crate::cluster::aws::{failure, sessions};
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure;
+use crate::cluster::aws::nodes::sessions;
 use crate::cluster::ring::resize::{DesiredRing, NodeAccess, RING_CHANGE_TIMEOUT, ResizePlan, RingResizer};
 use crate::error::CommandError;
 use crate::exit_code::Exit;

@@ -11,10 +11,10 @@ use infra::topology::NodeName;
 
 use super::engine::AFTER_CHANGES;
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome, ring, save_transition};
-use crate::cluster::aws::boot::{BootMonitor, FIRST_BOOT_TIMEOUT, NodeWait};
-use crate::cluster::aws::replace;
-use crate::cluster::aws::roll::find_instances;
-use crate::cluster::aws::target::AwsTarget;
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT, NodeWait};
+use crate::cluster::aws::nodes::replace;
+use crate::cluster::aws::nodes::roll_driver::find_instances;
 use crate::cluster::layout::invalid_spec_error;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -31,7 +31,7 @@ impl NodeChange<'_> {
     ///
     /// # Errors
     /// A stage did not finish. Running `up` again resumes.
-    pub(in crate::cluster::aws) async fn apply_stages(
+    pub(crate) async fn apply_stages(
         &self,
         engine: &impl StageEngine,
         boots: &BootMonitor<'_>,

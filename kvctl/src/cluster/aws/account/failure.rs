@@ -1,0 +1,251 @@
+//! Turns AWS failures into command errors, with the message from AWS, an exit code and the next command.
+//!
+//! Work that was done before a failure is kept, and the error says so.
+
+use infra::apply::{ApplyOutcome, StepFailure, StepFailureReason};
+use infra::network::Network;
+use infra::plan::{Blocker, Outage};
+use infra::provider::{CloudFailure, FailureClass};
+use infra::topology::NodeName;
+
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::instances::InstanceError;
+
+/// Maximum number of failed steps listed in an error.
+const MAX_LISTED_FAILURES: usize = 5;
+
+/// Whether a command had changed anything when it failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CommandStage {
+    /// The command has not changed anything yet.
+    Untouched,
+    /// Changes were made. Holds the command line that resumes.
+    Changed(&'static str),
+}
+
+impl CommandStage {
+    /// Returns the hint that says whether anything changed and how to resume.
+    pub(crate) fn hint(self) -> String {
+        match self {
+            Self::Untouched => "nothing was changed".to_owned(),
+            Self::Changed(command) => format!("completed steps are kept; to continue: {command}"),
+        }
+    }
+
+    /// Returns the exit code for a failed AWS call at this stage.
+    pub(crate) const fn exit(self) -> Exit {
+        match self {
+            Self::Untouched => Exit::Undetermined,
+            Self::Changed(_) => Exit::Partial,
+        }
+    }
+}
+
+/// Returns one line per blocker. All resources that another engine manages share a single line.
+pub(crate) fn blocker_lines(blockers: &[Blocker]) -> Vec<String> {
+    let others = blockers.iter().filter(|one| !matches!(one, Blocker::OtherManager { .. })).map(ToString::to_string);
+    describe_other_manager(blockers).into_iter().chain(others).collect()
+}
+
+/// Describes the resources that another engine manages, if there are any.
+pub(crate) fn describe_other_manager(blockers: &[Blocker]) -> Option<String> {
+    let mut others = blockers.iter().filter_map(|one| match one {
+        Blocker::OtherManager { id, manager } => Some((id, manager)),
+        _ => None,
+    });
+    let (id, manager) = others.next()?;
+    let more = match others.count() {
+        0 => "is".to_owned(),
+        more => format!("and {more} more are"),
+    };
+    Some(format!("{id} {more} managed by {manager}; only one engine can manage a cluster"))
+}
+
+/// Hints for a cluster that Terraform manages.
+pub(crate) const SWITCH_ENGINE_HINTS: [&str; 2] = [
+    "to keep using Terraform, add --engine terraform",
+    "to hand the cluster over to kvctl's own engine: kvctl cluster adopt --engine sdk",
+];
+
+/// Returns the error for a plan that stops too many nodes without `--accept-outage`.
+pub(crate) fn from_outage(outage: &Outage) -> CommandError {
+    let error = CommandError::new(Exit::Refused, format!("the cluster would stop serving: {outage}"));
+    let error = match outage.other_ports {
+        true => error.hint(
+            "running nodes keep their current ports, so security groups and network ACLs for the new \
+            ports would cut them off",
+        ),
+        false => error,
+    };
+    error.hint("nothing was changed; to proceed anyway: kvctl cluster up --accept-outage")
+}
+
+/// Returns the error for instances that did not run a command or open a session.
+pub(crate) fn from_unresponsive(exit: Exit, silent: &[(NodeName, InstanceError)]) -> CommandError {
+    let lines: Vec<String> = silent.iter().map(|(node, silent)| format!("{node}: {}", silent.why)).collect();
+    let error = CommandError::new(exit, lines.join("\n"));
+    match silent.iter().any(|(_, silent)| silent.agentless) {
+        true => error
+            .hint(
+                "an instance without amazon-ssm-agent cannot be reached: install the agent there, and choose an image",
+            )
+            .hint("that includes it for future instances (`image` in cluster.yaml)"),
+        false => error,
+    }
+}
+
+/// Converts a failed AWS call into a command error.
+pub(crate) fn from_call(failure: &CloudFailure, network: &Network, stage: CommandStage) -> CommandError {
+    let error = match failure.class {
+        FailureClass::Credentials => credentials_error(&failure.to_string(), network),
+        FailureClass::Denied => CommandError::new(Exit::Credentials, format!("not allowed: {failure}"))
+            .hint(format!("allow {} for this identity", failure.action)),
+        FailureClass::Throttled | FailureClass::Transient | FailureClass::Unknown => {
+            CommandError::new(stage.exit(), format!("AWS does not respond: {failure}"))
+                .hint("check the network and AWS_ENDPOINT_URL, AWS_CA_BUNDLE, HTTPS_PROXY and NO_PROXY, then try again")
+        }
+        _ => CommandError::new(stage.exit(), failure.to_string()),
+    };
+    error.hint(stage.hint())
+}
+
+/// Credential error codes that a wrong local clock can also cause.
+const CLOCK_SKEW_CODES: [&str; 5] =
+    ["RequestExpired", "RequestTimeTooSkewed", "SignatureDoesNotMatch", "InvalidSignatureException", "AuthFailure"];
+
+/// Returns the advice for a profile that asks for an MFA code, if that is the cause of the failure.
+pub(crate) fn mfa_hint(why: &str) -> Option<&'static str> {
+    why.contains("has mfa_serial").then_some(
+        "use a second profile with `credential_process = aws configure export-credentials --profile NAME`, where \
+         NAME is the first",
+    )
+}
+
+fn credentials_error(why: &str, network: &Network) -> CommandError {
+    let profile = network.draft().profile.as_deref();
+    let tried = profile.map_or_else(
+        || "tried: the environment (AWS_ACCESS_KEY_ID, AWS_PROFILE), the shared files, the machine's role".to_owned(),
+        |profile| format!("tried: profile {profile} in the shared files, as set in cluster.yaml"),
+    );
+    let error = CommandError::new(Exit::Credentials, format!("AWS does not accept these credentials: {why}"))
+        .hint(format!("{tried}; region {}", network.region()));
+    if let Some(hint) = mfa_hint(why) {
+        return error.hint(hint);
+    }
+    let error = match CLOCK_SKEW_CODES.iter().any(|code| why.contains(code)) {
+        true => error.hint("AWS also rejects requests if this machine's clock is off by minutes; check it: date -u"),
+        false => error,
+    };
+    let others = if profile.is_some() { "`profile` in cluster.yaml" } else { "AWS_PROFILE=NAME kvctl …" };
+    error.hint(format!("log in again (aws login, aws sso login), or choose other credentials: {others}"))
+}
+
+/// Returns the error for a plan that was only partly applied, or `None` if it completed.
+pub(crate) fn from_outcome(outcome: &ApplyOutcome, command: &str, network: &Network) -> Option<CommandError> {
+    let left = outcome.not_started.len();
+    let done = format!("{} steps are complete and are kept; {left} were not started", outcome.done.len());
+    let Some(first) = outcome.failed.first() else {
+        let (exit, message) = match (outcome.interrupted, outcome.late && !outcome.is_complete()) {
+            (true, _) => (Exit::Interrupted, "interrupted; the steps in progress were finished"),
+            (_, true) => {
+                (Exit::TimedOut, "timed out; the steps in progress were finished, and the others were not started")
+            }
+            _ => return None,
+        };
+        return Some(CommandError::new(exit, message).hint(done).hint(format!("to continue: {command}")));
+    };
+    let mut lines: Vec<String> = outcome.failed.iter().take(MAX_LISTED_FAILURES).map(failure_line).collect();
+    if outcome.failed.len() > MAX_LISTED_FAILURES {
+        lines.push(format!("and {} more", outcome.failed.len() - MAX_LISTED_FAILURES));
+    }
+    let error = match &first.reason {
+        StepFailureReason::Credentials { .. } => credentials_error(&lines.join("\n"), network),
+        _ => CommandError::new(outcome_exit_code(outcome), lines.join("\n")),
+    };
+    Some(error.hint(first.reason.next(command)).hint(done))
+}
+
+fn failure_line(failure: &StepFailure) -> String {
+    format!("{}: {}", failure.key, failure.reason)
+}
+
+/// Derives the exit code from the first failure. Most give [`Exit::Partial`], because earlier steps were applied.
+fn outcome_exit_code(outcome: &ApplyOutcome) -> Exit {
+    match outcome.failed.first().map(|failure| &failure.reason) {
+        Some(StepFailureReason::Denied { .. } | StepFailureReason::Credentials { .. }) => Exit::Credentials,
+        Some(StepFailureReason::TimedOut { .. } | StepFailureReason::Blocked { .. }) => Exit::TimedOut,
+        Some(StepFailureReason::Invalid { .. } | StepFailureReason::Foreign { .. }) => Exit::Error,
+        _ => Exit::Partial,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use infra::network::NetworkSpec;
+    use infra::provider::ResourceIds;
+
+    use super::*;
+
+    const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
+
+    fn network() -> Network {
+        Network::parse(NetworkSpec::default()).expect("the default can be built")
+    }
+
+    fn failure(code: &str, class: FailureClass) -> CloudFailure {
+        CloudFailure { action: "ec2:DescribeVpcs".to_owned(), code: code.to_owned(), message: "no".to_owned(), class }
+    }
+
+    #[test]
+    fn error_states_whether_changes_were_made() {
+        for (class, untouched, after) in [
+            (FailureClass::Credentials, Exit::Credentials, Exit::Credentials),
+            (FailureClass::Denied, Exit::Credentials, Exit::Credentials),
+            (FailureClass::Throttled, Exit::Undetermined, Exit::Partial),
+            (FailureClass::Invalid, Exit::Undetermined, Exit::Partial),
+        ] {
+            for (stage, exit, reported) in [
+                (CommandStage::Untouched, untouched, "nothing was changed"),
+                (AFTER_CHANGES, after, "to continue: kvctl cluster up"),
+            ] {
+                let error = from_call(&failure("Code", class), &network(), stage);
+                assert_eq!(error.exit(), exit, "{class:?} {stage:?}");
+                assert!(error.render().contains(reported), "{}", error.render());
+                assert_eq!(error.render().contains("nothing was changed"), stage == CommandStage::Untouched);
+            }
+        }
+    }
+
+    #[test]
+    fn signature_errors_hint_at_clock_skew() {
+        for (code, clock) in [("RequestExpired", true), ("InvalidSignatureException", true), ("ExpiredToken", false)] {
+            let text =
+                from_call(&failure(code, FailureClass::Credentials), &network(), CommandStage::Untouched).render();
+            assert_eq!(text.contains("date -u"), clock, "{text}");
+            assert!(text.contains("tried: ") && text.contains("us-east-1"), "{text}");
+        }
+    }
+
+    #[test]
+    fn incomplete_outcome_reports_timeout_or_interruption() {
+        let outcome = |interrupted, late, left: Vec<usize>| ApplyOutcome {
+            done: vec![0],
+            failed: Vec::new(),
+            left,
+            not_started: Vec::new(),
+            ids: ResourceIds::new(),
+            interrupted,
+            late,
+        };
+        for (outcome, exit) in [
+            (outcome(false, false, vec![]), None),
+            (outcome(false, true, vec![]), None),
+            (outcome(false, true, vec![1]), Some(Exit::TimedOut)),
+            (outcome(true, false, vec![1]), Some(Exit::Interrupted)),
+        ] {
+            let error = from_outcome(&outcome, "kvctl cluster up", &network());
+            assert_eq!(error.map(|error| error.exit()), exit, "{outcome:?}");
+        }
+    }
+}

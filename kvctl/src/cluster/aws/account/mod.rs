@@ -1,0 +1,10 @@
+//! Connects to a cluster's account, and translates its failures.
+//!
+//! `state_dir` names the cluster's local files, and `failure` turns failed calls into errors. `binaries` selects the
+//! programs for the instances, `connection` opens the account, and `placement` fits the nodes into an existing VPC.
+
+pub(super) mod binaries;
+pub(super) mod connection;
+pub(super) mod failure;
+pub(super) mod placement;
+pub(super) mod state_dir;

@@ -1,0 +1,142 @@
+//! Completes a cluster in an existing VPC with what only AWS knows: CIDR blocks and free addresses.
+//!
+//! `infra::network` makes the choices. Only `up` in a shared VPC changes anything here, to find free addresses.
+
+use infra::network::{Network, NetworkSpec, VpcLayout};
+use infra::provider::aws::{probe_addresses, vpc_layout};
+
+use super::connection::{AwsConnection, AwsTarget};
+use super::failure::{self, CommandStage};
+use crate::cluster::aws_target::{read_network, saved_spec_file};
+use crate::cluster::layout::invalid_spec_error;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// The caller's use of the node addresses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PlacementPurpose {
+    /// Only read or delete; addresses that are known are not checked again.
+    Inspect,
+    /// The node addresses are only used to show a plan.
+    Plan,
+    /// The node addresses are used to launch instances.
+    Apply,
+    /// Apply a saved plan, which must not depend on a choice that could now come out differently.
+    ApplySaved,
+}
+
+impl PlacementPurpose {
+    pub(crate) const fn for_up(dry_run: bool, saved: bool) -> Self {
+        match (dry_run, saved) {
+            (true, _) => Self::Plan,
+            (_, true) => Self::ApplySaved,
+            _ => Self::Apply,
+        }
+    }
+}
+
+async fn fetch_vpc_layout(connected: &AwsConnection, network: &Network, id: &str) -> Result<VpcLayout, CommandError> {
+    let read = Box::pin(vpc_layout(&connected.cloud, id, network.cluster(), &connected.desired)).await;
+    read.map_err(|failure| failure::from_call(&failure, network, CommandStage::Untouched))?.ok_or_else(|| {
+        let message = format!(
+            "{id} does not exist in {}, is not shared with this account, or is this cluster's own VPC",
+            network.region()
+        );
+        CommandError::new(Exit::Refused, message).hint("nothing was changed; check the VPC ID and the region")
+    })
+}
+
+/// Nodes in two VPCs cannot form one cluster, so a move would replace them all at once.
+fn refuse_other_vpc(target: &AwsTarget) -> Result<(), CommandError> {
+    let Ok(known) = read_network(&saved_spec_file(&target.dir)) else { return Ok(()) };
+    if known.vpc_id() == target.network.vpc_id() {
+        return Ok(());
+    }
+    let [from, to] = [&known, &target.network].map(|network| network.vpc_id().unwrap_or("a VPC of its own"));
+    Err(CommandError::new(Exit::Refused, format!("cluster {} cannot move from {from} to {to}", target.name))
+        .hint("nothing was changed; undo the change of `vpc_id`, or restore a backup into a new cluster"))
+}
+
+/// Returns `target` with the VPC's actual CIDR blocks and an address for every node.
+///
+/// # Errors
+/// The VPC or a subnet cannot be used, the cluster is in another VPC, or AWS does not respond.
+pub(crate) async fn place_in_vpc(
+    session: &Session,
+    target: AwsTarget,
+    purpose: PlacementPurpose,
+) -> Result<AwsTarget, CommandError> {
+    let requested = &target.network;
+    if purpose != PlacementPurpose::Inspect {
+        refuse_other_vpc(&target)?;
+    }
+    let Some(id) = requested.vpc_id().filter(|_| purpose != PlacementPurpose::Inspect || !requested.is_placed()) else {
+        return Ok(target);
+    };
+    let connected = target.connect_without_binary(session).await?;
+    let mut vpc = fetch_vpc_layout(&connected, requested, id).await?;
+    if purpose == PlacementPurpose::Inspect {
+        vpc.taken.clear();
+        vpc.subnets.iter_mut().for_each(|subnet| subnet.free = u32::MAX);
+    }
+    let mut network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
+    let is_fixed = |address: std::net::Ipv4Addr| {
+        vpc.nodes.values().any(|own| *own == address)
+            || requested.existing().zones.values().any(|zone| zone.addresses.contains(&address.to_string()))
+    };
+    let new = network.nodes().iter().filter(|node| !is_fixed(node.address)).filter_map(|node| {
+        let zone = network.zones().iter().find(|zone| zone.name == node.zone)?;
+        Some((node.name.to_string(), network.subnet_ids(zone)?.0))
+    });
+    let (names, subnets): (Vec<String>, Vec<&str>) = new.unzip();
+    match purpose {
+        _ if names.is_empty() => {}
+        PlacementPurpose::ApplySaved => {
+            return Err(CommandError::new(
+                Exit::Refused,
+                format!("a saved plan needs fixed addresses for {}", names.join(", ")),
+            )
+            .hint(
+                "nothing was changed; set `addresses` in each zone of cluster.yaml and plan again, or leave --plan out",
+            ));
+        }
+        PlacementPurpose::Plan if vpc.is_shared => session.ui.note(format!(
+            "{id} is shared, so the addresses of new nodes are provisional until `up` asks EC2 for free ones"
+        )),
+        PlacementPurpose::Apply if vpc.is_shared => {
+            session.ui.confirm(
+                &format!("To find free addresses, this creates and deletes network interfaces in {id}"),
+                target.name.as_str(),
+            )?;
+            let (name, tags) = (requested.name("sg-address-probe"), requested.draft().tags.clone());
+            let free =
+                Box::pin(probe_addresses(connected.cloud.clients(), requested.cluster(), id, &name, tags, &subnets))
+                    .await;
+            vpc.nodes.extend(names.into_iter().zip(free.map_err(|failure| {
+                failure::from_call(&failure, requested, CommandStage::Changed("kvctl cluster up"))
+            })?));
+            network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
+        }
+        PlacementPurpose::Inspect | PlacementPurpose::Plan | PlacementPurpose::Apply => {}
+    }
+    Ok(AwsTarget { network, ..target })
+}
+
+/// Suggests an initial specification in an existing VPC, for `cluster init`.
+///
+/// # Errors
+/// The VPC does not exist or lacks private subnets, or AWS does not respond.
+pub(crate) async fn suggest_network(
+    session: &Session,
+    network: &Network,
+    id: &str,
+    zones_are_fixed: bool,
+) -> Result<Network, CommandError> {
+    let connected = AwsTarget::unrecorded(session, network)?.connect_without_binary(session).await?;
+    let draft = NetworkSpec { account: Some(connected.caller.account.clone()), ..network.draft().clone() };
+    fetch_vpc_layout(&connected, network, id)
+        .await?
+        .suggest(draft, zones_are_fixed)
+        .map_err(|problems| invalid_spec_error(&problems))
+}

@@ -1,0 +1,81 @@
+//! Records the account and region in a cluster's state directory, and copies in the secrets that kvctl 0.1 stored
+//! elsewhere.
+//!
+//! `network::state_dirs` chooses the directory.
+
+use std::error::Error;
+use std::fs;
+use std::path::Path;
+
+use certificates::write_private;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::cluster::aws_target::state_dirs::AwsClusterDir;
+use crate::context::AwsLocation;
+use crate::error::CommandError;
+use crate::state::{ClusterDir, read_bounded};
+
+/// Holds the origin of a node change that is not finished.
+pub(crate) const TRANSITION_FILE: &str = "transition.json";
+/// Lists the tokens and certificates that have not reached every node.
+pub(crate) const UNDELIVERED_FILE: &str = "undelivered";
+/// Exists until every instance has followed a change of `backups` or `alerts`.
+pub(crate) const JOBS_PENDING_FILE: &str = "jobs-pending";
+/// Names the cluster's kvnode binary.
+pub(crate) const DAEMON_FILE: &str = "daemon.json";
+/// Size limit in bytes of the files that [`load_json`] reads.
+const MAX_JSON_BYTES: u64 = 64 * 1024;
+
+/// The CA key. It is copied last, so its presence proves that the copy is complete.
+const CA_KEY_FILE: &str = "ca-key.pem";
+
+/// Records the cluster's account and region.
+///
+/// # Errors
+/// The state directory cannot be written.
+pub(crate) fn save_location(home: &AwsClusterDir, place: &AwsLocation) -> Result<(), CommandError> {
+    let (path, text) = home.location_file(place);
+    write(&path, &text)
+}
+
+/// Copies the secrets of an existing cluster from its legacy directory, unless it already has its own. kvctl 0.1 used
+/// one directory for all clusters with the same name.
+///
+/// # Errors
+/// The state directory cannot be written. A second call resumes.
+pub(crate) fn copy_legacy_secrets(home: &AwsClusterDir) -> Result<(), CommandError> {
+    let own = home.dir.certificate_dir();
+    let Some(from) = home.legacy_dir.as_ref().filter(|_| !own.join(CA_KEY_FILE).exists()) else { return Ok(()) };
+    ClusterDir::ensure_dir(home.dir.root())?;
+    ClusterDir::ensure_dir(&own)?;
+    let shared = [
+        (from.keyring_file(), home.dir.keyring_file()),
+        (from.tokens_file(), home.dir.tokens_file()),
+        (from.admin_token_file(), home.dir.admin_token_file()),
+    ];
+    let files = fs::read_dir(from.certificate_dir()).into_iter().flatten().flatten();
+    let mut certificates: Vec<_> = files.map(|file| (file.path(), own.join(file.file_name()))).collect();
+    certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
+    for (from, to) in shared.into_iter().chain(certificates) {
+        // Skip a missing file; a later check reports it by name.
+        if let Ok(bytes) = fs::read(&from) {
+            write(&to, &bytes)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads a small file of the cluster's directory. Returns `None` if it is missing or corrupt.
+pub(crate) fn load_json<T: DeserializeOwned>(dir: &ClusterDir, name: &str) -> Result<Option<T>, CommandError> {
+    Ok(read_bounded(&dir.root().join(name), MAX_JSON_BYTES)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+pub(crate) fn save_json(dir: &ClusterDir, name: &str, value: &impl Serialize) -> Result<(), CommandError> {
+    write(&dir.root().join(name), &serde_json::to_vec(value).expect("invariant: plain structs serialize"))
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
+    let failed = |error: &dyn Error| CommandError::failed(format!("cannot write {}", path.display())).because(error);
+    write_private(path, bytes).map_err(|error| failed(&error))
+}

@@ -1,0 +1,293 @@
+//! `cluster down` in AWS: lists the cluster's resources, asks, deletes them in order, and checks that none is left.
+//!
+//! Only resources with the cluster's tag, or inside such a resource, are deleted. Volumes and secrets are kept without
+//! `--delete-data`, and a bucket with backups is always kept. A second call resumes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use infra::observed::ObservedCluster;
+use infra::plan::Plan;
+use infra::provider::Cloud;
+use infra::resource::Kind;
+use kvnode_runtime::clock;
+use serde::Serialize;
+
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::resources::kept_bucket;
+use crate::cluster::aws::resources::progress::pluralize_kind;
+use crate::cluster::aws::resources::remains::Remains;
+use crate::cluster::aws::safeguards::alerts;
+use crate::cluster::aws::state;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+use crate::state::ClusterDir;
+use crate::ui::{OutputMode, pluralize};
+
+/// Maximum number of removal plans per run. Later rounds delete resources that became visible in the meantime.
+const MAX_ROUNDS: u32 = 3;
+/// Consecutive empty observations required to conclude that no resource is left.
+const REQUIRED_EMPTY_OBSERVATIONS: u32 = 2;
+/// Delay between the observations that confirm that no resource is left.
+const OBSERVATION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The stage for errors that occur after the first change.
+const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster down");
+/// Maximum number of names listed per resource kind.
+const MAX_LISTED_NAMES: usize = 8;
+
+/// The default timeout. Deleting load balancers and gateways takes minutes, and network interfaces can linger for half
+/// an hour.
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
+
+pub(crate) struct SdkDownOptions {
+    pub(crate) delete_data: bool,
+    pub(crate) dry_run: bool,
+    pub(crate) timeout: Duration,
+}
+
+#[derive(Serialize)]
+struct AwsDownReport<'a> {
+    cluster: &'a str,
+    /// The cluster's name in this machine's contexts.
+    #[serde(skip)]
+    label: &'a str,
+    deleted: usize,
+    kept: BTreeMap<Kind, Vec<String>>,
+    remains: Remains,
+    data_deleted: bool,
+    calls: usize,
+    seconds: f64,
+}
+
+pub(crate) async fn run(session: &Session, target: &AwsTarget, options: &SdkDownOptions) -> Result<Exit, CommandError> {
+    let began = clock::monotonic_now();
+    let connected = target.connect_without_binary(session).await?;
+    if options.dry_run {
+        let (observed, plan) = observe(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+        return print_plan(session, &plan, &find_remains(&observed, &plan, options).await?);
+    }
+    ClusterDir::ensure_dir(target.dir.root())?;
+    let lock = target.dir.lock()?;
+    let (observed, mut plan) =
+        plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+    let mut deleted = 0;
+    if !plan.is_empty() {
+        refuse_blocked(&plan, CommandStage::Untouched)?;
+        session.ui.note(plan.listing().trim_end());
+        let what = format!(
+            "This deletes {} of cluster {} in {}, account {}",
+            format_resource_count(plan.steps.len()),
+            target.name,
+            target.network.region(),
+            connected.caller.account
+        );
+        session.ui.confirm(&what, target.name.as_str())?;
+        if !session.settings.yes {
+            // The resources may have changed while the prompt was open.
+            let (observed, _) = observe(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+            plan.check(&observed).map_err(|stale| {
+                CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
+            })?;
+        }
+    }
+    let mut rounds = 0;
+    while !plan.is_empty() {
+        rounds += 1;
+        if rounds > MAX_ROUNDS {
+            let message = format!("{} of cluster {} still exist", format_resource_count(plan.steps.len()), target.name);
+            return Err(CommandError::new(Exit::Partial, message).hint("to continue: kvctl cluster down"));
+        }
+        let stage = if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES };
+        refuse_blocked(&plan, stage)?;
+        let left = options.timeout.saturating_sub(clock::monotonic_now().duration_since(began));
+        let outcome = apply_plan(session, &connected.cloud, &plan, left, String::new(), stage).await?;
+        deleted += outcome.done.len();
+        if let Some(error) = failure::from_outcome(&outcome, "kvctl cluster down", &target.network) {
+            return Err(error);
+        }
+        plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?.1;
+    }
+    let kept = kept_resources(&plan);
+    for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
+        state::lock_for_cleanup(options.delete_data).await?;
+        kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
+    }
+    drop(lock);
+    if options.delete_data {
+        Box::pin(state::delete_state(session, target)).await?;
+    }
+    let document = AwsDownReport {
+        cluster: target.name.as_str(),
+        label: &target.state_entry.label,
+        deleted,
+        kept,
+        remains: find_remains(&observed, &plan, options).await?,
+        data_deleted: options.delete_data,
+        calls: connected.cloud.clients().log().count(),
+        seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
+    };
+    print_report(session, &document)
+}
+
+async fn find_remains(
+    observed: &ObservedCluster,
+    plan: &Plan,
+    options: &SdkDownOptions,
+) -> Result<Remains, CommandError> {
+    Remains::find(observed, options.delete_data, kept_resources(plan).contains_key(&Kind::Bucket)).await
+}
+
+/// Observes the cluster's resources and plans their removal.
+async fn observe(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    delete_data: bool,
+    stage: CommandStage,
+) -> Result<(ObservedCluster, Plan), CommandError> {
+    let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
+    let mut observed = observed.map_err(|failure| failure::from_call(&failure, &target.network, stage))?;
+    let bucket = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
+    let topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
+    let mut plan = Plan::removal(&observed, !delete_data);
+    plan.notes.extend(bucket);
+    plan.notes.extend(topic);
+    Ok((observed, plan))
+}
+
+/// Plans the removal. An empty plan is returned only after [`REQUIRED_EMPTY_OBSERVATIONS`] observations agree.
+async fn plan_remaining_removal(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    delete_data: bool,
+    stage: CommandStage,
+) -> Result<(ObservedCluster, Plan), CommandError> {
+    let mut observations = 1;
+    loop {
+        let (observed, plan) = observe(target, connected, delete_data, stage).await?;
+        if !plan.is_empty() || observations == REQUIRED_EMPTY_OBSERVATIONS {
+            return Ok((observed, plan));
+        }
+        observations += 1;
+        clock::sleep(OBSERVATION_INTERVAL).await;
+    }
+}
+
+/// Returns the sorted names of the resources that are kept because they hold data, by kind.
+fn kept_resources(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
+    let mut kinds: BTreeMap<Kind, Vec<String>> = BTreeMap::new();
+    for note in plan
+        .notes
+        .iter()
+        .filter(|note| matches!(note.key.kind, Kind::Volume | Kind::Parameter | Kind::Bucket | Kind::Topic))
+    {
+        kinds.entry(note.key.kind).or_default().push(note.name.clone());
+    }
+    kinds.values_mut().for_each(|names| names.sort_unstable());
+    kinds
+}
+
+fn format_resource_count(resources: usize) -> String {
+    pluralize(resources, "resource")
+}
+
+fn refuse_blocked(plan: &Plan, stage: CommandStage) -> Result<(), CommandError> {
+    if plan.blockers.is_empty() {
+        return Ok(());
+    }
+    let lines = failure::blocker_lines(&plan.blockers);
+    let unseen = plan.blockers.iter().any(|one| matches!(one, infra::plan::Blocker::Unseen(_)));
+    let exit = if unseen { Exit::Undetermined } else { Exit::Refused };
+    let mut error = CommandError::new(exit, lines.join("\n"));
+    if failure::describe_other_manager(&plan.blockers).is_some() {
+        error = failure::SWITCH_ENGINE_HINTS.into_iter().fold(error, CommandError::hint);
+    }
+    Err(error.hint(stage.hint()))
+}
+
+fn print_plan(session: &Session, plan: &Plan, remains: &Remains) -> Result<Exit, CommandError> {
+    match session.settings.output {
+        OutputMode::Table => session
+            .ui
+            .line(format!("{}\n{}", plan.verdict(), plan.listing()).trim_end().to_owned() + &remains.render())?,
+        OutputMode::Json => session.ui.json(plan)?,
+        OutputMode::Jsonl => session.ui.json_line(plan)?,
+    }
+    refuse_blocked(plan, CommandStage::Untouched)?;
+    Ok(if plan.is_empty() { Exit::Ok } else { Exit::Findings })
+}
+
+fn print_report(session: &Session, document: &AwsDownReport<'_>) -> Result<Exit, CommandError> {
+    match session.settings.output {
+        OutputMode::Json => session.ui.json(document)?,
+        OutputMode::Jsonl => session.ui.json_line(document)?,
+        OutputMode::Table => session.ui.outcome(render_report(document))?,
+    }
+    Ok(Exit::Ok)
+}
+
+fn render_report(document: &AwsDownReport<'_>) -> String {
+    let AwsDownReport { cluster, label, deleted, kept, calls, seconds, .. } = document;
+    let mut text = match deleted {
+        0 => format!("Cluster {cluster}: nothing to delete ({calls} calls)."),
+        _ => format!(
+            "Cluster {cluster} is gone: {} deleted, {calls} calls, {seconds:.0} s.",
+            format_resource_count(*deleted)
+        ),
+    };
+    let data: Vec<_> = kept.iter().filter(|(kind, _)| **kind != Kind::Bucket).collect();
+    if !data.is_empty() {
+        for (kind, names) in data {
+            let (reported, more) = names.split_at(names.len().min(MAX_LISTED_NAMES));
+            let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+            let kind = pluralize_kind(*kind, names.len());
+            text.push_str(&format!("\n  kept      {} {kind}: {}{more}", names.len(), reported.join(", ")));
+        }
+        text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
+    }
+    text.extend(kept.get(&Kind::Bucket).into_iter().flatten().map(|bucket| kept_bucket::render_report(bucket)));
+    text + &document.remains.render()
+}
+
+#[cfg(test)]
+mod tests {
+    use infra::plan::PlanNote;
+    use infra::resource::ResourceKey;
+
+    use super::*;
+
+    #[test]
+    fn report_lists_kept_resources_sorted_by_kind() {
+        let note = |kind, name: &str| PlanNote {
+            key: ResourceKey::new(kind, name),
+            name: name.to_owned(),
+            text: String::new(),
+        };
+        let mut plan = Plan::removal(&ObservedCluster::default(), true);
+        plan.notes.extend((1..=10).rev().map(|at| note(Kind::Parameter, &format!("/kvstore-dev/nodes/a{at:02}"))));
+        plan.notes.push(note(Kind::Volume, "kvstore-dev-vol-a1"));
+        plan.notes.push(note(Kind::NatGateway, "kvstore-dev-nat-us-east-1a"));
+        let document = AwsDownReport {
+            cluster: "kvstore-dev",
+            label: "kvstore-dev",
+            deleted: 3,
+            kept: kept_resources(&plan),
+            remains: Remains::default(),
+            data_deleted: false,
+            calls: 7,
+            seconds: 1.0,
+        };
+        let names: Vec<String> = (1..=8).map(|at| format!("/kvstore-dev/nodes/a{at:02}")).collect();
+        let expected = format!(
+            "Cluster kvstore-dev is gone: 3 resources deleted, 7 calls, 1 s.\n  \
+             kept      10 parameters: {} and 2 more\n  \
+             kept      1 volume: kvstore-dev-vol-a1\n  \
+             remove    kvctl cluster down kvstore-dev --provider aws --delete-data",
+            names.join(", ")
+        );
+        assert_eq!(render_report(&document), expected);
+    }
+}

@@ -1,0 +1,171 @@
+//! Moves a cluster to Terraform: imports the resources, checks and shows the plan, asks, and applies it.
+//!
+//! A plan that does more than take over is refused before any change, with all its offending steps. The import blocks
+//! are always removed at the end.
+
+use infra::plan::Plan;
+use infra::provider::aws::StateBucketStatus;
+use infra::terraform::{TERRAFORM, Takeover, plan_move_to_terraform};
+
+use super::facts::{AdoptionFacts, observe, refusal_error, save_engine};
+use super::output::{self, AdoptionCounts};
+use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::engine::terraform::failure;
+use crate::cluster::aws::state;
+use crate::context::AwsEngine;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::terraform::{PlanMode, TerraformPlanFile};
+
+const COMMAND: &str = "kvctl cluster adopt --engine terraform";
+/// The stage for errors that occur after Terraform has started to apply.
+const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
+/// Maximum number of offending changes listed in an error.
+const MAX_LISTED_VIOLATIONS: usize = 20;
+
+/// A plan that is verified to do nothing but take over the resources.
+struct CheckedTakeover {
+    planned: TerraformPlanFile,
+    takeover: Takeover,
+}
+
+pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
+    let done = hand_over(driver, dry_run).await;
+    // The imports are now either in the state or abandoned. Remove them, so that a manual plan does not see them.
+    let cleared = driver.workspace().write_imports(&[]).map_err(|error| failure::from_terraform(&error, "prepare"));
+    let exit = done?;
+    cleared?;
+    Ok(exit)
+}
+
+async fn hand_over(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
+    let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
+    let first = plan(driver, &facts, facts.bucket_status != StateBucketStatus::Absent).await?;
+    if dry_run {
+        output::show_takeover(driver, &first.takeover, &facts.bucket_status)?;
+        let idle = first.takeover.is_empty() && facts.bucket_status == StateBucketStatus::Complete;
+        return Ok(if idle { Exit::Ok } else { Exit::Findings });
+    }
+    let Takeover { imported, changed, made, .. } = first.takeover.clone();
+    let done = AdoptionCounts {
+        imported,
+        changed: changed.len(),
+        made: made.len(),
+        ..AdoptionCounts::new(AwsEngine::Terraform)
+    };
+    if !first.takeover.is_empty() {
+        driver.session.ui.note(output::takeover_text(driver, &first.takeover, &facts.bucket_status));
+        let what = format!("This makes Terraform the manager of the cluster in account {}", driver.account());
+        driver.session.ui.confirm(&what, driver.target.name.as_str())?;
+        state::checkpoint().await?;
+        let checked = match facts.bucket_status {
+            StateBucketStatus::Complete => first,
+            _ => create_bucket_and_replan(driver, &first).await?,
+        };
+        let total = checked.takeover.changed.len() + checked.takeover.made.len();
+        driver.session.interruption.end_orderly();
+        let apply = driver.with_progress("take over", total, async |watch| {
+            driver.workspace().apply(&checked.planned.file, watch).await
+        });
+        apply.await?;
+        verify_takeover(driver).await?;
+    }
+    save_engine(driver, AwsEngine::Terraform, AFTER_CHANGES).await?;
+    output::print_report(driver, &done)?;
+    Ok(Exit::Ok)
+}
+
+/// Plans the import of all existing resources, and fails if the plan does more than take them over.
+async fn plan(
+    driver: &TerraformDriver<'_>,
+    facts: &AdoptionFacts,
+    remote: bool,
+) -> Result<CheckedTakeover, CommandError> {
+    let left = plan_move_to_terraform(&facts.as_input(driver))
+        .map_err(|refusal| refusal_error(&refusal, CommandStage::Untouched))?;
+    let imports: Vec<(String, String)> = left.into_iter().map(|one| (one.address, one.id)).collect();
+    driver.write_variables(true)?;
+    if !remote {
+        driver.init(false).await?;
+    }
+    driver.workspace().write_imports(&imports).map_err(|error| failure::from_terraform(&error, "plan"))?;
+    let planned = driver.plan(PlanMode::Everything).await?;
+    let takeover = Takeover::judge(&planned.json, TERRAFORM);
+    let takeover = takeover.map_err(|error| {
+        CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
+    })?;
+    if takeover.offences.is_empty() {
+        Ok(CheckedTakeover { planned, takeover })
+    } else {
+        Err(violations_error(&takeover))
+    }
+}
+
+/// Creates or secures the state bucket, then plans again. Fails if the plan differs from `shown`.
+async fn create_bucket_and_replan(
+    driver: &TerraformDriver<'_>,
+    shown: &CheckedTakeover,
+) -> Result<CheckedTakeover, CommandError> {
+    driver.ensure_bucket().await?;
+    let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
+    let checked = plan(driver, &facts, true).await?;
+    if checked.takeover == shown.takeover {
+        return Ok(checked);
+    }
+    Err(CommandError::new(Exit::Refused, "the cluster has changed since the plan was shown")
+        .hint(format!("the cluster was not changed; run the command again: {COMMAND}")))
+}
+
+fn violations_error(takeover: &Takeover) -> CommandError {
+    let mut lines = vec!["cannot switch engines: Terraform's plan would do more than import the resources".to_owned()];
+    lines.extend(
+        takeover.offences.iter().take(MAX_LISTED_VIOLATIONS).map(|one| format!("  {} {}", one.address, one.what)),
+    );
+    let more = takeover.offences.len().saturating_sub(MAX_LISTED_VIOLATIONS);
+    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    CommandError::new(Exit::Refused, lines.join("\n")).hint(
+        "nothing was changed; bring the cluster up to date first: kvctl cluster up; then check it: kvctl verify \
+            all",
+    )
+}
+
+/// Verifies, with retries, that the cluster matches its specification and that Terraform manages it.
+async fn verify_takeover(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
+    let mut plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER_CHANGES).await?);
+    for wait in output::consistency_delays() {
+        if plan.is_empty() && plan.blockers.is_empty() {
+            return Ok(());
+        }
+        output::pause(driver, wait).await;
+        plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER_CHANGES).await?);
+    }
+    if plan.is_empty() && plan.blockers.is_empty() {
+        return Ok(());
+    }
+    let message = format!("Terraform has applied its plan, and {}", plan.verdict());
+    Err(CommandError::new(Exit::Partial, message)
+        .hint("check the cluster: kvctl verify all")
+        .hint(AFTER_CHANGES.hint()))
+}
+
+#[cfg(test)]
+mod tests {
+    use infra::terraform::TakeoverViolation;
+
+    use super::*;
+
+    #[test]
+    fn error_lists_first_violations_and_counts_the_rest() {
+        let offence = |at: usize| TakeoverViolation {
+            address: format!("aws_vpc.v{at:02}"),
+            what: "would be destroyed".to_owned(),
+        };
+        let takeover = Takeover { offences: (0..22).map(offence).collect(), ..Takeover::default() };
+        let error = violations_error(&takeover);
+        assert_eq!(error.exit(), Exit::Refused);
+        let text = error.render();
+        assert!(text.contains("aws_vpc.v19 would be destroyed") && text.contains("and 2 more"), "{text}");
+        assert!(!text.contains("aws_vpc.v20") && text.contains("nothing was changed"), "{text}");
+    }
+}

@@ -1,0 +1,42 @@
+//! Recovers the load balancer's certificate and key from Terraform's state.
+//!
+//! Every plan needs both files. Without the CA's key no new ones can be issued, so a cluster that is not shared could
+//! otherwise not be repaired after the loss of its state directory.
+
+use certificates::write_private;
+use infra::provider::aws::StateBucket;
+use serde_json::Value;
+
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::error::CommandError;
+use crate::provider::aws::material;
+use crate::state::{self, secrets};
+
+/// Size limit of a Terraform state in bytes, enough for hundreds of nodes.
+const MAX_STATE_BYTES: u64 = 64 * 1024 * 1024;
+
+pub(super) async fn recover(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    bucket: &StateBucket,
+    state_key: &str,
+) -> Result<(), CommandError> {
+    if !material::has_only_node_secrets(&target.dir, &target.network) {
+        return Ok(());
+    }
+    let bytes = bucket.read(connected.cloud.clients(), state_key, MAX_STATE_BYTES).await;
+    let bytes = bytes.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
+    let state: Value = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
+    let resources = state["resources"].as_array().into_iter().flatten();
+    let imported = resources.filter(|resource| resource["type"] == "aws_acm_certificate").find_map(|resource| {
+        let text = |name: &str| resource["instances"][0]["attributes"][name].as_str().filter(|text| !text.is_empty());
+        text("certificate_body").zip(text("private_key"))
+    });
+    let Some((certificate, key)) = imported else { return Ok(()) };
+    let files = secrets::balancer_files(&target.dir);
+    for (path, text) in [(files.certificate, certificate), (files.key, key)] {
+        write_private(&path, text.as_bytes()).map_err(state::Error::from)?;
+    }
+    Ok(())
+}

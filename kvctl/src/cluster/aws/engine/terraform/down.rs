@@ -1,0 +1,328 @@
+//! `terraform destroy` and `cluster down --engine terraform`. Terraform destroys the resources in its state, and kvctl
+//! deletes the cluster's remaining ones.
+//!
+//! Data volumes are first removed from the state, because Terraform would snapshot and delete them. Without
+//! `--delete-data` they are kept for the next `up`. The bucket is removed from the state too and left to kvctl: an
+//! older state has `force_destroy`, with which Terraform would delete the backups in it. A certificate's
+//! validation record leaves the state and stays. A second call resumes.
+
+use std::collections::BTreeSet;
+
+use infra::observed::ObservedResource;
+use infra::plan::{Plan, PlanNote, PlanStep, StepAction};
+use infra::provider::aws::StateBucketStatus;
+use infra::resource::Kind;
+use infra::terraform::{TERRAFORM, TerraformChanges};
+use kvnode_runtime::clock;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::driver::{TerraformDriver, TerraformObservation, refuse_blocked};
+use super::options::TerraformRunOptions;
+use super::{failure, validation_record};
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
+use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::resources::kept_bucket;
+use crate::cluster::aws::resources::remains::Remains;
+use crate::cluster::aws::safeguards::alerts;
+use crate::cluster::aws::state;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::terraform::{PlanMode, TerraformPlanFile};
+use crate::session::Session;
+use crate::ui::OutputMode;
+
+/// Address prefixes that Terraform must not destroy: the data volumes, and the bucket with its settings and objects.
+const DETACHED_PREFIXES: [&str; 2] = ["module.nodes.aws_ebs_volume.data[", "module.nodes.aws_s3_"];
+const COMMAND: &str = "kvctl cluster down --engine terraform";
+/// The stage for errors that occur after the first change.
+const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
+/// Maximum number of cleanup plans per run. Later rounds delete resources that became visible in the meantime.
+const MAX_ROUNDS: u32 = 3;
+
+#[derive(Serialize)]
+struct TerraformDownReport<'a> {
+    cluster: &'a str,
+    engine: &'static str,
+    deleted: usize,
+    kept: Vec<String>,
+    /// The first of `kept_buckets`.
+    kept_bucket: Option<String>,
+    kept_buckets: Vec<String>,
+    kept_topic: Option<String>,
+    remains: Remains,
+    data_deleted: bool,
+    seconds: f64,
+}
+
+/// The planned deletions of both Terraform and kvctl.
+struct DestroyPlan {
+    /// The resources that Terraform destroys, without the volumes and the bucket.
+    changes: TerraformChanges,
+    /// Addresses to remove from Terraform's state first.
+    detached: Vec<String>,
+    /// The resources that kvctl deletes itself, each with the reason.
+    leftovers: Vec<(String, String)>,
+    /// Names of the volumes that stay.
+    kept: Vec<String>,
+    kept_buckets: Vec<PlanNote>,
+    kept_topic: Option<PlanNote>,
+}
+
+impl DestroyPlan {
+    fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.leftovers.is_empty()
+    }
+
+    fn count(&self) -> usize {
+        self.changes.changes.len() + self.leftovers.len()
+    }
+
+    fn render(&self, cluster: &str) -> String {
+        let mut text = format!("DOWN  {cluster}: {} to destroy\n{}", self.count(), self.changes.listing());
+        for (name, why) in &self.leftovers {
+            text.push_str(&format!("  delete   {name}  ({why})\n"));
+        }
+        for name in &self.kept {
+            text.push_str(&format!("  keep     {name}  (it holds data)\n"));
+        }
+        for note in self.kept_buckets.iter().chain(&self.kept_topic) {
+            text.push_str(&format!("  keep     {}  ({})\n", note.name, note.text));
+        }
+        text.trim_end().to_owned()
+    }
+}
+
+/// Takes down a cluster that Terraform manages.
+pub(crate) async fn run(
+    session: &Session,
+    target: &AwsTarget,
+    options: &TerraformRunOptions<'_>,
+) -> Result<Exit, CommandError> {
+    let driver = TerraformDriver::begin(session, target, options, false).await?;
+    let mut seen = driver.observe(CommandStage::Untouched).await?;
+    let kept = exclude_kept(&driver, &mut seen, options.delete_data, CommandStage::Untouched).await?;
+    let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
+    refuse_blocked(target.name.as_str(), &removal)?;
+    let remote = driver.bucket_status().await? != StateBucketStatus::Absent;
+    let intent = plan_destroy(&driver, &seen, &removal, kept, options.delete_data, remote).await?;
+    let mut remains = Remains::find(&seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await?;
+    remains.state_buckets.extend(remote.then(|| driver.bucket.name.clone()));
+    if options.dry_run {
+        return print_plan(session, target, &intent, &remains);
+    }
+    if !intent.is_empty() {
+        session.ui.note(intent.render(target.name.as_str()));
+        let what = format!(
+            "This deletes {} resources of cluster {} in {}, account {}",
+            intent.count(),
+            target.name,
+            target.network.region(),
+            driver.account()
+        );
+        session.ui.confirm(&what, target.name.as_str())?;
+        if remote {
+            destroy(&driver, &intent).await?;
+        }
+    }
+    let kept_buckets = delete_leftovers(&driver, options.delete_data, &intent).await?;
+    for bucket in &kept_buckets {
+        state::lock_for_cleanup(options.delete_data).await?;
+        kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
+    }
+    if options.delete_data {
+        state::lock_for_cleanup(true).await?;
+        delete_remote_state(&driver, remote).await?;
+    }
+    let document = TerraformDownReport {
+        cluster: target.name.as_str(),
+        engine: "terraform",
+        deleted: intent.count(),
+        kept: intent.kept.clone(),
+        kept_bucket: kept_buckets.first().cloned(),
+        kept_topic: intent.kept_topic.as_ref().map(|topic| topic.name.clone()),
+        kept_buckets,
+        remains,
+        data_deleted: options.delete_data,
+        seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
+    };
+    drop(driver);
+    if options.delete_data {
+        Box::pin(state::delete_state(session, target)).await?;
+    }
+    print_report(session, &document)
+}
+
+/// The resources besides the volumes that no plan may delete.
+struct KeptResources {
+    buckets: Vec<PlanNote>,
+    topic: Option<PlanNote>,
+}
+
+async fn exclude_kept(
+    driver: &TerraformDriver<'_>,
+    seen: &mut TerraformObservation,
+    delete_data: bool,
+    stage: CommandStage,
+) -> Result<KeptResources, CommandError> {
+    let TerraformDriver { target, connected, .. } = driver;
+    Ok(KeptResources {
+        buckets: kept_bucket::exclude(target, connected, &mut seen.observed, delete_data, stage).await?,
+        topic: alerts::keep_topic(target, connected, &mut seen.observed, delete_data, stage).await?,
+    })
+}
+
+async fn plan_destroy(
+    driver: &TerraformDriver<'_>,
+    seen: &TerraformObservation,
+    removal: &Plan,
+    KeptResources { buckets: kept_buckets, topic: kept_topic }: KeptResources,
+    delete_data: bool,
+    remote: bool,
+) -> Result<DestroyPlan, CommandError> {
+    let (mut changes, mut detached, mut known) = (TerraformChanges::default(), Vec::new(), BTreeSet::new());
+    if remote {
+        driver.write_variables_to_destroy()?;
+        driver.init(true).await?;
+        let planned = driver.plan(PlanMode::Destroy).await?;
+        known = destroyed_ids(&planned);
+        changes = planned.changes;
+        detached = changes.changes.iter().map(|one| one.address.clone()).collect();
+        detached.retain(|address: &String| {
+            validation_record::is_record(address)
+                || (kept_topic.is_some() && address.contains(".aws_sns_topic."))
+                || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
+        });
+        changes.changes.retain(|one| !detached.contains(&one.address));
+    }
+    let tagged = |found: &ObservedResource| found.cluster() == Some(seen.observed.cluster.as_str());
+    let is_left =
+        |found: &ObservedResource| matches!(found.kind(), Kind::Volume | Kind::Bucket) || !known.contains(&found.id);
+    let rest = removal.steps.iter().filter_map(|step| match &step.action {
+        StepAction::Delete { found } if tagged(found) && is_left(found) => {
+            Some((step_label(step), format!("{}, {}", found.id, step.because)))
+        }
+        _ => None,
+    });
+    let rest = rest.collect();
+    let volume = |found: &&ObservedResource| !delete_data && found.cluster() == Some(seen.observed.cluster.as_str());
+    let kept = seen.observed.of(Kind::Volume).filter(volume).map(|found| found.name.clone()).collect();
+    Ok(DestroyPlan { changes, detached, leftovers: rest, kept, kept_buckets, kept_topic })
+}
+
+fn step_label(step: &PlanStep) -> String {
+    format!("{} {}", step.kind().noun(), step.name)
+}
+
+/// Returns the AWS ids and ARNs of the resources that a plan destroys.
+fn destroyed_ids(planned: &TerraformPlanFile) -> BTreeSet<String> {
+    let document: Value = serde_json::from_str(&planned.json).unwrap_or_default();
+    let changes = document.get("resource_changes").and_then(Value::as_array);
+    let before = changes.into_iter().flatten().filter_map(|change| change.pointer("/change/before"));
+    before
+        .flat_map(|one| ["id", "arn"].map(|name| one.get(name).and_then(Value::as_str).map(str::to_owned)))
+        .flatten()
+        .collect()
+}
+
+/// Runs Terraform's destroy plan, unless it includes a resource that was not shown to the operator.
+async fn destroy(driver: &TerraformDriver<'_>, intent: &DestroyPlan) -> Result<(), CommandError> {
+    if !intent.detached.is_empty() {
+        driver.state_rm(&intent.detached).await?;
+    }
+    let planned = driver.plan(PlanMode::Destroy).await?;
+    let shown: BTreeSet<&str> = intent.changes.changes.iter().map(|one| one.address.as_str()).collect();
+    let more = planned.changes.changes.iter().find(|one| !shown.contains(one.address.as_str()));
+    if let Some(more) = more {
+        let message = format!("{} has appeared since the plan was shown", more.address);
+        return Err(CommandError::new(Exit::Refused, message)
+            .hint(format!("nothing was destroyed; run the command again: {COMMAND}")));
+    }
+    if planned.changes.is_empty() { Ok(()) } else { driver.apply("destroy", &planned).await }
+}
+
+/// Deletes the cluster's remaining resources. Any that were not shown to the operator are parts of ones that were.
+/// Returns the names of the buckets that are kept.
+async fn delete_leftovers(
+    driver: &TerraformDriver<'_>,
+    delete_data: bool,
+    intent: &DestroyPlan,
+) -> Result<Vec<String>, CommandError> {
+    let target = driver.target;
+    for _ in 0..MAX_ROUNDS {
+        let mut seen = driver.observe(AFTER_CHANGES).await?;
+        let buckets = exclude_kept(driver, &mut seen, delete_data, AFTER_CHANGES).await?.buckets;
+        let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
+        refuse_blocked(target.name.as_str(), &plan)?;
+        if plan.is_empty() {
+            return Ok(buckets.into_iter().map(|bucket| bucket.name).collect());
+        }
+        let left = driver.time_left();
+        let outcome =
+            apply_plan(driver.session, &driver.connected.cloud, &plan, left, String::new(), AFTER_CHANGES).await?;
+        if let Some(error) = aws_failure::from_outcome(&outcome, COMMAND, &target.network) {
+            return Err(error);
+        }
+    }
+    let message =
+        format!("some resources of cluster {} still exist ({} were to be destroyed)", target.name, intent.count());
+    Err(CommandError::new(Exit::Partial, message).hint(format!("to continue: {COMMAND}")))
+}
+
+/// Deletes all versions of the cluster's Terraform state, because old ones hold the load balancer's key.
+async fn delete_remote_state(driver: &TerraformDriver<'_>, remote: bool) -> Result<(), CommandError> {
+    if !remote {
+        return Ok(());
+    }
+    if let Some(lock) = driver.state_lock().await? {
+        return Err(failure::state_locked_error(&lock));
+    }
+    // The key of the state is a prefix of that of its lock. Other objects beside them stay.
+    let cleared = driver.bucket.clear(driver.connected.cloud.clients(), &driver.backend.key).await;
+    cleared.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
+}
+
+fn print_plan(
+    session: &Session,
+    target: &AwsTarget,
+    intent: &DestroyPlan,
+    remains: &Remains,
+) -> Result<Exit, CommandError> {
+    let document = serde_json::json!({
+        "cluster": target.name.as_str(),
+        "engine": "terraform",
+        "changes": intent.changes.changes,
+        "left_over": intent.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+        "kept": intent.kept,
+        "kept_bucket": intent.kept_buckets.first().map(|bucket| &bucket.name),
+        "kept_buckets": intent.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
+    });
+    match session.settings.output {
+        OutputMode::Table => session.ui.line(intent.render(target.name.as_str()) + &remains.render())?,
+        OutputMode::Json => session.ui.json(&document)?,
+        OutputMode::Jsonl => session.ui.json_line(&document)?,
+    }
+    Ok(if intent.is_empty() { Exit::Ok } else { Exit::Findings })
+}
+
+fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result<Exit, CommandError> {
+    let TerraformDownReport { cluster, deleted, kept, seconds, .. } = document;
+    let mut text = match deleted {
+        0 => format!("Cluster {cluster}: nothing to delete."),
+        _ => format!("Cluster {cluster} is gone: {deleted} deleted, {seconds:.0} s."),
+    };
+    if !kept.is_empty() {
+        text.push_str(&format!("\n  kept      {} data volumes: {}", kept.len(), kept.join(", ")));
+        text.push_str(&format!("\n  remove    kvctl cluster down {cluster} --engine terraform --delete-data"));
+    }
+    text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
+    text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
+    text.push_str(&document.remains.render());
+    match session.settings.output {
+        OutputMode::Json => session.ui.json(document)?,
+        OutputMode::Jsonl => session.ui.json_line(document)?,
+        OutputMode::Table => session.ui.outcome(text)?,
+    }
+    Ok(Exit::Ok)
+}

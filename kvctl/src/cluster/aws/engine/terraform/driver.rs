@@ -1,0 +1,379 @@
+//! Runs Terraform for one cluster: its workspace, its state bucket, and observations of its resources.
+//!
+//! It refuses a cluster that another engine manages. Its callers evaluate the plans.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use infra::observed::ObservedCluster;
+use infra::plan::{Blocker, Plan, ResourceComparison, is_machine_of, with_manager_tag};
+use infra::provider::Cloud;
+use infra::provider::aws::{StateBucket, StateBucketStatus};
+use infra::resource::DesiredResource;
+use infra::terraform::{LockInfo, MAX_LOCK_BYTES, StateBackend, TERRAFORM};
+use infra::topology::NodeName;
+use kvnode_runtime::clock;
+
+use super::options::TerraformRunOptions;
+use super::progress::TerraformDisplay;
+use super::variables::{self, MissingSecrets};
+use super::{balancer_key, failure, validation_record};
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
+use crate::cluster::aws::change::NodeChange;
+use crate::cluster::aws::state::{self, StatePlan};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::terraform::{PlanMode, RunControl, TerraformBinary, TerraformPlanFile, TerraformWorkspace};
+use crate::session::Session;
+use crate::state::{ClusterDir, ClusterLock};
+
+/// The Terraform workspace's directory, relative to the cluster's directory.
+const WORKSPACE_DIR: &str = "terraform";
+
+/// Runs Terraform for one cluster. The cluster's lock excludes other kvctl processes on this machine.
+pub(crate) struct TerraformDriver<'a> {
+    pub(super) session: &'a Session,
+    pub(super) target: &'a AwsTarget,
+    pub(super) connected: AwsConnection,
+    /// The desired resources, tagged as managed by Terraform.
+    pub(super) desired: Vec<DesiredResource>,
+    pub(super) workspace: TerraformWorkspace,
+    pub(super) backend: StateBackend,
+    pub(super) bucket: StateBucket,
+    pub(super) began: Instant,
+    deadline: Instant,
+    /// `None` in a stage of a command that already holds the lock.
+    _lock: Option<ClusterLock>,
+}
+
+/// The observed resources, and their differences from those that Terraform should have created.
+pub(super) struct TerraformObservation {
+    pub(super) observed: ObservedCluster,
+    pub(super) plan: Plan,
+    /// Nodes whose instances the next plan replaces.
+    pub(super) outdated: Vec<NodeName>,
+    pub(super) state: StatePlan,
+}
+
+impl<'a> TerraformDriver<'a> {
+    /// Finds Terraform, connects to AWS and prepares the workspace. `needs_binary` is true if the kvnode binary is
+    /// required.
+    ///
+    /// # Errors
+    /// No usable Terraform or credentials were found, or another kvctl holds the lock. Nothing was changed.
+    pub(crate) async fn begin(
+        session: &'a Session,
+        target: &'a AwsTarget,
+        options: &TerraformRunOptions<'_>,
+        needs_binary: bool,
+    ) -> Result<Self, CommandError> {
+        Self::open(session, target, options, needs_binary, true).await
+    }
+
+    /// Like [`TerraformDriver::begin`], but for one stage of a running command, with its own network and deadline.
+    pub(super) async fn for_stage(
+        session: &'a Session,
+        target: &'a AwsTarget,
+        options: &TerraformRunOptions<'_>,
+    ) -> Result<Self, CommandError> {
+        Self::open(session, target, options, true, false).await
+    }
+
+    async fn open(
+        session: &'a Session,
+        target: &'a AwsTarget,
+        options: &TerraformRunOptions<'_>,
+        needs_binary: bool,
+        locks: bool,
+    ) -> Result<Self, CommandError> {
+        let began = clock::monotonic_now();
+        enforce_loopback_only(session)?;
+        let settings = &session.settings;
+        let named = options.terraform.or(settings.terraform.as_deref());
+        let profile = target.network.draft().profile.as_deref();
+        let binary = TerraformBinary::find(named, &settings.search_path, profile).await;
+        let binary = binary.map_err(|error| failure::from_terraform(&error, "version"))?;
+        let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
+        let connected = if needs_binary {
+            target.connect(session, options.kvnode).await?
+        } else {
+            target.connect_without_binary(session).await?
+        };
+        ClusterDir::ensure_dir(target.dir.root())?;
+        let lock = locks.then(|| target.dir.lock()).transpose()?;
+        let backend = StateBackend::of(&target.network, &connected.caller.account);
+        let endpoint = settings.aws.endpoint.as_deref();
+        let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
+        let bucket = StateBucket {
+            name: backend.bucket.clone(),
+            tags: backend.tags(),
+            // The policy requires TLS, so it would lock out a plain HTTP endpoint.
+            policy: (!plain).then(|| backend.policy()),
+        };
+        Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
+        let dir = target.dir.root().join(WORKSPACE_DIR);
+        let workspace = TerraformWorkspace::prepare(&dir, binary, &backend, endpoint.is_some());
+        let workspace = workspace.map_err(|error| failure::from_terraform(&error, "prepare"))?;
+        let desired = with_manager_tag(TERRAFORM, &connected.desired);
+        let deadline = began + options.timeout;
+        Ok(Self { session, target, connected, desired, workspace, backend, bucket, began, deadline, _lock: lock })
+    }
+
+    pub(crate) fn account(&self) -> &str {
+        &self.connected.caller.account
+    }
+
+    /// Returns the time until the deadline.
+    pub(super) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(clock::monotonic_now())
+    }
+
+    /// Returns the workspace, for operations that have no wrapper here.
+    pub(crate) const fn workspace(&self) -> &TerraformWorkspace {
+        &self.workspace
+    }
+
+    /// Observes the cluster and compares it with the desired resources.
+    pub(super) async fn observe(&self, stage: CommandStage) -> Result<TerraformObservation, CommandError> {
+        let observed = self.connected.cloud.observe(self.target.name.as_str(), &self.desired).await;
+        let observed = observed.map_err(|failure| aws_failure::from_call(&failure, &self.target.network, stage))?;
+        let plan = Plan::between_as(TERRAFORM, &self.desired, &observed);
+        Ok(TerraformObservation { observed, plan, outdated: Vec::new(), state: StatePlan::default() })
+    }
+
+    /// Observes the cluster and checks that Terraform may change it.
+    ///
+    /// # Errors
+    /// Another engine manages it or a resource name is taken (exit 13), or a read was denied (exit 11).
+    pub(super) async fn observe_as_manager(&self) -> Result<TerraformObservation, CommandError> {
+        let seen = self.observe(CommandStage::Untouched).await?;
+        refuse_blocked(self.target.name.as_str(), &seen.plan)?;
+        Ok(seen)
+    }
+
+    /// Like [`TerraformDriver::observe_as_manager`], but also determines the node change.
+    pub(super) async fn observe_with_nodes(&self) -> Result<(TerraformObservation, NodeChange<'a>), CommandError> {
+        let mut seen = self.observe_as_manager().await?;
+        if let Some(risk) = self.target.network.gateway_risk() {
+            self.session.ui.warn(risk);
+        }
+        let change = NodeChange::detect(self.session, self.target, &self.connected, &seen.observed).await?;
+        seen.outdated = change.outdated().to_vec();
+        seen.plan.steps = Plan::replacing(&self.desired, &seen.observed, &seen.outdated).steps;
+        seen.state = StatePlan::detect(self.session, self.target, &self.connected, &seen.observed)?;
+        Ok((seen, change))
+    }
+
+    /// Prints the blocked network access that the plan would reopen.
+    pub(super) fn print_openings(&self, seen: &TerraformObservation) {
+        for opening in seen.plan.openings(&seen.plan) {
+            self.session.ui.note(format!("opens    {opening}"));
+        }
+    }
+
+    /// Returns whether the state bucket exists and which settings it lacks.
+    ///
+    /// # Errors
+    /// The bucket has another owner (exit 13), or cannot be read.
+    pub(super) async fn bucket_status(&self) -> Result<StateBucketStatus, CommandError> {
+        let status = self.bucket.observe(self.connected.cloud.clients()).await;
+        status.map_err(|error| failure::from_bucket(&error, &self.target.network, CommandStage::Untouched))
+    }
+
+    /// Creates the state bucket or adds its missing settings.
+    ///
+    /// # Errors
+    /// The errors of [`TerraformDriver::bucket_status`], or the bucket cannot be created. A second call resumes.
+    pub(super) async fn ensure_bucket(&self) -> Result<(), CommandError> {
+        let stage = CommandStage::Changed("kvctl terraform bootstrap");
+        let made = self.bucket.ensure(self.connected.cloud.clients()).await;
+        made.map_err(|error| failure::from_bucket(&error, &self.target.network, stage))
+    }
+
+    /// Returns the state's lock, or `None` if it is unlocked.
+    ///
+    /// # Errors
+    /// The lock cannot be read.
+    pub(crate) async fn state_lock(&self) -> Result<Option<LockInfo>, CommandError> {
+        let clients = self.connected.cloud.clients();
+        let read = self.bucket.read(clients, &self.backend.lock_key(), MAX_LOCK_BYTES).await;
+        let bytes =
+            read.map_err(|failure| aws_failure::from_call(&failure, &self.target.network, CommandStage::Untouched))?;
+        Ok(bytes.and_then(|bytes| LockInfo::parse(&bytes)))
+    }
+
+    /// Creates the missing secrets and writes the variables.
+    ///
+    /// # Errors
+    /// A secret is lost, or the directory cannot be written.
+    pub(super) fn write_variables(&self, exists: bool) -> Result<(), CommandError> {
+        let variables =
+            variables::build(self.session, self.target, &self.connected, MissingSecrets::Create { exists })?;
+        self.workspace.write_variables(&variables).map_err(|error| failure::from_terraform(&error, "prepare"))
+    }
+
+    /// Like [`TerraformDriver::write_variables`], but for a destroy plan, which needs no secrets.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub(super) fn write_variables_to_destroy(&self) -> Result<(), CommandError> {
+        let stand_in = self.workspace.stand_in().map_err(|error| failure::from_terraform(&error, "prepare"))?;
+        let variables =
+            variables::build(self.session, self.target, &self.connected, MissingSecrets::Placeholder(&stand_in))?;
+        self.workspace.write_variables(&variables).map_err(|error| failure::from_terraform(&error, "prepare"))
+    }
+
+    /// Runs `terraform init`.
+    ///
+    /// # Errors
+    /// See [`TerraformWorkspace::init`].
+    pub(super) async fn init(&self, remote: bool) -> Result<(), CommandError> {
+        self.with_progress("init", 0, async |watch| self.workspace.init(remote, watch).await).await
+    }
+
+    /// Runs `terraform plan`.
+    ///
+    /// # Errors
+    /// See [`TerraformWorkspace::plan`].
+    pub(super) async fn plan(&self, mode: PlanMode) -> Result<TerraformPlanFile, CommandError> {
+        self.with_progress("plan", 0, async |watch| self.workspace.plan(mode, watch).await).await
+    }
+
+    /// Plans the desired resources, importing those that exist but are not in the state.
+    ///
+    /// # Errors
+    /// See [`TerraformWorkspace::plan`].
+    pub(super) async fn plan_desired(
+        &self,
+        seen: &TerraformObservation,
+        remote: bool,
+    ) -> Result<TerraformPlanFile, CommandError> {
+        let state = if remote { self.state_list().await? } else { Vec::new() };
+        self.workspace.keep_backup_bucket(&state).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let removals =
+            validation_record::forget_others(&state, validation_record::desired_key(&self.desired).as_deref());
+        self.workspace.write_removals(&removals).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let compared = ResourceComparison::of(&self.desired, &seen.observed);
+        let orphans = infra::terraform::find_orphans(&compared, &state);
+        self.workspace.write_imports(&orphans).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let replaced = infra::terraform::instances_to_replace(&compared, &state, &seen.outdated);
+        self.with_progress("plan", 0, async |watch| {
+            self.workspace.plan_replacing(PlanMode::Everything, &replaced, watch).await
+        })
+        .await
+    }
+
+    /// Returns the resource addresses in the state.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub(super) async fn state_list(&self) -> Result<Vec<String>, CommandError> {
+        self.workspace.state_list().await.map_err(|error| failure::from_terraform(&error, "state list"))
+    }
+
+    /// Applies a plan. After the first Ctrl-C, running operations still finish. `operation` is `apply` or `destroy`,
+    /// and selects the command that a failure advises.
+    ///
+    /// # Errors
+    /// See [`TerraformWorkspace::apply`].
+    pub(super) async fn apply(&self, operation: &'static str, planned: &TerraformPlanFile) -> Result<(), CommandError> {
+        self.apply_inspecting_failure(operation, planned, |_| ()).await
+    }
+
+    /// Like [`TerraformDriver::apply`], and shows Terraform's own error to `inspect`.
+    pub(super) async fn apply_inspecting_failure(
+        &self,
+        operation: &'static str,
+        planned: &TerraformPlanFile,
+        inspect: impl FnOnce(&crate::provider::terraform::Error),
+    ) -> Result<(), CommandError> {
+        state::checkpoint().await?;
+        self.session.interruption.end_orderly();
+        let total = planned.changes.steps();
+        self.with_progress(operation, total, async |watch| {
+            self.workspace.apply(&planned.file, watch).await.inspect_err(inspect)
+        })
+        .await
+    }
+
+    /// Makes this stage neither create nor destroy the instances and volumes of `nodes`. A later run imports them again
+    /// if they are desired.
+    ///
+    /// # Errors
+    /// The state or the workspace cannot be changed.
+    pub(super) async fn release_nodes(&mut self, nodes: &[NodeName]) -> Result<(), CommandError> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        self.desired.retain(|resource| !is_machine_of(&resource.key, nodes));
+        let written = self.workspace.write_stage_variables(&serde_json::json!({ "unmanaged_nodes": nodes }));
+        written.map_err(|error| failure::from_terraform(&error, "prepare"))?;
+        let mut addresses = self.state_list().await?;
+        addresses.retain(|address| nodes.iter().any(|node| infra::terraform::is_machine_address(address, node)));
+        if addresses.is_empty() { Ok(()) } else { self.state_rm(&addresses).await }
+    }
+
+    /// Removes addresses from the state.
+    ///
+    /// # Errors
+    /// See [`TerraformWorkspace::state_rm`].
+    pub(super) async fn state_rm(&self, addresses: &[String]) -> Result<(), CommandError> {
+        state::checkpoint().await?;
+        self.with_progress("state rm", 0, async |watch| self.workspace.state_rm(addresses, watch).await).await
+    }
+
+    /// Runs a workspace operation on `total` resources and shows its progress.
+    pub(super) async fn with_progress<T>(
+        &self,
+        name: &'static str,
+        total: usize,
+        work: impl AsyncFnOnce(&mut RunControl<'_>) -> Result<T, crate::provider::terraform::Error>,
+    ) -> Result<T, CommandError> {
+        let mut screen = TerraformDisplay::new(self.session, name, total);
+        let interrupted = || self.session.interruption.is_requested();
+        let mut sink = |event: &infra::terraform::TerraformEvent| screen.handle_event(event);
+        let mut watch = RunControl { sink: &mut sink, asked: &interrupted, deadline: Some(self.deadline) };
+        let done = work(&mut watch).await;
+        screen.end(done.is_ok())?;
+        done.map_err(|error| failure::from_terraform(&error, name))
+    }
+}
+
+/// Enforces the loopback-only mode of tests for Terraform, which takes its endpoint from the environment.
+fn enforce_loopback_only(session: &Session) -> Result<(), CommandError> {
+    let aws = &session.settings.aws;
+    let loopback = |endpoint: &str| endpoint.starts_with("http://127.") || endpoint.starts_with("http://localhost");
+    if aws.loopback_only && !aws.endpoint.as_deref().is_some_and(loopback) {
+        return Err(CommandError::usage("KVCTL_AWS_LOOPBACK_ONLY is set and AWS_ENDPOINT_URL is not on loopback")
+            .hint("nothing was changed"));
+    }
+    Ok(())
+}
+
+/// Fails if the plan has blockers, for example because another engine manages the cluster.
+pub(super) fn refuse_blocked(cluster: &str, plan: &Plan) -> Result<(), CommandError> {
+    let unseen = plan.blockers.iter().find(|one| matches!(one, Blocker::Unseen(_)));
+    if let Some(unseen) = unseen {
+        return Err(CommandError::new(Exit::Undetermined, unseen.to_string()).hint("nothing was changed"));
+    }
+    if let Some(other) = aws_failure::describe_other_manager(&plan.blockers) {
+        return Err(CommandError::new(Exit::Refused, format!("cluster {cluster}: {other}"))
+            .hint("nothing was changed; to keep using kvctl's own engine, add --engine sdk")
+            .hint("to hand the cluster over to Terraform: kvctl cluster adopt --engine terraform"));
+    }
+    if plan.blockers.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
+    Err(CommandError::new(Exit::Refused, lines.join("\n")).hint("nothing was changed"))
+}
+
+/// Copies a plan to `path`. Like every plan file, the copy is readable only by its owner.
+pub(super) fn save_plan(planned: &TerraformPlanFile, path: &Path) -> Result<(), CommandError> {
+    let failed = |what: &str, error: &dyn std::error::Error| {
+        CommandError::failed(format!("cannot {what} {}", path.display())).because(error)
+    };
+    let bytes = std::fs::read(&planned.file).map_err(|error| failed("copy the plan to", &error))?;
+    certificates::write_private(path, &bytes).map_err(|error| failed("write", &error))
+}

@@ -1,0 +1,194 @@
+//! Turns Terraform failures into command errors.
+//!
+//! Each has Terraform's own message, an exit code and the next command.
+
+use infra::network::Network;
+use infra::provider::aws::StateBucketError;
+use infra::terraform::{Diagnostic, LockInfo};
+
+use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::terraform::Error;
+
+/// Maximum number of diagnostics listed in an error.
+const MAX_DIAGNOSTICS: usize = 5;
+/// Maximum number of detail lines shown per diagnostic.
+const MAX_DETAIL_LINES: usize = 20;
+/// Maximum number of raw output lines shown if there is no diagnostic.
+const MAX_OUTPUT_LINES: usize = 15;
+/// Fragments of the AWS provider's credential and permission errors.
+const CREDENTIAL_ERRORS: [&str; 8] = [
+    "No valid credential sources",
+    "ExpiredToken",
+    "InvalidClientTokenId",
+    "UnrecognizedClientException",
+    "AuthFailure",
+    "AccessDenied",
+    "UnauthorizedOperation",
+    "SignatureDoesNotMatch",
+];
+/// Fragments of Terraform's errors about invalid variables.
+const VARIABLE_ERRORS: [&str; 3] =
+    ["Invalid value for variable", "Invalid value for input variable", "No value for required variable"];
+
+/// Returns the kvctl command that resumes an unfinished Terraform operation.
+const fn resume_command(command: &str) -> &'static str {
+    match command.as_bytes() {
+        b"take over" => "kvctl cluster adopt --engine terraform",
+        b"forget" => "kvctl cluster adopt --engine sdk",
+        b"destroy" | b"state rm" => "kvctl cluster down --engine terraform",
+        _ => "kvctl cluster up --engine terraform",
+    }
+}
+
+/// Converts the failure of a Terraform `command`, for example `apply`, into a command error.
+pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandError {
+    match error {
+        Error::NoProgram { named } => {
+            let exit = if named.is_some() { Exit::Usage } else { Exit::Error };
+            with_install_hints(CommandError::new(exit, error.to_string()))
+        }
+        Error::TooOld { .. } | Error::Unusable { .. } => with_install_hints(CommandError::failed(error.to_string())),
+        Error::State(_) | Error::Io { .. } | Error::Unreadable { .. } => {
+            CommandError::failed(error.to_string()).because_of_source(error)
+        }
+        Error::Locked(lock) => state_locked_error(lock),
+        Error::Stopped { late, changed, .. } => {
+            let exit = if *late { Exit::TimedOut } else { Exit::Interrupted };
+            CommandError::new(exit, error.to_string()).hint(resume_hint(*changed, command))
+        }
+        Error::Failed { diagnostics, words: texts, changed, log, .. } => {
+            let error = CommandError::new(
+                diagnostics_exit_code(diagnostics, *changed),
+                render_failure(error, diagnostics, texts),
+            );
+            error.hint(resume_hint(*changed, command)).hint(format!("Terraform's full output: {}", log.display()))
+        }
+    }
+}
+
+/// Returns the error for a state that another run has locked.
+pub(super) fn state_locked_error(lock: &LockInfo) -> CommandError {
+    CommandError::new(Exit::Refused, format!("the state is locked by {}", lock.holder()))
+        .hint("nothing was changed; if that run is still active, wait for it")
+        .hint(format!("if you are sure that it has ended: kvctl terraform unlock {}", lock.id))
+}
+
+/// Returns the error for an unusable state bucket.
+pub(super) fn from_bucket(error: &StateBucketError, network: &Network, stage: CommandStage) -> CommandError {
+    match error {
+        StateBucketError::Foreign { .. } => CommandError::new(Exit::Refused, error.to_string())
+            .hint("nothing was changed; to get a different name, change `project` in cluster.yaml"),
+        StateBucketError::Failed(failure) => aws_failure::from_call(failure, network, stage),
+    }
+}
+
+fn with_install_hints(error: CommandError) -> CommandError {
+    error
+        .hint("nothing was changed; install it from https://developer.hashicorp.com/terraform/install")
+        .hint("or give its path with --terraform PATH or KVCTL_TERRAFORM")
+}
+
+fn resume_hint(changed: bool, command: &str) -> String {
+    match changed {
+        true => format!("completed steps are kept and recorded in the state; to continue: {}", resume_command(command)),
+        false => "nothing was changed".to_owned(),
+    }
+}
+
+fn diagnostics_exit_code(diagnostics: &[Diagnostic], changed: bool) -> Exit {
+    let mentions = |texts: &[&str]| {
+        let is_match =
+            |one: &Diagnostic| texts.iter().any(|word| one.summary.contains(word) || one.detail.contains(word));
+        // EC2 reports a permission error for an address that a deleted NAT gateway still holds.
+        let is_held_address = |one: &Diagnostic| {
+            one.summary.contains("ReleaseAddress") && one.summary.contains("access the specified resource")
+        };
+        diagnostics.iter().any(|one| is_match(one) && !is_held_address(one))
+    };
+    if mentions(&CREDENTIAL_ERRORS) {
+        Exit::Credentials
+    } else if changed {
+        Exit::Partial
+    } else if mentions(&VARIABLE_ERRORS) {
+        Exit::Usage
+    } else {
+        Exit::Error
+    }
+}
+
+fn render_failure(error: &Error, diagnostics: &[Diagnostic], texts: &[String]) -> String {
+    let mut lines = vec![error.to_string()];
+    for one in diagnostics.iter().take(MAX_DIAGNOSTICS) {
+        let places: Vec<&str> = [&one.address, &one.place].into_iter().flatten().map(String::as_str).collect();
+        let place = if places.is_empty() { String::new() } else { format!(" ({})", places.join(", ")) };
+        lines.push(format!("{}{place}", one.summary));
+        lines.extend(
+            one.detail
+                .lines()
+                .filter(|line| !line.trim().is_empty())
+                .take(MAX_DETAIL_LINES)
+                .map(|line| format!("  {line}")),
+        );
+    }
+    if diagnostics.len() > MAX_DIAGNOSTICS {
+        lines.push(format!("and {} more", diagnostics.len() - MAX_DIAGNOSTICS));
+    }
+    if diagnostics.is_empty() {
+        lines.extend(texts[texts.len().saturating_sub(MAX_OUTPUT_LINES)..].iter().cloned());
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use infra::terraform::DiagnosticSeverity;
+
+    use super::*;
+
+    fn failed(summary: &str, detail: &str, changed: bool) -> Error {
+        let diagnostic = Diagnostic {
+            severity: DiagnosticSeverity::Error,
+            summary: summary.to_owned(),
+            detail: detail.to_owned(),
+            address: Some("module.vpc.aws_vpc.main".to_owned()),
+            place: Some("vpc/main.tf:3".to_owned()),
+        };
+        let log = "/state/apply.log".into();
+        Error::Failed { command: "apply", diagnostics: vec![diagnostic], words: Vec::new(), changed, log }
+    }
+
+    #[test]
+    fn error_shows_diagnostic_location_and_resume_command() {
+        let error = from_terraform(&failed("creating VPC", "VpcLimitExceeded\n\nRequest id 1", true), "apply");
+        insta::assert_snapshot!(error.render(), @r"
+        error: terraform apply failed
+               creating VPC (module.vpc.aws_vpc.main, vpc/main.tf:3)
+                 VpcLimitExceeded
+                 Request id 1
+               completed steps are kept and recorded in the state; to continue: kvctl cluster up --engine terraform
+               Terraform's full output: /state/apply.log
+        ");
+    }
+
+    #[test]
+    fn maps_failures_to_exit_codes() {
+        let lock = LockInfo { id: "7".to_owned(), ..LockInfo::default() };
+        for (error, exit) in [
+            (failed("creating VPC", "x", true), Exit::Partial),
+            (failed("creating VPC", "x", false), Exit::Error),
+            (failed("creating VPC", "api error AccessDenied: no", true), Exit::Credentials),
+            (failed("ReleaseAddress, AuthFailure: access the specified resource", "", true), Exit::Partial),
+            (failed("No valid credential sources found", "", false), Exit::Credentials),
+            (failed("Invalid value for variable", "", false), Exit::Usage),
+            (Error::Locked(Box::new(lock)), Exit::Refused),
+            (Error::Stopped { command: "apply", late: true, changed: true }, Exit::TimedOut),
+            (Error::Stopped { command: "apply", late: false, changed: false }, Exit::Interrupted),
+            (Error::NoProgram { named: Some("/terraform".into()) }, Exit::Usage),
+            (Error::NoProgram { named: None }, Exit::Error),
+        ] {
+            assert_eq!(from_terraform(&error, "apply").exit(), exit, "{error}");
+        }
+    }
+}

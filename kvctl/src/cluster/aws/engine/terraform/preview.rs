@@ -1,0 +1,92 @@
+//! Plans a network from an empty state in a separate directory, for `compare engines`.
+//!
+//! One placeholder file stands in for the binary, the secrets and the certificate, which are not compared. The
+//! directory is kept, so that the AWS provider is downloaded only once.
+
+use std::path::Path;
+use std::time::Duration;
+
+use certificates::write_private;
+use infra::terraform::{
+    ArtifactFile, CertificateFiles, StateBackend, TerraformEvent, TerraformInputs, build_variables, secret_paths,
+};
+use kvnode_runtime::clock;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::failure;
+use crate::cluster::aws::nodes::prometheus;
+use crate::cluster::aws_target::AwsTarget;
+use crate::error::CommandError;
+use crate::provider::terraform::{Error, PlanMode, RunControl, TerraformBinary, TerraformWorkspace};
+use crate::session::Session;
+use crate::state::ClusterDir;
+
+/// The parent of the workspaces, inside the state directory. No cluster can have this name.
+const COMPARE_DIR: &str = ".compare";
+const PLACEHOLDER_FILE: &str = "stand-in";
+const PLACEHOLDER_TEXT: &str = "This stands for what a plan only names.\n";
+/// The timeout for `init` and `plan`: a 200 MB provider download over a slow link, then a few hundred reads.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Plans the network and returns the output of `terraform show -json`.
+///
+/// # Errors
+/// Terraform is missing, or the plan fails.
+pub(crate) async fn plan(session: &Session, target: &AwsTarget, named: Option<&Path>) -> Result<String, CommandError> {
+    let (draft, settings) = (target.network.draft(), &session.settings);
+    let named = named.or(settings.terraform.as_deref());
+    let found = TerraformBinary::find(named, &settings.search_path, draft.profile.as_deref()).await;
+    let binary = found.map_err(|error| plan_error(&error))?;
+    let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
+    session.ui.note(format!("terraform {} is planning {}; nothing is created", binary.version(), target.name));
+    let dir = settings.state_dir.join(COMPARE_DIR).join(target.name.as_str());
+    run(target, binary, &dir).await.map_err(|error| plan_error(&error))
+}
+
+async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<String, Error> {
+    let pinned = target.pinned.as_ref().map(|place| place.account.clone());
+    let account = target.network.draft().account.clone().or(pinned);
+    let backend = StateBackend::of(&target.network, account.as_deref().unwrap_or_default());
+    let workspace = TerraformWorkspace::prepare(dir, binary, &backend, false)?;
+    workspace.write_variables(&placeholder_variables(target, account, dir)?)?;
+    let mut watch = RunControl {
+        sink: &mut |_: &TerraformEvent| {},
+        asked: &|| false,
+        deadline: Some(clock::monotonic_now() + PLAN_TIMEOUT),
+    };
+    workspace.init(false, &mut watch).await?;
+    Ok(workspace.plan(PlanMode::Everything, &mut watch).await?.json)
+}
+
+/// Builds the variables. Without `account`, Terraform uses the account of the credentials.
+fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path) -> Result<Value, Error> {
+    let path = dir.join(PLACEHOLDER_FILE);
+    ClusterDir::ensure_dir(dir)?;
+    write_private(&path, PLACEHOLDER_TEXT.as_bytes()).map_err(crate::state::Error::from)?;
+    let path = path.display().to_string();
+    let sha256 = hex::encode(Sha256::digest(PLACEHOLDER_TEXT));
+    let is_known = account.is_some();
+    let files = TerraformInputs {
+        account: account.unwrap_or_default(),
+        artifact: ArtifactFile { path: path.clone(), sha256 },
+        secrets: secret_paths(&target.network).into_iter().map(|secret| (secret, path.clone())).collect(),
+        secrets_version: 1,
+        certificate: CertificateFiles { certificate: path.clone(), key: path.clone(), chain: path },
+        s3_path_style: false,
+    };
+    let mut given = build_variables(&target.network, &files);
+    given["kvctl"] = given["artifact"].clone();
+    if target.network.has_prometheus() {
+        given["prometheus"] = prometheus::terraform_variable(given["artifact"].clone(), dir)?;
+    }
+    if !is_known {
+        given["account"] = Value::Null;
+    }
+    Ok(given)
+}
+
+fn plan_error(error: &Error) -> CommandError {
+    failure::from_terraform(error, "plan")
+        .hint("an existing plan can be compared without running Terraform: kvctl compare engines --from plan.json")
+}

@@ -1,0 +1,51 @@
+//! `kvctl terraform unlock`: releases a state lock after the operator confirms that its holder is gone.
+//!
+//! This is never automatic: kvctl cannot know whether the holder still runs, and two writers corrupt a state.
+
+use super::driver::TerraformDriver;
+use super::failure;
+use super::options::TerraformRunOptions;
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::state;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// Shows the lock's holder, prompts, and releases the lock.
+pub(crate) async fn run(
+    session: &Session,
+    target: &AwsTarget,
+    options: &TerraformRunOptions<'_>,
+    id: &str,
+) -> Result<Exit, CommandError> {
+    let driver = TerraformDriver::begin(session, target, options, false).await?;
+    let Some(lock) = driver.state_lock().await? else {
+        session.ui.line(format!("The state of cluster {} is not locked; nothing to do.", target.name))?;
+        return Ok(Exit::Ok);
+    };
+    if lock.id != id {
+        return Err(CommandError::new(Exit::Refused, format!("the state is locked by {}", lock.holder()))
+            .hint(format!("nothing was changed; the current lock has the ID {}", lock.id)));
+    }
+    session.ui.note(format!("the state of cluster {} is locked by {}", target.name, lock.holder()));
+    session.ui.confirm(
+        "This releases the lock; a Terraform run that is still active could corrupt the state",
+        target.name.as_str(),
+    )?;
+    state::lock().await?;
+    driver.write_variables_to_destroy()?;
+    driver.init(true).await?;
+    let unlocked =
+        driver.with_progress("force-unlock", 0, async |watch| driver.workspace().force_unlock(id, watch).await);
+    unlocked.await?;
+    match driver.state_lock().await? {
+        Some(lock) => Err(failure::state_locked_error(&lock)),
+        None => {
+            session.ui.outcome(format!(
+                "The state of cluster {} is unlocked; to continue: kvctl cluster up --engine terraform",
+                target.name
+            ))?;
+            Ok(Exit::Ok)
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Builds a cluster's Terraform variables, and prints them for `kvctl terraform vars`.
+//!
+//! Secrets appear only as file paths, with a version number that changes when their content does.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use certificates::write_private;
+use infra::terraform::{ArtifactFile, CertificateFiles, TerraformInputs, build_variables, secret_paths};
+use kvnode_runtime::clock;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use crate::cluster::aws::account::binaries::HashedBinary;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::state_dir;
+use crate::cluster::aws::nodes::prometheus;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::material;
+use crate::session::Session;
+use crate::state::{ClusterDir, read_bounded, rotation, secrets};
+
+/// Size limit in bytes of a secret that is read for hashing.
+const MAX_SECRET_BYTES: u64 = 256 * 1024;
+/// Digest bytes used for the secrets' version number: as many as a double holds exactly.
+const VERSION_BYTES: usize = 6;
+
+/// The handling of missing secret files.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum MissingSecrets<'a> {
+    /// Create the missing secret files, unless AWS already holds copies.
+    Create {
+        /// Whether AWS already holds copies of the secrets.
+        exists: bool,
+    },
+    /// Use the secret files' paths even though the files are missing.
+    KeepPath,
+    /// Use this placeholder instead. A destroy plan needs readable files but ignores their content.
+    Placeholder(&'a Path),
+}
+
+/// Prints or writes the cluster's Terraform variables.
+pub(crate) async fn run(
+    session: &Session,
+    target: &AwsTarget,
+    kvnode: Option<&Path>,
+    out: Option<&Path>,
+) -> Result<Exit, CommandError> {
+    let connected = target.connect(session, kvnode).await?;
+    let written = build(session, target, &connected, MissingSecrets::KeepPath)?;
+    match out {
+        None => session.ui.line(format!("{written:#}"))?,
+        Some(path) => {
+            let failed = |error: &dyn std::error::Error| {
+                CommandError::failed(format!("cannot write {}", path.display())).because(error)
+            };
+            write_private(path, format!("{written:#}\n").as_bytes()).map_err(|error| failed(&error))?;
+            session.ui.note(format!("wrote the variables to {}", path.display()));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Builds the cluster's Terraform variables.
+pub(super) fn build(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    missing: MissingSecrets<'_>,
+) -> Result<Value, CommandError> {
+    let (dir, network) = (&target.dir, &target.network);
+    if let MissingSecrets::Create { exists } = missing {
+        ClusterDir::ensure_dir(dir.root())?;
+        if exists {
+            state_dir::copy_legacy_secrets(&target.state_entry)?;
+        }
+        let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
+        material::ensure_lasting_secrets(dir, network, exists, now)?;
+    }
+    let or_placeholder = |file: PathBuf| match missing {
+        MissingSecrets::Placeholder(other) if !file.is_file() => other.to_owned(),
+        _ => file,
+    };
+    let file = |path: &str| or_placeholder(material::secret_file(dir, path).unwrap_or_default());
+    let mut paths: BTreeMap<String, PathBuf> =
+        secret_paths(network).into_iter().map(|path| (path.clone(), file(&path))).collect();
+    if dir.tokens_file().is_file() {
+        paths.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
+    }
+    let secrets_version = version_of_secrets(&paths)?;
+    let balancer = secrets::balancer_files(dir);
+    let (binary, sha256) = match (&connected.binary, missing) {
+        ((path, _), MissingSecrets::Placeholder(other)) if !path.is_file() => {
+            (other.to_owned(), material::hash_file(other)?)
+        }
+        (known, _) => known.clone(),
+    };
+    let files = TerraformInputs {
+        account: connected.caller.account.clone(),
+        artifact: ArtifactFile { path: path_string(&binary), sha256 },
+        secrets: paths.iter().map(|(path, file)| (path.clone(), path_string(file))).collect(),
+        secrets_version,
+        certificate: CertificateFiles {
+            certificate: path_string(&or_placeholder(balancer.certificate)),
+            key: path_string(&or_placeholder(balancer.key)),
+            chain: path_string(&or_placeholder(rotation::issuer_file(dir))),
+        },
+        s3_path_style: session.settings.aws.endpoint.is_some(),
+    };
+    let mut variables = build_variables(network, &files);
+    // A destroy plan has no programs for the jobs, and accepts any file.
+    let program = |binary: &Option<HashedBinary>| {
+        let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
+        serde_json::json!(file.as_ref().unwrap_or(&files.artifact))
+    };
+    if network.has_backups() {
+        variables["kvctl"] = program(&connected.kvctl);
+    }
+    if network.has_prometheus() {
+        variables["prometheus"] = prometheus::terraform_variable(program(&connected.prometheus), dir.root())?;
+    }
+    Ok(variables)
+}
+
+fn path_string(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}
+
+/// Returns a number that changes whenever a secret changes, or 1 if any secret is missing.
+fn version_of_secrets(paths: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
+    let mut hash = Sha256::new();
+    for (path, file) in paths {
+        let Some(bytes) = read_bounded(file, MAX_SECRET_BYTES)? else { return Ok(1) };
+        hash.update(path.as_bytes());
+        hash.update(Sha256::digest(&bytes));
+    }
+    let digest = hash.finalize();
+    Ok(digest.iter().take(VERSION_BYTES).fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_changes_with_secret_content() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let paths: BTreeMap<String, PathBuf> = ["a", "b"].map(|name| (name.to_owned(), dir.path().join(name))).into();
+        assert_eq!(version_of_secrets(&paths).expect("readable"), 1);
+        let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
+        put("a", "1");
+        put("b", "2");
+        let first = version_of_secrets(&paths).expect("readable");
+        assert!(first > 1 && first < 1 << 48, "{first}");
+        assert_eq!(version_of_secrets(&paths).expect("readable"), first);
+        put("b", "3");
+        assert_ne!(version_of_secrets(&paths).expect("readable"), first);
+    }
+}

@@ -1,0 +1,288 @@
+//! First boots during `cluster up`, for both engines: finding failed ones, running them again, and waiting for them.
+//!
+//! An instance's user data runs without kvctl, and a failure shows only as a target that stays unhealthy. So `up` reads
+//! the boot log while it waits. `provider::aws::boot` fetches the log, and `infra::user_data::boot` interprets it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use infra::observed::{ObservedCluster, ObservedResource, ResourceStatus};
+use infra::plan::Plan;
+use infra::resource::{Kind, Reference, Spec};
+use infra::topology::NodeName;
+use infra::user_data::boot::{BootFailure, BootState};
+use kvnode_runtime::clock;
+use parking_lot::Mutex;
+
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::instances::{self, InstanceList};
+use crate::session::Session;
+use crate::ui::progress::ProgressTask;
+
+const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
+/// Time between two reads of the boot logs. A read takes up to 20 s more, which keeps a failure's report within a
+/// minute.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Longest wait for a new instance to serve.
+pub(crate) const FIRST_BOOT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// Maximum number of boot logs quoted in an error. A common cause fails all nodes in the same way.
+const MAX_QUOTED_LOGS: usize = 3;
+
+/// Monitors the first boots of a cluster's instances.
+pub(crate) struct BootMonitor<'a> {
+    session: &'a Session,
+    target: &'a AwsTarget,
+    connected: &'a AwsConnection,
+    /// Instances that need no further reads: their boot has completed, or they have served.
+    completed: Mutex<BTreeSet<String>>,
+    /// Instances that existed before this command. Their boot may have scrolled out of the console long ago.
+    preexisting: BTreeSet<String>,
+}
+
+/// Nodes whose first boot had failed before this command.
+pub(crate) struct FailedBoots(BTreeMap<NodeName, BootFailure>);
+
+impl FailedBoots {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<'a> BootMonitor<'a> {
+    /// Starts from an observation that was made before anything was changed.
+    pub(crate) fn new(
+        session: &'a Session,
+        target: &'a AwsTarget,
+        connected: &'a AwsConnection,
+        before: &ObservedCluster,
+    ) -> Self {
+        let healthy = balancer_targets(before).filter(|(_, found)| found.condition == ResourceStatus::Ready);
+        let completed = Mutex::new(healthy.map(|(instance, _)| instance.to_owned()).collect());
+        let earlier = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
+        Self { session, target, connected, completed, preexisting: earlier }
+    }
+
+    fn instances(&self, observed: &ObservedCluster) -> InstanceList<'a> {
+        InstanceList::of(&self.connected.cloud, &self.target.network, observed, self.session.settings.aws.haste)
+    }
+
+    async fn observe(&self, kinds: &[Kind]) -> Result<ObservedCluster, CommandError> {
+        let observed =
+            instances::observe(&self.connected.cloud, kinds, &self.target.network, &self.connected.desired).await;
+        observed.map_err(|failure| failure::from_call(&failure, &self.target.network, AFTER_CHANGES))
+    }
+
+    /// Returns the incomplete boots of running instances, omitting those whose log cannot be read.
+    async fn unfinished_boots(&self, observed: &ObservedCluster) -> BTreeMap<NodeName, BootState> {
+        let instances = &self.instances(observed);
+        let open = self.target.network.nodes().iter().filter_map(|node| {
+            let id = instances.id(&node.name)?;
+            let found = observed.of(Kind::Instance).find(|found| found.id == id)?;
+            let runs = matches!(&found.spec, Spec::Instance(spec) if spec.running);
+            (runs && !self.completed.lock().contains(id)).then_some((&node.name, id))
+        });
+        let read = join_all(open.map(|(node, id)| async move { (node, id, instances.boot(node).await) })).await;
+        let mut unfinished = BTreeMap::new();
+        for (node, id, boot) in read {
+            match boot {
+                Some(BootState::Done) => drop(self.completed.lock().insert(id.to_owned())),
+                Some(BootState::NotStarted) if self.preexisting.contains(id) => {}
+                Some(boot) => drop(unfinished.insert(node.clone(), boot)),
+                None => {}
+            }
+        }
+        unfinished
+    }
+
+    /// Finds the boots that have failed, and announces that `up` repeats them. Instances that `plan` replaces are left
+    /// out.
+    pub(crate) async fn find_failed(&self, before: &ObservedCluster, plan: &Plan) -> FailedBoots {
+        let mut failed = failures(self.unfinished_boots(before).await);
+        let replaced = plan.stopped_nodes();
+        failed.retain(|node, _| !replaced.contains(&node.as_str()));
+        for (node, failure) in &failed {
+            let action = "up runs the first boot again, and reboots the instance to do so if it has no SSM agent";
+            self.session.ui.note(format!("repeats  {}\n         {action}", failure_headline(node, failure)));
+        }
+        FailedBoots(failed)
+    }
+
+    /// Starts the failed boots again.
+    ///
+    /// # Errors
+    /// A boot could not be started.
+    pub(crate) async fn retry_failed(
+        &self,
+        before: &ObservedCluster,
+        failed: &FailedBoots,
+    ) -> Result<(), CommandError> {
+        let instances = &self.instances(before);
+        let scripts = self.connected.desired.iter().filter_map(|resource| match &resource.spec {
+            Spec::Instance(spec) => Some((failed.0.keys().find(|node| node.as_str() == resource.key.role)?, spec)),
+            _ => None,
+        });
+        let started = scripts.map(|(node, spec)| async move {
+            instances.boot_again(node, &spec.user_data).await.err().map(|silent| (node.clone(), silent))
+        });
+        let silent: Vec<_> = join_all(started).await.into_iter().flatten().collect();
+        if silent.is_empty() {
+            Ok(())
+        } else {
+            Err(failure::from_unresponsive(Exit::Partial, &silent).hint(AFTER_CHANGES.hint()))
+        }
+    }
+
+    /// Runs `work` and reads the boot logs meanwhile.
+    ///
+    /// A failed boot ends the work if `only_waits` holds for its node. Otherwise it is explained at once and the work
+    /// continues, so that a broken node blocks no other change.
+    ///
+    /// # Errors
+    /// The work's error, or the failed boots.
+    pub(crate) async fn monitor_during<T>(
+        &self,
+        work: impl Future<Output = Result<T, CommandError>>,
+        only_waits: impl Fn(&NodeName) -> bool,
+    ) -> Result<T, CommandError> {
+        let watching = async {
+            let mut explained = BTreeSet::new();
+            loop {
+                clock::sleep(POLL_INTERVAL).await;
+                // Ignore AWS errors here, because `work` reports them.
+                let Ok(observed) = self.observe(&[Kind::Instance]).await else { continue };
+                let mut failed = failures(self.unfinished_boots(&observed).await);
+                if failed.keys().any(&only_waits) {
+                    return boot_error(&failed);
+                }
+                failed.retain(|node, _| explained.insert(node.clone()));
+                if !failed.is_empty() {
+                    self.session.ui.warn(boot_error(&failed).message());
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            done = Box::pin(work) => done,
+            error = Box::pin(watching) => Err(error),
+        }
+    }
+
+    /// Waits until the load balancer finds all targets healthy or, without one, until all first boots have completed.
+    ///
+    /// # Errors
+    /// A boot failed, `patience` ran out, or the operator interrupted the wait.
+    pub(crate) async fn await_nodes(&self, patience: Duration) -> Result<(), CommandError> {
+        let timeout = patience.min(FIRST_BOOT_TIMEOUT.div_f64(self.session.settings.aws.haste));
+        let wait = NodeWait {
+            task: None,
+            timeout,
+            poll: POLL_INTERVAL,
+            done: "serve",
+            timeout_prefix: "not all nodes are serving yet: ",
+        };
+        wait.run(self.session, async || self.wait_reason().await).await
+    }
+
+    /// Describes the first reason that a node is not serving yet. Returns `None` if all nodes serve.
+    async fn wait_reason(&self) -> Result<Option<String>, CommandError> {
+        let balanced = self.target.network.has_load_balancer();
+        let kinds = if balanced { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
+        let observed = self.observe(kinds).await?;
+        let unhealthy = balancer_targets(&observed).find_map(|(instance, found)| match &found.condition {
+            ResourceStatus::Pending { state } => Some(format!("target {instance} is {state}")),
+            _ => None,
+        });
+        if balanced && unhealthy.is_none() {
+            return Ok(None);
+        }
+        let boots = self.unfinished_boots(&observed).await;
+        let booting = boots.iter().next().map(|(node, boot)| match boot {
+            BootState::Running { step } => format!("the first boot of {node} is in step {step}"),
+            _ => format!("the first boot of {node} has not started"),
+        });
+        let failed = failures(boots);
+        if failed.is_empty() { Ok(booting.or(unhealthy)) } else { Err(boot_error(&failed)) }
+    }
+}
+
+/// A wait for starting nodes, with a progress line.
+pub(crate) struct NodeWait<'a> {
+    /// If `None`, a line appears only once there is something to wait for.
+    pub(crate) task: Option<ProgressTask>,
+    pub(crate) timeout: Duration,
+    pub(crate) poll: Duration,
+    /// The final text of the progress line.
+    pub(crate) done: &'a str,
+    /// The text that precedes the last reason for waiting in the timeout error.
+    pub(crate) timeout_prefix: &'a str,
+}
+
+impl NodeWait<'_> {
+    /// Polls `pending` until it returns no reason to wait, the timeout passes or the operator interrupts.
+    pub(crate) async fn run(
+        mut self,
+        session: &Session,
+        pending: impl AsyncFn() -> Result<Option<String>, CommandError>,
+    ) -> Result<(), CommandError> {
+        let deadline = clock::monotonic_now() + self.timeout;
+        while let Some(reason) = pending().await? {
+            let task = self.task.get_or_insert_with(|| session.ui.progress().task("nodes"));
+            if clock::monotonic_now() >= deadline {
+                task.failed("");
+                let message = format!("{}{reason}", self.timeout_prefix);
+                return Err(CommandError::new(Exit::TimedOut, message)
+                    .hint("see: kvctl logs")
+                    .hint(AFTER_CHANGES.hint()));
+            }
+            task.waiting(&reason);
+            tokio::select! {
+                biased;
+                () = session.interruption.wait() => {
+                    return Err(CommandError::new(Exit::Interrupted, "interrupted").hint(AFTER_CHANGES.hint()));
+                }
+                () = clock::sleep(self.poll.div_f64(session.settings.aws.haste)) => {}
+            }
+        }
+        if let Some(task) = self.task {
+            task.done(self.done);
+        }
+        Ok(())
+    }
+}
+
+/// The load balancer's targets, each with the id of its instance.
+pub(crate) fn balancer_targets(observed: &ObservedCluster) -> impl Iterator<Item = (&str, &ObservedResource)> {
+    observed.of(Kind::TargetRegistration).filter_map(|found| match &found.spec {
+        Spec::TargetRegistration(spec) => match &spec.instance {
+            Reference::Id(instance) => Some((instance.as_str(), found)),
+            Reference::Key(_) => None,
+        },
+        _ => None,
+    })
+}
+
+fn failures(boots: BTreeMap<NodeName, BootState>) -> BTreeMap<NodeName, BootFailure> {
+    let failed = |(node, boot)| if let BootState::Failed(failure) = boot { Some((node, failure)) } else { None };
+    boots.into_iter().filter_map(failed).collect()
+}
+
+fn failure_headline(node: &NodeName, failure: &BootFailure) -> String {
+    format!("the first boot of {node} failed in step {}: {}", failure.step, failure.reason)
+}
+
+fn boot_error(failed: &BTreeMap<NodeName, BootFailure>) -> CommandError {
+    let mut lines = Vec::new();
+    for (index, (node, failure)) in failed.iter().enumerate() {
+        lines.push(failure_headline(node, failure));
+        if index < MAX_QUOTED_LOGS {
+            lines.extend(failure.tail.iter().map(|line| format!("  {node} | {line}")));
+        }
+    }
+    CommandError::new(Exit::Partial, lines.join("\n"))
+        .hint("read the whole boot log: kvctl logs")
+        .hint("remove the cause, then run the first boot again: kvctl cluster up")
+}

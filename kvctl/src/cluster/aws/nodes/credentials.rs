@@ -1,0 +1,291 @@
+//! Delivers changed tokens and certificates from the state directory to the parameters in AWS, then to the nodes.
+//!
+//! A file lists the pending items from before the change until every instance has them. After an interruption the next
+//! `token`, `certs` or `cluster up` resumes. New instances read the parameters.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use certificates::write_private;
+use infra::apply::ApplyClock;
+use infra::network::Network;
+use infra::provider::{CloudFailure, FailureClass};
+use infra::topology::NodeName;
+
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::state;
+use crate::cluster::options::AffectedCredentials;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::clock::RunClock;
+use crate::provider::aws::instances::{InstanceList, ReloadOutcome};
+use crate::provider::nodes::credentials::NodeMetrics;
+use crate::session::Session;
+use crate::state::certificate_plan::CertificatePlan;
+use crate::state::{ClusterDir, read_bounded, renewal, secrets};
+
+/// The file that lists the undelivered items, one per line.
+const FILE: &str = crate::cluster::aws::account::state_dir::UNDELIVERED_FILE;
+/// Size limit of [`FILE`] in bytes. It has one line per node.
+const MAX_FILE_BYTES: u64 = 64 * 1024;
+/// The entry in [`FILE`] for the token list. A node's entry is its name prefixed with [`NODE_ENTRY_PREFIX`].
+const TOKENS_ENTRY: &str = "tokens";
+const NODE_ENTRY_PREFIX: &str = "nodes/";
+/// The entry for the CA bundle and the keyring.
+const TRUST_ENTRY: &str = "trust";
+const BALANCER_ENTRY: &str = "load-balancer";
+/// The time allowed for a reimported certificate to reach the load balancer. AWS does not report when it has.
+const BALANCER_PROPAGATION: Duration = Duration::from_secs(180);
+/// The stage for errors that occur after the state directory has changed.
+const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
+/// Attempts per call on throttling or transient errors. The delay starts at [`FIRST_RETRY_DELAY`] and doubles.
+const MAX_ATTEMPTS: u32 = 6;
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The undelivered items, as parameter paths relative to the cluster's prefix.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct PendingItems(BTreeSet<String>);
+
+/// Delivers a change of tokens or certificates to an AWS cluster.
+pub(crate) struct CredentialDelivery<'a> {
+    session: &'a Session,
+    target: &'a AwsTarget,
+    connected: AwsConnection,
+}
+
+impl PendingItems {
+    fn file(dir: &ClusterDir) -> PathBuf {
+        dir.root().join(FILE)
+    }
+
+    fn load(dir: &ClusterDir) -> Result<Self, CommandError> {
+        let bytes = read_bounded(&Self::file(dir), MAX_FILE_BYTES)?.unwrap_or_default();
+        Ok(Self(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect()))
+    }
+
+    fn save(&self, dir: &ClusterDir) -> Result<(), CommandError> {
+        let text: String = self.0.iter().map(|line| format!("{line}\n")).collect();
+        write_private(&Self::file(dir), text.as_bytes()).map_err(|error| crate::state::Error::from(error).into())
+    }
+
+    fn add(&mut self, changed: &AffectedCredentials) {
+        match changed {
+            AffectedCredentials::Tokens => self.0.extend([TOKENS_ENTRY.to_owned()]),
+            AffectedCredentials::Trust => self.0.extend([TRUST_ENTRY.to_owned()]),
+            AffectedCredentials::Balancer => self.0.extend([BALANCER_ENTRY.to_owned()]),
+            AffectedCredentials::Several(all) => all.iter().for_each(|one| self.add(one)),
+            AffectedCredentials::Certificates(nodes) => {
+                self.0.extend(nodes.iter().map(|node| format!("{NODE_ENTRY_PREFIX}{node}")));
+            }
+        }
+    }
+
+    /// Forgets the nodes that were removed before their delivery, whose certificates no longer exist.
+    fn drop_retired_nodes(&mut self, dir: &ClusterDir, network: &Network) {
+        for node in self.nodes() {
+            let is_member = network.nodes().iter().any(|member| member.name == node);
+            if !is_member && !secrets::node_files(dir, &node).key.exists() {
+                self.0.remove(&format!("{NODE_ENTRY_PREFIX}{node}"));
+            }
+        }
+    }
+
+    /// Returns the parameter paths, relative to the cluster's prefix.
+    fn parameters(&self) -> Vec<String> {
+        let of_node = |node: &String| ["certificate.pem", "key.pem"].map(|file| format!("{node}/{file}")).to_vec();
+        let of = |one: &String| match one.as_str() {
+            TOKENS_ENTRY => vec![one.clone()],
+            TRUST_ENTRY => vec!["ca.pem".to_owned(), "gossip-keyring".to_owned()],
+            BALANCER_ENTRY => Vec::new(),
+            _ => of_node(one),
+        };
+        self.0.iter().flat_map(of).collect()
+    }
+
+    fn nodes(&self) -> Vec<NodeName> {
+        self.0.iter().filter_map(|one| one.strip_prefix(NODE_ENTRY_PREFIX)?.parse().ok()).collect()
+    }
+}
+
+impl<'a> CredentialDelivery<'a> {
+    /// Connects to AWS and records `changed` as pending, before the state directory is modified.
+    ///
+    /// # Errors
+    /// AWS is unreachable, or the state directory cannot be written. Nothing was changed.
+    pub(crate) async fn begin(
+        session: &'a Session,
+        target: &'a AwsTarget,
+        changed: &AffectedCredentials,
+    ) -> Result<Self, CommandError> {
+        let connected = target.connect_without_binary(session).await?;
+        state::lock_secrets().await?;
+        let mut pending = PendingItems::load(&target.dir)?;
+        pending.add(changed);
+        pending.save(&target.dir)?;
+        Ok(Self { session, target, connected })
+    }
+
+    /// Delivers all pending items and returns the running nodes that now use them.
+    ///
+    /// # Errors
+    /// AWS refuses a call, or an instance accepts no commands. `cluster up` resumes the delivery.
+    pub(crate) async fn deliver(&self) -> Result<Vec<String>, CommandError> {
+        deliver(self.session, self.target, &self.connected).await
+    }
+
+    /// Fetches the nodes' credential metrics through their instances' agents.
+    pub(crate) async fn fetch_metrics(&self) -> Result<NodeMetrics, CommandError> {
+        let (network, AwsConnection { cloud, desired, .. }) = (&self.target.network, &self.connected);
+        let found = InstanceList::find(cloud, network, desired, self.session.settings.aws.haste).await;
+        Ok(found.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?.fetch_metrics().await)
+    }
+
+    /// Gives the load balancer time to show its new certificate.
+    pub(crate) async fn await_balancer(&self) {
+        self.session.ui.note("waiting 3 minutes for the load balancer to show its new certificate");
+        RunClock::start(self.session.settings.aws.haste).sleep(BALANCER_PROPAGATION).await;
+    }
+}
+
+/// Renews the certificates if they are due. `cluster up` does this first, because a new instance cannot start with an
+/// expired one. The delivery to an instance that needs repair is resumed after it.
+///
+/// # Errors
+/// The operator declines, or the state directory cannot be written.
+pub(crate) async fn renew_due(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<(), CommandError> {
+    let plan = CertificatePlan::of_network(&target.network);
+    let Some(plan) = renewal::find_due(&target.dir, plan, secrets::now_seconds()) else { return Ok(()) };
+    let what = format!("This renews the cluster's certificates in account {}", connected.caller.account);
+    session.ui.confirm(&what, target.name.as_str())?;
+    state::lock_secrets().await?;
+    let mut pending = PendingItems::load(&target.dir)?;
+    pending.add(&AffectedCredentials::of_plan(&plan, &[]));
+    pending.save(&target.dir)?;
+    secrets::renew_planned(&target.dir, &plan)?;
+    session.ui.note(format!("renewed the certificates of {}", plan.owners().join(", ")));
+    if let Err(error) = Box::pin(deliver(session, target, connected)).await {
+        session.ui.note(format!("the certificates will be delivered at the end: {}", error.message()));
+    }
+    Ok(())
+}
+
+/// Resumes a delivery that an earlier command left unfinished.
+///
+/// # Errors
+/// See [`CredentialDelivery::deliver`].
+pub(crate) async fn resume_pending(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<(), CommandError> {
+    if PendingItems::load(&target.dir)?.0.is_empty() {
+        return Ok(());
+    }
+    let nodes = deliver(session, target, connected).await?;
+    session.ui.note(format!("delivered the changed tokens and certificates to {} running nodes", nodes.len()));
+    Ok(())
+}
+
+async fn deliver(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<Vec<String>, CommandError> {
+    state::checkpoint().await?;
+    let (network, mut pending) = (&target.network, PendingItems::load(&target.dir)?);
+    pending.drop_retired_nodes(&target.dir, network);
+    let failed = |failure: CloudFailure| failure::from_call(&failure, network, AFTER_CHANGES);
+    for role in pending.parameters() {
+        with_retries(session, async || connected.cloud.renew_parameter(&network.parameter(&role), &role).await)
+            .await
+            .map_err(failed)?;
+    }
+    // A failure of ACM is reported last, so that it never keeps a revocation from the nodes.
+    let mut reimported = Ok(());
+    if pending.0.contains(BALANCER_ENTRY) {
+        let reimport = async || connected.cloud.reimport_certificate(&connected.desired).await;
+        reimported = with_retries(session, reimport).await.map(drop);
+    }
+    let time_scale = session.settings.aws.haste;
+    let instances =
+        InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
+    let (nodes, mut running, mut missed) = (pending.nodes(), BTreeSet::new(), Vec::new());
+    let mut taken = Vec::new();
+    if pending.0.contains(TRUST_ENTRY) {
+        taken.extend(instances.take_up_trust().await);
+    } else if !nodes.is_empty() {
+        taken.extend(instances.take_up_certificates(&nodes).await);
+    }
+    if pending.0.contains(TOKENS_ENTRY) {
+        taken.extend(instances.take_up_tokens().await);
+    }
+    for (node, done) in taken {
+        match done {
+            ReloadOutcome::Runs => running.extend([node.to_string()]),
+            ReloadOutcome::Later => {}
+            ReloadOutcome::Missed(silent) => missed.push((node, silent)),
+        }
+    }
+    if missed.is_empty() {
+        pending.0.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
+        pending.save(&target.dir)?;
+        reimported.map_err(failed)?;
+        return Ok(running.into_iter().collect());
+    }
+    Err(failure::from_unresponsive(Exit::Partial, &missed).hint(
+        "the change is saved here and in AWS, but has not reached these instances; to deliver it: kvctl cluster up",
+    ))
+}
+
+/// Runs an AWS call, retrying with exponential backoff on throttling and transient errors.
+pub(crate) async fn with_retries<T>(
+    session: &Session,
+    call: impl AsyncFn() -> Result<T, CloudFailure>,
+) -> Result<T, CloudFailure> {
+    let (clock, mut wait) = (RunClock::start(session.settings.aws.haste), FIRST_RETRY_DELAY);
+    for _ in 1..MAX_ATTEMPTS {
+        match call().await {
+            Err(failure) if matches!(failure.class, FailureClass::Throttled | FailureClass::Transient) => {
+                clock.sleep(wait).await;
+            }
+            other => return other,
+        }
+        wait *= 2;
+    }
+    call().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retired_node_does_not_block_later_deliveries() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = ClusterDir::new(temporary.path(), &"kvstore-dev".parse().expect("a name"));
+        let mut pending = PendingItems(["nodes/a1", "nodes/d1", "tokens"].map(str::to_owned).into());
+        pending.drop_retired_nodes(&dir, &Network::parse(Default::default()).expect("the default"));
+        assert_eq!(pending.parameters(), ["nodes/a1/certificate.pem", "nodes/a1/key.pem", "tokens"]);
+    }
+
+    #[test]
+    fn pending_items_survive_save_and_load() {
+        let temporary = tempfile::tempdir().expect("a folder");
+        let dir = ClusterDir::new(temporary.path(), &"kvstore-dev".parse().expect("a name"));
+        ClusterDir::ensure_dir(dir.root()).expect("made");
+        let mut pending = PendingItems::load(&dir).expect("nothing there");
+        assert_eq!(pending, PendingItems::default());
+        pending.add(&AffectedCredentials::Certificates(vec!["b1".parse().expect("a name")]));
+        pending.add(&AffectedCredentials::Tokens);
+        pending.save(&dir).expect("written");
+        let pending = PendingItems::load(&dir).expect("readable");
+        assert_eq!(pending.parameters(), ["nodes/b1/certificate.pem", "nodes/b1/key.pem", "tokens"]);
+        assert_eq!(pending.nodes().iter().map(NodeName::as_str).collect::<Vec<_>>(), ["b1"]);
+    }
+}

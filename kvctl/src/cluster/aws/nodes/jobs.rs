@@ -1,0 +1,114 @@
+//! Installs the nodes' scheduled jobs, for backups, alerts and Prometheus, on running instances at the end of `up`.
+//!
+//! New instances install the jobs at their first boot. The command is sent whenever jobs are on, which repairs any
+//! instance that missed a change. A marker file records that they were switched on or off, until every instance has
+//! followed.
+
+use std::path::PathBuf;
+
+use certificates::write_private;
+use infra::network::Network;
+use infra::observed::ObservedCluster;
+use infra::resource::Kind;
+use infra::topology::NodeName;
+use infra::user_data::scripts;
+
+use super::prometheus;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::account::state_dir::JOBS_PENDING_FILE;
+use crate::cluster::aws::state;
+use crate::cluster::aws_target::{read_network, saved_spec_file};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::instances::{InstanceError, InstanceList};
+use crate::provider::embedded;
+use crate::session::Session;
+
+const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
+
+fn marker_file(target: &AwsTarget) -> PathBuf {
+    target.dir.root().join(JOBS_PENDING_FILE)
+}
+
+/// A change of the jobs on running instances.
+#[must_use]
+pub(crate) struct JobChange {
+    stops_a_job: bool,
+    starts_a_job: bool,
+}
+
+impl JobChange {
+    /// Stops the jobs that were switched off, before the change takes their permissions away. A failure is left to
+    /// [`install`], because it must not prevent the repair of an instance.
+    pub(crate) async fn stop_disabled(&self, session: &Session, target: &AwsTarget, connected: &AwsConnection) {
+        if !self.stops_a_job {
+            return;
+        }
+        // A job that is being switched on has no permissions yet.
+        let script = scripts::stop_jobs_command(
+            &target.network,
+            &connected.caller.account,
+            &connected.job_digests(),
+            self.starts_a_job,
+        );
+        let _repeated_by_install = Box::pin(send_command(session, target, connected, &script)).await;
+    }
+}
+
+/// Records whether running instances must change their jobs. Call this before the saved specification is overwritten.
+///
+/// # Errors
+/// The cluster's directory cannot be written.
+pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> Result<JobChange, CommandError> {
+    let jobs = |network: &Network| [network.has_backups(), network.has_alerts(), network.has_prometheus()];
+    let before = read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default();
+    let after = jobs(&target.network);
+    let is_changed = before != after && observed.of(Kind::Instance).next().is_some();
+    if is_changed {
+        write_private(&marker_file(target), b"").map_err(crate::state::Error::from)?;
+    }
+    // Prometheus needs no permissions, so only the other two must stop early.
+    let has_switch = |switch| is_changed && before.into_iter().zip(after).take(2).any(|job| job == switch);
+    Ok(JobChange { stops_a_job: has_switch((true, false)), starts_a_job: has_switch((false, true)) })
+}
+
+/// Brings the jobs of all instances up to date.
+///
+/// # Errors
+/// The installation failed, or a recorded change did not reach an instance. Running `up` again resumes.
+pub(crate) async fn install(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<(), CommandError> {
+    let (network, is_pending) = (&target.network, marker_file(target).exists());
+    if !network.has_jobs() && !is_pending {
+        return Ok(());
+    }
+    state::lock().await?;
+    Box::pin(prometheus::update_token(session, target)).await?;
+    let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());
+    let missed = send_command(session, target, connected, &script).await?;
+    if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
+        return Err(failure::from_unresponsive(Exit::Partial, &missed)
+            .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));
+    }
+    for (node, error) in missed {
+        session.ui.warn(format!("the backup and metrics jobs of {node} were not checked: {}", error.why));
+    }
+    Ok(embedded::remove(&marker_file(target))?)
+}
+
+/// Sends the jobs' settings to all instances, and returns those that did not apply them.
+async fn send_command(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    script: &str,
+) -> Result<Vec<(NodeName, InstanceError)>, CommandError> {
+    let network = &target.network;
+    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
+    let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
+    Ok(instances.install_jobs(script).await)
+}

@@ -1,0 +1,60 @@
+//! The boot logs and journals of nodes in AWS, read by their SSM agents. Without an agent, the console has the boot
+//! log.
+//!
+//! `cluster::logs` merges the lines.
+
+use infra::topology::NodeName;
+use kvnode_api::audit;
+
+use crate::cluster::aws::account::connection::{AwsTarget, resolve};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::layout::LayoutOptions;
+use crate::cluster::logs::{LogOptions, LogSink, parse_journal, selected_nodes, send_tail};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::instances::InstanceList;
+use crate::session::Session;
+
+/// Sends the tail of the journals to `sink`. Unreachable nodes are reported after the lines of the others.
+pub(crate) async fn logs(session: &Session, logs: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
+    if logs.follow {
+        return Err(CommandError::usage("--follow works only for local clusters")
+            .hint("on the machine itself: kvctl node shell NODE, then journalctl --follow --unit kvnode"));
+    }
+    let target = resolve(session, logs.name.as_deref(), &LayoutOptions::default())?;
+    let nodes = selected_nodes(logs, target.network.nodes().iter().map(|node| &node.name), &target.name)?;
+    let (reported, silent) = fetch_journals(session, &target, &nodes, logs).await?;
+    let lines = reported.iter().flat_map(|(node, text)| parse_journal(node.as_str(), text)).collect();
+    send_tail(lines, logs, sink)?;
+    silent.map_or(Ok(()), Err)
+}
+
+/// Returns the log tail of each node, and an error that lists the unreachable nodes.
+///
+/// # Errors
+/// AWS cannot be queried. Nothing was changed.
+async fn fetch_journals(
+    session: &Session,
+    target: &AwsTarget,
+    nodes: &[NodeName],
+    logs: &LogOptions,
+) -> Result<(Vec<(NodeName, String)>, Option<CommandError>), CommandError> {
+    let connected = target.connect_without_binary(session).await?;
+    let time_scale = session.settings.aws.haste;
+    let instances = InstanceList::find(&connected.cloud, &target.network, &connected.desired, time_scale).await;
+    let instances =
+        instances.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
+    let (mut reported, mut silent) = (Vec::new(), Vec::new());
+    let containing = if logs.audit { audit::TARGET } else { "" };
+    for (node, text) in instances.search_journals(nodes, logs.tail, containing).await {
+        match text {
+            Ok(text) => reported.push((node, text)),
+            Err(why) => {
+                reported.push((node.clone(), instances.console_log(&node).await));
+                silent.push((node, why));
+            }
+        }
+    }
+    let error = (!silent.is_empty()).then(|| failure::from_unresponsive(Exit::Undetermined, &silent));
+    Ok((reported, error))
+}

@@ -1,0 +1,166 @@
+//! A roll that replaces each instance instead of restarting it. `cluster up` uses it for a new instance type or image.
+//!
+//! Checks, order, lease and journal are those of any roll; the caller replaces the instance. There is no rollback: if a
+//! new instance does not serve, the roll stops and the others are left alone.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use infra::topology::NodeName;
+
+use super::roll_driver;
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::roll::AwsRollDriver;
+use crate::rolling::change::RollChange;
+use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::rolling::event::RollOutcome;
+use crate::rolling::journal::{JournalOptions, RestartBatch, RollJournal};
+use crate::rolling::limits::RollLimits;
+use crate::rolling::machine::RollMachine;
+use crate::rolling::observation::ClusterObservation;
+use crate::rolling::order;
+use crate::runner::rolling::{drive, journal_file, output, unfinished_error};
+use crate::session::Session;
+use crate::state::ClusterDir;
+
+/// The id prefix that marks a replacement roll. Using the id keeps the journal readable by earlier releases.
+const ROLL_ID_PREFIX: &str = "replace-";
+/// The hint for resuming a replacement.
+pub(crate) const RESUME_HINT: &str = "to continue: kvctl cluster up";
+
+/// Whether the journal belongs to an instance replacement by `cluster up`.
+pub(crate) fn is_replacement(journal: &RollJournal) -> bool {
+    journal.id.starts_with(ROLL_ID_PREFIX)
+}
+
+/// Returns the current batch of an unfinished replacement roll, or `None` if there is no such roll.
+///
+/// # Errors
+/// The journal cannot be read.
+pub(crate) fn nodes_in_progress(dir: &ClusterDir) -> Result<Option<Vec<NodeName>>, CommandError> {
+    Ok(journal_file::load(dir)?
+        .filter(is_replacement)
+        .map(|journal| journal.batch.iter().flat_map(RestartBatch::names).collect()))
+}
+
+/// Deletes the journal of a replacement roll, for example after its instances were replaced in another way.
+///
+/// # Errors
+/// The journal cannot be read.
+pub(crate) fn discard_journal(dir: &ClusterDir) -> Result<(), CommandError> {
+    if nodes_in_progress(dir)?.is_some() {
+        journal_file::remove(dir);
+    }
+    Ok(())
+}
+
+/// Replaces the instances of `outdated` one at a time, after finishing any interrupted replacement. The `replace`
+/// callback returns whether there was anything to replace.
+///
+/// # Errors
+/// The roll is unsafe, or a node did not return within `timeout`. A second call resumes.
+pub(crate) async fn run(
+    session: &Session,
+    target: &AwsTarget,
+    outdated: &[NodeName],
+    timeout: Duration,
+    replace: impl AsyncFn(&NodeName) -> Result<bool, CommandError>,
+) -> Result<(), CommandError> {
+    let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
+    let mut journal = match journal_file::load(&target.dir)? {
+        Some(journal) if is_replacement(&journal) => journal,
+        Some(journal) => return Err(unfinished_error(&journal)),
+        None => RollJournal::new(
+            format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?),
+            journal_file::now_rfc3339(),
+            RollChange::default(),
+            options,
+            Vec::new(),
+        ),
+    };
+    let instances = RefCell::new(Rc::new(roll_driver::find_instances(session, target, &RollChange::default()).await?));
+    let driver = ReplacementDriver { session, target, instances, replace };
+    let observation = driver.observe().await;
+    // The specification may have changed since the journal was written.
+    journal.batch.take_if(|batch| batch.names().iter().any(|node| !observation.nodes.contains_key(node)));
+    let held = journal.batch.iter().flat_map(RestartBatch::names).filter(|node| !outdated.contains(node));
+    journal.left = order::sort_by_zone(&observation, held.chain(outdated.iter().cloned()).collect());
+    let defaults = RollLimits::default();
+    let limits = RollLimits { back: timeout, soak: defaults.soak.div_f64(session.settings.aws.haste), ..defaults };
+    let mut run =
+        drive::RollRunner::new(session, &target.dir, &driver, RollMachine::new(journal, limits), &observation);
+    let end = run.finish(RESUME_HINT).await;
+    driver.instances().leave().await;
+    match end? {
+        RollOutcome::Done => discard_journal(&target.dir),
+        end => Err(stopped_error(&end, run.journal())),
+    }
+}
+
+fn stopped_error(end: &RollOutcome, journal: &RollJournal) -> CommandError {
+    if let RollOutcome::Refused { reasons } = end {
+        let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
+        return CommandError::new(Exit::Refused, format!("no instance was replaced: {}", lines.join("\n")))
+            .hint("for details: kvctl rolling-restart --dry-run")
+            .hint("then repeat the command; to replace all at once, add --accept-outage");
+    }
+    CommandError::new(output::roll_exit_code(end, journal.is_untouched()), end.to_string())
+        .hint(format!("see: kvctl logs; {RESUME_HINT}"))
+        .hint("to roll back, run it with the previous `instance_type` and `image` (after --refresh-image, the old AMI id)")
+}
+
+struct ReplacementDriver<'a, F> {
+    session: &'a Session,
+    target: &'a AwsTarget,
+    /// Refreshed after each replacement. During one, the lease is renewed through the previous list.
+    instances: RefCell<Rc<AwsRollDriver>>,
+    replace: F,
+}
+
+impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> ReplacementDriver<'_, F> {
+    fn instances(&self) -> Rc<AwsRollDriver> {
+        Rc::clone(&self.instances.borrow())
+    }
+
+    async fn replace_instance(&self, node: &NodeName, restart: &RollAction) -> Result<(), CommandError> {
+        let replaced = (self.replace)(node).await;
+        let found = roll_driver::find_instances(self.session, self.target, &RollChange::default()).await?;
+        self.instances.replace(Rc::new(found));
+        if !replaced? {
+            // The gates wait for a new process, so restart the node. An instance that is still booting refuses, but
+            // starts a new process anyway.
+            drop(self.instances().perform(restart).await);
+        }
+        Ok(())
+    }
+}
+
+impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> RollDriver for ReplacementDriver<'_, F> {
+    async fn observe(&self) -> ClusterObservation {
+        self.instances().observe().await
+    }
+
+    async fn perform(&self, action: &RollAction) -> Result<(), ActionError> {
+        let RollAction::Restart { node, .. } = action else { return self.instances().perform(action).await };
+        let name = node.parse::<NodeName>().map_err(|error| ActionError::because(node, &error))?;
+        let renewed = Box::pin(self.replace_instance(&name, action)).await;
+        renewed.map_err(|error| ActionError {
+            reason: format!("the instance of {node} was not replaced: {}", error.message()),
+        })
+    }
+
+    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+        self.instances().lease(lease, duration).await
+    }
+
+    async fn release(&self, lease: &OperatorLease) {
+        self.instances().release(lease).await;
+    }
+
+    fn nodes(&self) -> Vec<NodeName> {
+        self.instances().nodes()
+    }
+}

@@ -1,0 +1,44 @@
+//! Finds the instances of a cluster and builds the driver that rolls them.
+//!
+//! Nothing is changed here; `rolling` decides the actions.
+
+use std::path::Path;
+
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws_target::MAX_SETTINGS_BYTES;
+use crate::error::CommandError;
+use crate::provider::aws::roll::{AwsRollDriver, AwsRollTarget};
+use crate::rolling::change::RollChange;
+use crate::session::Session;
+use crate::state::read_bounded;
+
+/// Finds the instances of a cluster in AWS.
+///
+/// # Errors
+/// A file that `change` names cannot be read, or AWS cannot be queried. Nothing was changed.
+pub(crate) async fn find_instances(
+    session: &Session,
+    target: &AwsTarget,
+    change: &RollChange,
+) -> Result<AwsRollDriver, CommandError> {
+    let settings = change.config.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+    let connected = match &change.program {
+        Some(binary) => target.connect(session, Some(binary)).await?,
+        None => target.connect_without_binary(session).await?,
+    };
+    let place = AwsRollTarget {
+        cloud: connected.cloud,
+        folder: target.dir.clone(),
+        network: target.network.clone(),
+        desired: connected.desired,
+        haste: session.settings.aws.haste,
+    };
+    let found = AwsRollDriver::find(place, change, settings).await;
+    found.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
+}
+
+fn read_settings(path: &Path) -> Result<Vec<u8>, CommandError> {
+    read_bounded(path, MAX_SETTINGS_BYTES)?
+        .ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))
+}

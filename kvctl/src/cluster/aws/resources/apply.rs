@@ -1,0 +1,134 @@
+//! Applies a plan with `infra::apply` and shows its progress.
+//!
+//! After the first Ctrl-C no new step starts, and the running steps finish.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use infra::apply::{self, ApplyClock, ApplyEvent, ApplyOutcome};
+use infra::plan::Plan;
+use infra::provider::Cloud;
+use infra::resource::Kind;
+use kvnode_runtime::clock;
+use parking_lot::Mutex;
+use rand::TryRng;
+use rand::rngs::SysRng;
+
+use super::progress::{PlanProgress, ProgressState};
+use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::state;
+use crate::error::CommandError;
+use crate::provider::aws::clock::RunClock;
+use crate::session::Session;
+use crate::ui::OutputMode;
+use crate::ui::progress::{ProgressDisplay, ProgressTask};
+
+/// Interval between redraws of the elapsed wait times.
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
+
+struct ApplyDisplay<'a> {
+    session: &'a Session,
+    progress: ProgressDisplay,
+    board: PlanProgress,
+    tasks: BTreeMap<Kind, ProgressTask>,
+    failed: Option<CommandError>,
+}
+
+impl ApplyDisplay<'_> {
+    fn handle_event(&mut self, event: &ApplyEvent) {
+        if self.session.settings.output == OutputMode::Jsonl {
+            let written = self.session.ui.json_line(event);
+            self.failed = self.failed.take().or(written.err());
+        }
+        if let Some(kind) = self.board.record_event(event) {
+            self.draw(kind, event.at_ms);
+        }
+    }
+
+    fn tick(&mut self, now_ms: u64) {
+        for kind in self.board.active_kinds() {
+            self.draw(kind, now_ms);
+        }
+    }
+
+    fn draw(&mut self, kind: Kind, now_ms: u64) {
+        let Some(line) = self.board.line(kind, now_ms) else { return };
+        let progress = &self.progress;
+        let task = self.tasks.entry(kind).or_insert_with(|| progress.task(line.label.clone()));
+        match line.state {
+            ProgressState::Idle => {}
+            ProgressState::Working => task.waiting(&line.text),
+            ProgressState::Done => task.done(&line.text),
+            ProgressState::Failed => task.failed(&line.text),
+        }
+    }
+}
+
+/// Applies a plan and shows its progress.
+///
+/// # Errors
+/// The plan cannot be applied as it is, or the event stream cannot be written. Failed steps are reported in the
+/// [`ApplyOutcome`] instead.
+pub(crate) async fn apply_plan(
+    session: &Session,
+    cloud: &impl Cloud,
+    plan: &Plan,
+    deadline: Duration,
+    lineage: String,
+    stage: CommandStage,
+) -> Result<ApplyOutcome, CommandError> {
+    apply_plan_with_wait_flag(session, cloud, plan, deadline, lineage, stage, &AtomicBool::default()).await
+}
+
+/// Like [`apply_plan`], but sets `awaits_targets` while the only work left is to wait for healthy targets.
+pub(crate) async fn apply_plan_with_wait_flag(
+    session: &Session,
+    cloud: &impl Cloud,
+    plan: &Plan,
+    deadline: Duration,
+    lineage: String,
+    stage: CommandStage,
+    awaits_targets: &AtomicBool,
+) -> Result<ApplyOutcome, CommandError> {
+    state::checkpoint().await?;
+    let time = RunClock::start(session.settings.aws.haste);
+    session.interruption.end_orderly();
+    let random = SysRng
+        .try_next_u64()
+        .map_err(|error| CommandError::failed("cannot get random bytes from the operating system").because(&error))?;
+    let options = apply::ApplyOptions {
+        nonce: format!("{random:016x}"),
+        lineage,
+        seed: random,
+        deadline: Some(deadline),
+        ..apply::ApplyOptions::default()
+    };
+    let screen = Mutex::new(ApplyDisplay {
+        session,
+        progress: session.ui.progress(),
+        board: PlanProgress::new(plan),
+        tasks: BTreeMap::new(),
+        failed: None,
+    });
+    let mut sink = |event: ApplyEvent| screen.lock().handle_event(&event);
+    let work = Box::pin(apply::apply_plan(cloud, plan, &time, &options, session.interruption.wait(), &mut sink));
+    let ticking = Box::pin(async {
+        loop {
+            clock::sleep(REDRAW_INTERVAL).await;
+            let now = u64::try_from(time.now().as_millis()).unwrap_or(u64::MAX);
+            let mut screen = screen.lock();
+            screen.tick(now);
+            awaits_targets.store(screen.board.active_kinds() == [Kind::TargetRegistration], Ordering::Relaxed);
+        }
+    });
+    let outcome = match select(work, ticking).await {
+        Either::Left((outcome, _)) => outcome,
+        Either::Right((never, _)) => never,
+    };
+    match screen.into_inner().failed {
+        Some(error) => Err(error),
+        None => outcome.map_err(|error| CommandError::failed(error.to_string()).hint(stage.hint())),
+    }
+}

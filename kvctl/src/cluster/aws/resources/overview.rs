@@ -1,0 +1,32 @@
+//! The lines around a plan's steps, for both engines: what a long plan creates by kind, and what the cluster costs.
+//!
+//! The prices are in `infra::pricing`.
+
+use std::collections::BTreeMap;
+
+use infra::network::Network;
+use infra::pricing;
+use infra::resource::DesiredResource;
+
+/// A plan with fewer creations fits a screen, and gets no summary.
+const MIN_SUMMARIZED: usize = 20;
+const KINDS_PER_LINE: usize = 4;
+
+/// Counts the kinds of the resources that a plan creates. `noun` names a kind for a given count.
+pub(crate) fn render_creations<K: Ord>(kinds: impl Iterator<Item = K>, noun: impl Fn(K, usize) -> String) -> String {
+    let mut counts: BTreeMap<K, usize> = BTreeMap::new();
+    kinds.for_each(|kind| *counts.entry(kind).or_default() += 1);
+    if counts.values().sum::<usize>() < MIN_SUMMARIZED {
+        return String::new();
+    }
+    let items: Vec<String> = counts.into_iter().map(|(kind, count)| format!("{count} {}", noun(kind, count))).collect();
+    let lines: Vec<String> = items.chunks(KINDS_PER_LINE).map(|line| line.join(", ")).collect();
+    format!("summary  {}\n", lines.join(",\n         "))
+}
+
+/// Renders the cost of the whole cluster, then that of its options.
+pub(crate) fn render_cost(network: &Network, desired: &[DesiredResource]) -> String {
+    let mut text = format!("cost     {}\n", pricing::estimate(network.region(), desired.iter()).sentence());
+    text.extend(pricing::describe_option_costs(desired).iter().map(|cost| format!("         {cost}\n")));
+    text
+}

@@ -1,0 +1,139 @@
+//! The progress of a running plan: one line for each resource kind, with the step it waits for.
+//!
+//! [`PlanProgress`] is pure: it turns events into lines, which `ui::progress` draws.
+
+use std::collections::BTreeMap;
+
+use infra::apply::{ApplyEvent, ApplyEventKind};
+use infra::plan::{Plan, StepId};
+use infra::resource::Kind;
+
+/// The progress line of one resource kind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProgressLine {
+    /// The resource kind, for example `nat gateways`.
+    pub(crate) label: String,
+    /// The progress, for example `1/3, waiting for nat-0a1 (pending 41 s)`.
+    pub(crate) text: String,
+    pub(crate) state: ProgressState,
+}
+
+/// The combined state of all steps of one resource kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProgressState {
+    /// No step has started.
+    Idle,
+    Working,
+    Done,
+    /// At least one step failed.
+    Failed,
+}
+
+#[derive(Debug, Default)]
+struct KindProgress {
+    total: usize,
+    done: usize,
+    failed: bool,
+    begun: bool,
+    /// The description and start time in milliseconds of each step's current wait.
+    waits: BTreeMap<StepId, (String, u64)>,
+}
+
+/// The progress of a plan, by resource kind.
+#[derive(Debug)]
+pub(crate) struct PlanProgress {
+    rows: BTreeMap<Kind, KindProgress>,
+}
+
+impl PlanProgress {
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let mut rows: BTreeMap<Kind, KindProgress> = BTreeMap::new();
+        for step in &plan.steps {
+            rows.entry(step.kind()).or_default().total += 1;
+        }
+        Self { rows }
+    }
+
+    /// Records an event and returns the resource kind whose line changed.
+    pub(crate) fn record_event(&mut self, event: &ApplyEvent) -> Option<Kind> {
+        let subject = event.subject.as_ref()?;
+        let row = self.rows.get_mut(&subject.key.kind)?;
+        row.begun = true;
+        let step = subject.step;
+        match &event.news {
+            ApplyEventKind::Started | ApplyEventKind::Adopted { .. } => {}
+            ApplyEventKind::Waiting { id, what, since_ms } => {
+                row.waits.insert(step, (format!("{id} ({what}"), *since_ms));
+            }
+            ApplyEventKind::Retrying { failure, .. } => {
+                let since = row.waits.get(&step).map_or(event.at_ms, |(_, since)| *since);
+                let name = &subject.name;
+                row.waits
+                    .insert(step, (format!("{name} ({}, {}", failure.code, first_sentence(&failure.message)), since));
+            }
+            ApplyEventKind::Blocked { holders, since_ms, .. } => {
+                let who = holders.first().map_or("an unidentified resource".to_owned(), |one| one.what.clone());
+                let more = if holders.len() > 1 { format!(" and {} more", holders.len() - 1) } else { String::new() };
+                row.waits.insert(step, (format!("{}, in use by {who}{more} (", subject.name), *since_ms));
+            }
+            ApplyEventKind::Replacing { why, .. } => {
+                row.waits
+                    .insert(step, (format!("{} to be replaced ({}", subject.name, first_sentence(why)), event.at_ms));
+            }
+            ApplyEventKind::Done { .. } => {
+                row.waits.remove(&step);
+                row.done += 1;
+            }
+            ApplyEventKind::Failed { .. } => {
+                row.waits.remove(&step);
+                row.failed = true;
+            }
+            ApplyEventKind::Left { .. } => {
+                row.waits.remove(&step);
+            }
+            ApplyEventKind::Summary { .. } => return None,
+        }
+        Some(subject.key.kind)
+    }
+
+    /// Renders the line of a resource kind. `now_ms` is on the same clock as the events.
+    pub(crate) fn line(&self, kind: Kind, now_ms: u64) -> Option<ProgressLine> {
+        let row = self.rows.get(&kind)?;
+        let state = match row {
+            KindProgress { failed: true, .. } => ProgressState::Failed,
+            KindProgress { done, total, .. } if done == total => ProgressState::Done,
+            KindProgress { begun: true, .. } => ProgressState::Working,
+            _ => ProgressState::Idle,
+        };
+        let mut text = format!("{}/{}", row.done, row.total);
+        if let Some((what, since)) = row.waits.values().min_by_key(|(_, since)| *since) {
+            let seconds = now_ms.saturating_sub(*since) / 1000;
+            let gap = if what.ends_with('(') { "" } else { " " };
+            text.push_str(&format!(", waiting for {what}{gap}{seconds} s)"));
+            if row.waits.len() > 1 {
+                text.push_str(&format!(" and {} more", row.waits.len() - 1));
+            }
+        }
+        Some(ProgressLine { label: pluralize_kind(kind, row.total), text, state })
+    }
+
+    /// Returns the resource kinds that have started and have neither finished nor failed.
+    pub(crate) fn active_kinds(&self) -> Vec<Kind> {
+        let is_active = |row: &KindProgress| row.begun && !row.failed && row.done < row.total;
+        self.rows.iter().filter(|(_, row)| is_active(row)).map(|(kind, _)| *kind).collect()
+    }
+}
+
+/// Returns the first sentence of an AWS error message.
+fn first_sentence(message: &str) -> &str {
+    message.split(['.', '\n']).next().unwrap_or(message)
+}
+
+/// Returns the noun for a resource kind, in the plural unless `count` is 1.
+pub(crate) fn pluralize_kind(kind: Kind, count: usize) -> String {
+    match (kind.noun(), count) {
+        (noun, 1) => noun.to_owned(),
+        (noun, _) if noun.ends_with("ry") => format!("{}ies", noun.trim_end_matches('y')),
+        (noun, _) => format!("{noun}s"),
+    }
+}

@@ -1,0 +1,74 @@
+//! The end of the report of `cluster up`: where backups and alerts go, and which safeguards are off.
+//!
+//! Both engines print it, even if nothing changed.
+
+use infra::network::Network;
+use infra::resource::{Bucket, Kind, Spec};
+use serde::Serialize;
+
+use super::alerts;
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::nodes::maintenance::MaintenanceReport;
+
+#[derive(Serialize)]
+pub(crate) struct SafeguardReport {
+    /// The URL of the daily backups.
+    backups: Option<String>,
+    /// The address that gets no alerts until it confirms its subscription.
+    unconfirmed_email: Option<String>,
+    /// Firing alarms, and problems of their topic.
+    #[serde(flatten)]
+    alerts: MaintenanceReport,
+    /// The cluster.yaml keys of the safeguards that are off.
+    switched_off: Vec<&'static str>,
+    /// The cluster.yaml lines that would switch them on.
+    #[serde(skip)]
+    suggestions: Vec<String>,
+}
+
+impl SafeguardReport {
+    pub(crate) async fn collect(network: &Network, connected: &AwsConnection) -> Self {
+        let safeguards = [
+            // Each row has a key, a value that switches it on, and whether it is on.
+            ("backups", "daily", network.has_backups()),
+            ("alerts", "EMAIL", network.has_alerts()),
+            ("deletion_protection", "true", network.is_protected()),
+        ];
+        let off = safeguards.into_iter().filter(|(_, _, is_on)| !is_on);
+        let (switched_off, suggestions) = off.map(|(key, value, _)| (key, format!("`{key}: {value}`"))).unzip();
+        let mut alerts = MaintenanceReport::default();
+        alerts::add_notices(&mut alerts, network, connected).await;
+        let bucket = network.backup_bucket(&connected.caller.account);
+        Self {
+            backups: network.has_backups().then(|| format!("s3://{bucket}/{}", Bucket::DAILY_PREFIX)),
+            unconfirmed_email: find_unconfirmed_email(network, connected).await,
+            alerts,
+            switched_off,
+            suggestions,
+        }
+    }
+
+    /// Returns the lines for people, each preceded by a line break.
+    pub(crate) fn render(&self) -> String {
+        let backups = self.backups.as_ref().map(|url| format!("\n  backups   kvctl backup --list {url}"));
+        let confirm = self.unconfirmed_email.as_ref().map(|email| {
+            format!("\n  confirm   {email} gets no alerts until somebody follows the link in the email from AWS")
+        });
+        let off = (!self.switched_off.is_empty()).then(|| {
+            let (keys, lines) = (self.switched_off.join(", "), self.suggestions.join(", "));
+            format!("\n  off       {keys}      (to switch on, set {lines} in cluster.yaml)")
+        });
+        let notices = self.alerts.notices.iter().map(|notice| format!("\n{notice}"));
+        let unread = self.alerts.unread.iter().map(|why| format!("\nnote     {why}"));
+        [backups, confirm, off].into_iter().flatten().chain(notices).chain(unread).collect()
+    }
+}
+
+/// A failed read only costs the reminder, so it is not an error.
+async fn find_unconfirmed_email(network: &Network, connected: &AwsConnection) -> Option<String> {
+    let email = network.alert_email()?;
+    let observed = connected.cloud.observe_only(&[Kind::Topic], network.cluster(), &connected.desired).await.ok()?;
+    let is_unconfirmed =
+        observed.found.iter().any(|found| matches!(&found.spec, Spec::Topic(topic) if topic.unconfirmed));
+    is_unconfirmed.then(|| email.to_owned())
+}

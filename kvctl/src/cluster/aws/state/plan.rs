@@ -1,0 +1,76 @@
+//! What `up` changes in a cluster's state besides its resources: the sharing of secrets, and deletion protection.
+//!
+//! Both engines show this with their plans. It is derived from the directory, which the caller has brought up to date.
+
+use infra::observed::ObservedCluster;
+use infra::resource::Kind;
+use serde::Serialize;
+
+use super::cache::{self, CachedVersions};
+use crate::cluster::aws::account::binaries;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::error::CommandError;
+use crate::session::Session;
+
+#[derive(Debug, Clone, Copy, Default, Serialize)]
+pub(crate) struct StatePlan {
+    /// Whether the CA key and the admin token go to AWS.
+    pub(crate) shares_secrets: bool,
+    /// The new value, if it changes.
+    deletion_protection: Option<bool>,
+}
+
+impl StatePlan {
+    /// Plans the changes, and prints advice on what `up` leaves to the operator.
+    pub(crate) fn detect(
+        session: &Session,
+        target: &AwsTarget,
+        connected: &AwsConnection,
+        observed: &ObservedCluster,
+    ) -> Result<Self, CommandError> {
+        let (cached, wanted) = (CachedVersions::load(&target.dir)?, target.network.draft().share_secrets);
+        let has_data = [Kind::Parameter, Kind::Volume].into_iter().any(|kind| observed.of(kind).next().is_some());
+        let shares_secrets = !cached.is_shared && wanted.unwrap_or(!has_data && cached.config.is_none());
+        let is_in_parameters = cache::is_in_parameter_store(&target.dir);
+        match wanted {
+            _ if shares_secrets => {}
+            Some(false) if cached.is_shared || is_in_parameters => session.ui.warn(
+                "warning: `share_secrets` is false, but the secrets are in AWS; to delete them there: kvctl cluster \
+                 share --stop",
+            ),
+            _ if is_in_parameters => session.ui.warn(
+                "warning: the CA key and the admin token are in Parameter Store, where read-only roles may read them; \
+                 to move them: kvctl cluster share",
+            ),
+            None if !cached.is_shared => session.ui.note(
+                "note: the CA key and the admin token are not in AWS, so they are lost with the state directory; to \
+                 store them: kvctl cluster share",
+            ),
+            _ => {}
+        }
+        if binaries::is_downloaded(target, &connected.binary.0) {
+            session.ui.note(
+                "note: new instances get the cluster's kvnode, not this machine's; to change it: kvctl \
+                 rolling-restart --upgrade PATH",
+            );
+        }
+        let was_protected = cache::saved_target(session, target)?.is_some_and(|saved| saved.network.is_protected());
+        let deletion_protection = Some(target.network.is_protected()).filter(|now| *now != was_protected);
+        Ok(Self { shares_secrets, deletion_protection })
+    }
+
+    pub(crate) const fn is_empty(self) -> bool {
+        !self.shares_secrets && self.deletion_protection.is_none()
+    }
+
+    pub(crate) fn render(self) -> String {
+        let secrets = "secrets  the CA key and the admin token go to AWS, encrypted with a key in Secrets Manager\n         \
+                       (0.40 USD a month); `share_secrets: false` in cluster.yaml keeps them on this machine\n";
+        let protection = match self.deletion_protection {
+            Some(true) => "protect  deletion protection is turned on, at no cost\n",
+            Some(false) => "protect  deletion protection is turned OFF\n",
+            None => "",
+        };
+        [if self.shares_secrets { secrets } else { "" }, protection].concat()
+    }
+}

@@ -1,0 +1,188 @@
+//! Writes the state directory's changes to AWS, and starts or stops the sharing of secrets.
+//!
+//! Each write happens under the lock. The specification and the secrets change in one write, so an interrupted command
+//! leaves either the old state or the new one.
+
+use infra::provider::aws::{Secret, SharedStateStore};
+use infra::provider::{CloudFailure, FailureClass};
+
+use super::bundle::{FileSet, MOVED_NOTICE, StateBundle, undelivered_tokens};
+use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
+use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, digest, encrypt};
+use super::remote::{LockStatus, POLICY_HINT, RemoteState};
+use crate::cluster::aws::account::state_dir::save_json;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::embedded;
+use crate::state::secrets;
+
+impl RemoteState {
+    /// Publishes the directory's changes, if there are any.
+    pub(super) async fn publish(&mut self) -> Result<(), CommandError> {
+        let Some(config) = self.local_config()? else { return Ok(()) };
+        Box::pin(self.publish_shared_parameters(&config)).await?;
+        let files = self.changed_secrets()?;
+        if files.is_none() && self.record.config.as_ref().map(digest) == Some(digest(&config)) {
+            return Ok(());
+        }
+        self.lock().await?;
+        if self.status == LockStatus::Unavailable {
+            return Ok(());
+        }
+        let mut shared = self.record.secrets.clone();
+        if let Some((shared, files)) = shared.as_mut().zip(files.as_ref()) {
+            self.require_all_secrets()?;
+            shared.data = encrypt(files, self.read_data_key(&shared.key_name).await?, rand::random());
+        }
+        self.write_state(Some(config), files.as_ref(), shared).await
+    }
+
+    fn local_config(&self) -> Result<Option<ClusterConfig>, CommandError> {
+        let Some(config) = cache::read_config(&self.session, &self.target)? else { return Ok(None) };
+        // The endpoint comes from the context, which the operator may have deleted.
+        let recorded = self.record.config.as_ref().and_then(|recorded| recorded.endpoint.clone());
+        let endpoint = config.endpoint.or(recorded.filter(|_| self.target.network.has_load_balancer()));
+        Ok(Some(ClusterConfig { endpoint, ..config }))
+    }
+
+    fn changed_secrets(&self) -> Result<Option<StateFiles>, CommandError> {
+        if !self.has_current_secrets {
+            return Ok(None);
+        }
+        let (files, cached) = (FileSet::Secret.read(&self.target.dir)?, CachedVersions::load(&self.target.dir)?);
+        let is_published = self.record.secrets_digest.is_some() && cached.local_secrets == Some(digest(&files));
+        Ok((!is_published && !files.is_empty()).then_some(files))
+    }
+
+    /// A directory that has lost a secret must not be shared, or the other operators would lose it too.
+    pub(super) fn require_all_secrets(&self) -> Result<(), CommandError> {
+        Ok(secrets::ensure_for_nodes(&self.target.dir, std::iter::empty(), true)?)
+    }
+
+    async fn write_state(
+        &mut self,
+        config: Option<ClusterConfig>,
+        files: Option<&StateFiles>,
+        shared: Option<EncryptedSecrets>,
+    ) -> Result<(), CommandError> {
+        self.write(|record| {
+            (record.config, record.secrets) = (config, shared);
+            if let Some(files) = files {
+                record.secrets_digest = Some(digest(files));
+                record.undelivered_tokens = undelivered_tokens(files).as_ref().map(digest);
+            }
+        })
+        .await?;
+        self.mark_config_current()?;
+        if files.is_some() { self.mark_secrets_current() } else { Ok(()) }
+    }
+
+    /// Keeps the copy in Parameter Store current until the cluster is migrated, so that 0.3.0 can still use it.
+    async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
+        let Some(seen) = &self.parameters else { return Ok(()) };
+        let (before, key) = (seen.revision.clone(), seen.key.clone());
+        let text = StateBundle::new(config, &self.target.dir, key.clone())?.to_json();
+        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key };
+        if next.revision == before {
+            return Ok(());
+        }
+        self.require_all_secrets()?;
+        self.lock().await?;
+        let (store, failed) = (self.parameter_store(), |failure| self.call_error(&failure));
+        if store.current().await.map_err(failed)?.is_some_and(|now| now != before && now != next.revision) {
+            let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
+            return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
+        }
+        store.write(&text, next.key.as_deref()).await.map_err(failed)?;
+        save_json(&self.target.dir, REVISION_FILE, &next)?;
+        self.parameters = Some(next);
+        Ok(())
+    }
+
+    /// Shares the secrets under a new data key. The inner error says that Secrets Manager did not take the key.
+    pub(super) async fn share(&mut self, kms_key: Option<String>) -> Result<Result<(), CloudFailure>, CommandError> {
+        self.require_all_secrets()?;
+        self.lock().await?;
+        if self.status == LockStatus::Unavailable {
+            let message = format!("the secrets cannot be shared without {}", self.store.url());
+            return Err(CommandError::new(Exit::Credentials, message).hint(POLICY_HINT));
+        }
+        let kms_key = kms_key
+            .or_else(|| self.record.secrets.as_ref()?.kms_key.clone())
+            .or_else(|| self.parameters.as_ref()?.key.clone());
+        let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
+        self.write(|record| record.key_names.push(key_name.clone())).await?;
+        let key: [u8; 32] = rand::random();
+        let (value, mut tags) = (Secret::new(hex::encode(key)), self.store.bucket.tags.clone());
+        tags.insert("Name".to_owned(), key_name.clone());
+        let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key.as_deref(), &tags)).await;
+        if let Err(failure) = created {
+            if failure.class == FailureClass::Denied {
+                self.write(|record| record.key_names.retain(|name| *name != key_name)).await?;
+            }
+            return Ok(Err(failure));
+        }
+        let files = FileSet::Secret.read(&self.target.dir)?;
+        let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, rand::random()) };
+        self.write_state(self.local_config()?, Some(&files), Some(shared)).await?;
+        (self.data_key, self.parameters) = (Some(key), None);
+        self.delete_unused_keys().await?;
+        // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.
+        Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await.map(Ok)
+    }
+
+    /// Shares the secrets in Parameter Store, or updates them there.
+    pub(super) async fn share_as_parameters(&mut self, kms_key: Option<String>) -> Result<(), CommandError> {
+        if self.local_config()?.is_none() {
+            let message = format!("this machine has no specification of {}", self.target.name);
+            return Err(CommandError::failed(message).hint("run this first: kvctl cluster up"));
+        }
+        let seen = self.parameters.get_or_insert(ParameterRevision { revision: String::new(), key: None });
+        seen.key = kms_key.or(seen.key.take());
+        Box::pin(self.publish()).await
+    }
+
+    /// Deletes the shared secrets. Old versions of the record become unreadable with their key.
+    pub(super) async fn stop_sharing(&mut self) -> Result<(), CommandError> {
+        if self.record.secrets.is_some() {
+            self.lock().await?;
+            self.write(|record| record.secrets = None).await?;
+            self.mark_config_current()?;
+        }
+        if self.parameters.take().is_some() {
+            self.lock().await?;
+        }
+        self.delete_unused_keys().await?;
+        Box::pin(self.clear_shared_parameters(None)).await
+    }
+
+    fn key_prefix(&self) -> String {
+        format!("{}.shared/key.", self.target.name)
+    }
+
+    async fn delete_unused_keys(&mut self) -> Result<(), CommandError> {
+        let used = Vec::from_iter(self.record.secrets.as_ref().map(|shared| shared.key_name.clone()));
+        if self.record.key_names == used {
+            return Ok(());
+        }
+        self.lock().await?;
+        let is_unused = |name: &&String| !used.contains(name) && name.starts_with(&self.key_prefix());
+        for name in self.record.key_names.iter().filter(is_unused) {
+            Box::pin(self.clients().delete_secret(name)).await.map_err(|failure| self.call_error(&failure))?;
+        }
+        self.write(|record| record.key_names = used).await
+    }
+
+    /// Deletes what 0.3.0 shared, or replaces it with a notice.
+    async fn clear_shared_parameters(&self, notice: Option<&str>) -> Result<(), CommandError> {
+        let (store, failed) = (self.parameter_store(), |failure| self.call_error(&failure));
+        match notice {
+            Some(notice) if store.exists().await.map_err(failed)? => {
+                store.write(&Secret::new(notice.to_owned()), None).await.map_err(failed)?;
+            }
+            Some(_) => {}
+            None => store.withdraw().await.map_err(failed)?,
+        }
+        Ok(embedded::remove(&self.target.dir.root().join(REVISION_FILE))?)
+    }
+}

@@ -1,0 +1,317 @@
+//! Brings the state directory up to date from AWS. Nothing in AWS is changed.
+//!
+//! Shared secrets come from the record, or from Parameter Store if 0.3.0 shared them. Without sharing, the nodes' own
+//! parameters supply everything but the CA's key and the admin token. Local secrets that AWS never had are saved
+//! before they are replaced.
+
+use std::time::Duration;
+
+use infra::provider::FailureClass;
+use infra::provider::aws::SharedStateStore;
+use infra::terraform::secret_paths;
+use kvnode_runtime::clock;
+
+use super::bundle::{self, CA_FILE, FileSet, MOVED_NOTICE, StateBundle, TOKENS};
+use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
+use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, decrypt, digest};
+use super::remote::RemoteState;
+use crate::cluster::aws::account::binaries;
+use crate::cluster::aws::account::connection::{AwsTarget, resolve};
+use crate::cluster::aws::account::state_dir::{self, UNDELIVERED_FILE, load_json, save_json};
+use crate::cluster::layout::LayoutOptions;
+use crate::context::{AwsEngine, AwsLocation};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::provider::aws::material;
+use crate::provider::embedded;
+use crate::session::Session;
+use crate::state;
+
+/// How long a command that also works from the cache waits for AWS.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(15);
+/// The wait before a differing token list is read again, in case the first read missed a recent write.
+const REREAD_DELAY: Duration = Duration::from_secs(5);
+/// The parameters that every cluster has, whatever its nodes.
+const COMMON_PARAMETERS: [&str; 3] = ["ca.pem", "gossip-keyring", "tokens"];
+
+/// Whether a command fetches the cluster's secrets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecretUse {
+    None,
+    /// Only shared secrets that this machine has fetched before, so a read-only role never asks for them.
+    IfCached,
+    /// If the shared secrets cannot be read, the nodes' parameters are used. They suffice for a repair.
+    Required,
+    /// Like `Required`, without that fallback.
+    All,
+}
+
+/// Like [`resolve`], after updating the directory from AWS.
+///
+/// # Errors
+/// The credentials are unusable, or required secrets cannot be fetched. Other failures are warnings.
+pub(crate) async fn resolve_current(
+    session: &Session,
+    name: Option<&str>,
+    layout: &LayoutOptions,
+    secrets: SecretUse,
+) -> Result<AwsTarget, CommandError> {
+    let mut remote = RemoteState::connect(session, &resolve(session, name, layout)?).await?;
+    match Box::pin(remote.refresh(secrets)).await {
+        Err(error) if secrets != SecretUse::Required => warn_of_stale_cache(session, error.message()),
+        other => other?,
+    }
+    resolve(session, name, layout)
+}
+
+/// Updates the specification in the directory, if AWS responds. The caller's own connection reports bad credentials.
+pub(crate) async fn refresh_specification(session: &Session, name: Option<&str>, layout: &LayoutOptions) {
+    let refresh = Box::pin(resolve_current(session, name, layout, SecretUse::None));
+    drop(clock::until(clock::monotonic_now() + REFRESH_TIMEOUT, refresh).await);
+}
+
+/// Updates the directory with its secrets if the cluster has a record, and warns if that fails.
+pub(crate) async fn refresh_credentials(session: &Session, target: &AwsTarget) {
+    if !CachedVersions::load(&target.dir).is_ok_and(|cached| cached.config.is_some()) {
+        return;
+    }
+    let refresh = Box::pin(async { RemoteState::connect(session, target).await?.refresh(SecretUse::Required).await });
+    match clock::until(clock::monotonic_now() + REFRESH_TIMEOUT, refresh).await {
+        Some(Ok(())) => {}
+        Some(Err(error)) => warn_of_stale_cache(session, error.message()),
+        None => warn_of_stale_cache(session, "AWS does not respond"),
+    }
+}
+
+fn warn_of_stale_cache(session: &Session, reason: &str) {
+    session.ui.warn(format!("warning: this machine's copy of the cluster's state may be out of date: {reason}"));
+}
+
+impl RemoteState {
+    async fn refresh(&mut self, secrets: SecretUse) -> Result<(), CommandError> {
+        // Lock before reading, or an older record could overwrite what a concurrent command has just published.
+        let _lock = match cache::lock_cache(&self.target.dir) {
+            // The command that holds the lock keeps the directory current.
+            Err(state::Error::Busy { .. }) => return Ok(()),
+            lock => lock?,
+        };
+        self.load().await?;
+        self.pull(secrets).await
+    }
+
+    /// Updates the directory from the loaded record. The caller holds [`cache::lock_cache`].
+    pub(super) async fn pull(&mut self, secrets: SecretUse) -> Result<(), CommandError> {
+        let cached = CachedVersions::load(&self.target.dir)?;
+        Box::pin(self.pull_config(&cached)).await?;
+        match (secrets, self.record.secrets.clone()) {
+            (SecretUse::None, _) | (SecretUse::IfCached, None) => return Ok(()),
+            (SecretUse::IfCached, _) if cached.secrets.is_none() => return Ok(()),
+            (_, Some(encrypted)) => match self.pull_encrypted(&encrypted, &cached).await {
+                Err(error) if secrets == SecretUse::Required && self.data_key.is_none() => {
+                    if self.read_tokens_parameter().await?.is_none() {
+                        return Err(error);
+                    }
+                    self.session
+                        .ui
+                        .warn(format!("warning: only the nodes' secrets are available: {}", error.message()));
+                    return Box::pin(self.pull_node_parameters(&cached)).await;
+                }
+                other => other?,
+            },
+            (_, None) => {
+                self.parameters = Box::pin(self.pull_shared_parameters(&cached)).await?;
+                if self.parameters.is_none() {
+                    Box::pin(self.pull_node_parameters(&cached)).await?;
+                }
+            }
+        }
+        self.has_current_secrets = true;
+        if cached.secrets == self.record.secrets_digest { Ok(()) } else { self.mark_secrets_current() }
+    }
+
+    pub(super) fn mark_secrets_current(&self) -> Result<(), CommandError> {
+        let local = digest(&FileSet::Secret.read(&self.target.dir)?);
+        CachedVersions::update(&self.target.dir, |cached| {
+            cached.secrets.clone_from(&self.record.secrets_digest);
+            cached.local_secrets = Some(local);
+        })
+    }
+
+    pub(super) fn mark_config_current(&self) -> Result<(), CommandError> {
+        CachedVersions::update(&self.target.dir, |cached| {
+            cached.config = self.record.config.as_ref().map(digest);
+            cached.is_shared = self.record.secrets.is_some();
+        })
+    }
+
+    async fn pull_config(&self, cached: &CachedVersions) -> Result<(), CommandError> {
+        let Self { session, target, connected, .. } = self;
+        let saved = cache::saved_target(session, target)?;
+        match &self.record.config {
+            Some(config) if cached.config == Some(digest(config)) && saved.is_some() => {}
+            Some(config) => cache::write_config(session, target, &connected.caller, config)?,
+            // 0.3.0 recorded no binary. Its last `up` or upgrade uploaded the newest one.
+            None => match connected.cloud.newest_binary(&target.network.bucket(&connected.caller.account)).await {
+                // A later step reports a bucket that is foreign or cannot be read.
+                Err(failure) if matches!(failure.class, FailureClass::Denied | FailureClass::Invalid) => {}
+                Err(failure) => return Err(self.call_error(&failure)),
+                Ok(newest) => binaries::record_binary(saved.as_ref().unwrap_or(target), newest.as_deref())?,
+            },
+        }
+        self.mark_config_current()
+    }
+
+    async fn pull_encrypted(&mut self, shared: &EncryptedSecrets, cached: &CachedVersions) -> Result<(), CommandError> {
+        let local = FileSet::Secret.read(&self.target.dir)?;
+        if self.is_current(&local, cached) && bundle::is_complete(&local) {
+            return Ok(());
+        }
+        let key = self.read_data_key(&shared.key_name).await?;
+        self.replace_secrets(&decrypt(&shared.data, key).ok_or_else(|| self.corrupt_error())?, cached)?;
+        self.mark_secrets_current()
+    }
+
+    /// Whether the directory has seen the last change of the secrets.
+    fn is_current(&self, local: &StateFiles, cached: &CachedVersions) -> bool {
+        let latest = self.record.secrets_digest.as_ref();
+        latest.is_some_and(|latest| cached.secrets.as_ref() == Some(latest) || digest(local) == *latest)
+    }
+
+    fn replace_secrets(&self, files: &StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
+        let (dir, ui) = (&self.target.dir, &self.session.ui);
+        let local = FileSet::Secret.read(dir)?;
+        if local == *files {
+            return Ok(());
+        }
+        let loses_files = local.iter().any(|(name, text)| files.get(name) != Some(text));
+        if loses_files && cached.local_secrets != Some(digest(&local)) {
+            let name = format!("replaced-{}.json", clock::wall_micros());
+            save_json(dir, &name, &local)?;
+            let path = dir.root().join(name);
+            ui.warn(format!("warning: this machine's secrets differed from those in AWS; see {}", path.display()));
+        }
+        FileSet::Secret.write(dir, files)?;
+        ui.note(format!("fetched the secrets of {} from AWS", self.target.name));
+        Ok(())
+    }
+
+    /// Fetches what 0.3.0 shared. Returns `None` if there is nothing, or nothing for this operator.
+    async fn pull_shared_parameters(&self, cached: &CachedVersions) -> Result<Option<ParameterRevision>, CommandError> {
+        let Self { session, target, connected, .. } = self;
+        let (store, seen) = (self.parameter_store(), load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?);
+        let read = async { if seen.is_some() || store.exists().await? { store.read().await } else { Ok(None) } };
+        let text = match read.await {
+            Err(failure) if failure.class == FailureClass::Denied && seen.is_none() => None,
+            text => text.map_err(|failure| self.call_error(&failure))?,
+        };
+        let Some(text) = text.filter(|text| text.expose() != MOVED_NOTICE) else {
+            embedded::remove(&target.dir.root().join(REVISION_FILE))?;
+            return Ok(None);
+        };
+        let StateBundle { network, existing, engine, key, files } = StateBundle::parse(&text).ok_or_else(|| {
+            CommandError::failed(format!("{} cannot be read", target.network.shared_path()))
+                .hint("use the release of kvctl that shared it")
+        })?;
+        let current = ParameterRevision { revision: SharedStateStore::revision(&text), key };
+        let is_seen = seen.is_some_and(|seen| seen.revision == current.revision);
+        if !is_seen || !bundle::is_complete(&FileSet::Secret.read(&target.dir)?) {
+            let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
+            let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
+            let (files, secrets) = bundle::split(files, &target.dir)?;
+            let config = ClusterConfig { network, existing, engine, endpoint, files };
+            cache::write_config(session, target, &connected.caller, &config)?;
+            self.replace_secrets(&secrets, cached)?;
+            save_json(&target.dir, REVISION_FILE, &current)?;
+        }
+        Ok(Some(current))
+    }
+
+    /// Fetches the secrets that the nodes read, for a cluster that is not shared.
+    async fn pull_node_parameters(&self, cached: &CachedVersions) -> Result<(), CommandError> {
+        let (target, is_recorded) = (&self.target, self.record.secrets_digest.is_some());
+        let local = FileSet::Secret.read(&target.dir)?;
+        // Without a record, only an unfinished delivery shows that the directory is ahead of the parameters.
+        let is_ahead = !is_recorded && local.get(UNDELIVERED_FILE).is_some_and(|items| !items.is_empty());
+        if is_ahead {
+            return Ok(());
+        }
+        if self.is_current(&local, cached) && local.contains_key(CA_FILE) {
+            return self.pull_tokens(local, cached).await;
+        }
+        let Some(fetched) = self.read_node_parameters().await? else {
+            return if is_recorded && !local.is_empty() { Err(self.outdated_secrets_error()) } else { Ok(()) };
+        };
+        state_dir::copy_legacy_secrets(&target.state_entry)?;
+        let mut files = FileSet::Secret.read(&target.dir)?;
+        if files.get(CA_FILE).zip(fetched.get(CA_FILE)).is_some_and(|(own, other)| own.trim() != other.trim()) {
+            return Err(self.outdated_secrets_error());
+        }
+        if target.pinned.is_none() && self.record.config.is_none() {
+            // Claim the directory, so that a cluster of the same name in another region does not get these secrets.
+            let (account, region) = (self.store.account.clone(), target.network.region().to_owned());
+            state_dir::save_location(&target.state_entry, &AwsLocation { account, region, engine: AwsEngine::Sdk })?;
+        }
+        files.extend(fetched);
+        self.take_over_delivery(&mut files, local.is_empty())?;
+        self.replace_secrets(&files, cached)
+    }
+
+    async fn read_tokens_parameter(&self) -> Result<Option<String>, CommandError> {
+        let value = Box::pin(self.clients().read_parameter(&self.target.network.parameter(TOKENS))).await;
+        Ok(value.map_err(|failure| self.call_error(&failure))?.map(|list| list.expose().to_owned()))
+    }
+
+    /// Fetches a token list that was changed without the record, as 0.3.0 does.
+    async fn pull_tokens(&self, mut files: StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
+        let differs = |list: &String| files.get(TOKENS).is_none_or(|own| own.trim() != list.trim());
+        if bundle::undelivered_tokens(&files).is_some()
+            || !self.read_tokens_parameter().await?.as_ref().is_some_and(differs)
+        {
+            return Ok(());
+        }
+        clock::sleep(REREAD_DELAY.div_f64(self.session.settings.aws.haste)).await;
+        files.extend(self.read_tokens_parameter().await?.map(|list| (TOKENS.to_owned(), list)));
+        self.replace_secrets(&files, cached)
+    }
+
+    /// Takes over another machine's unfinished change of tokens. If the parameter does not have it yet, only that
+    /// machine does. Then only a new directory continues, because that machine may be lost.
+    fn take_over_delivery(&self, files: &mut StateFiles, is_new_directory: bool) -> Result<(), CommandError> {
+        let (Some(pending), None) = (&self.record.undelivered_tokens, &self.record.secrets) else { return Ok(()) };
+        if files.get(TOKENS).is_none_or(|list| digest(&list.trim()) != *pending) {
+            let message = format!("another machine has an unfinished change of tokens for {}", self.target.name);
+            if !is_new_directory {
+                return Err(CommandError::new(Exit::Refused, message)
+                    .hint("nothing was changed; to finish it, run there: kvctl cluster up")
+                    .hint("if that machine is lost, run that command with an empty state directory"));
+            }
+            self.session.ui.warn(format!("warning: {message}, which is discarded; check: kvctl token list"));
+        }
+        files.entry(UNDELIVERED_FILE.to_owned()).or_default().extend([TOKENS, "\n"]);
+        Ok(())
+    }
+
+    /// Returns the parameters' values by file name, or `None` if the cluster has no parameters.
+    async fn read_node_parameters(&self) -> Result<Option<StateFiles>, CommandError> {
+        let saved = cache::saved_target(&self.session, &self.target)?;
+        let AwsTarget { network, dir, .. } = saved.as_ref().unwrap_or(&self.target);
+        let mut files = StateFiles::new();
+        for role in secret_paths(network) {
+            let value = self.clients().read_parameter(&network.parameter(&role)).await;
+            let path = material::secret_file(dir, &role).unwrap_or_default();
+            match (value.map_err(|failure| self.call_error(&failure))?, path.strip_prefix(dir.root())) {
+                (Some(value), Ok(name)) => drop(files.insert(name.display().to_string(), value.expose().to_owned())),
+                _ if COMMON_PARAMETERS.contains(&role.as_str()) => return Ok(None),
+                _ => {}
+            }
+        }
+        Ok(Some(files))
+    }
+
+    fn outdated_secrets_error(&self) -> CommandError {
+        let (name, root) = (&self.target.name, self.target.dir.root().display());
+        CommandError::new(Exit::Refused, format!("the secrets in {root} are not the current ones of {name}"))
+            .hint("nothing was changed; on the machine of the last change, run: kvctl cluster share")
+            .hint("if that machine is lost, move this directory away")
+    }
+}

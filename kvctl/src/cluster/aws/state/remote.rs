@@ -1,0 +1,298 @@
+//! Reads, locks and writes a cluster's record in S3.
+//!
+//! The lock is part of the record, and every write is conditional. So taking the lock proves that nothing has changed
+//! since the record was read, and a holder that has lost the lock cannot write.
+
+use std::time::Duration;
+
+use infra::provider::aws::{AwsClients, RecordStore, SharedStateStore, StateBucket, StateBucketError, StoredRecord};
+use infra::provider::{CloudFailure, FailureClass};
+use infra::resource::{CLUSTER_TAG, ROLE_TAG};
+use infra::terraform::StateBackend;
+use kvnode_runtime::clock;
+
+use super::cache::ParameterRevision;
+use super::record::{DataKey, LOCK_LIFETIME, StateLock, StateRecord, digest};
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::account::state_dir::{load_json, save_json};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::platform;
+use crate::provider::embedded;
+use crate::runner::rolling::journal_file;
+use crate::session::Session;
+
+/// Holds a random number while this directory has the lock, so that the next command can follow a killed one at once.
+const CLAIM_FILE: &str = "lock-claim.json";
+/// Attempts of a write. It is repeated if it conflicts with an own write whose response was lost, or if S3 does
+/// not find the object, as can happen in the first minutes of a versioned bucket.
+const WRITE_ATTEMPTS: usize = 8;
+const BUCKET_RETRY_DELAY: Duration = Duration::from_secs(5);
+pub(super) const POLICY_HINT: &str = "for the permissions that this release needs: kvctl aws policy";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LockStatus {
+    NotHeld,
+    Held,
+    /// Another operator has taken the lock over.
+    Lost,
+    /// This identity may not create the bucket, so the command runs without lock and record, as in 0.3.0.
+    Unavailable,
+}
+
+/// One command's view of a cluster's state in AWS.
+pub(super) struct RemoteState {
+    pub(super) session: Session,
+    pub(super) target: AwsTarget,
+    pub(super) connected: AwsConnection,
+    pub(super) store: RecordStore,
+    pub(super) record: StateRecord,
+    pub(super) status: LockStatus,
+    pub(super) has_bucket: bool,
+    /// Whether the directory's secrets are current. Otherwise they must not be published.
+    pub(super) has_current_secrets: bool,
+    /// Set if the secrets are shared in Parameter Store, as 0.3.0 did it.
+    pub(super) parameters: Option<ParameterRevision>,
+    pub(super) data_key: Option<DataKey>,
+    etag: Option<String>,
+    /// Whether the last write failed because S3 did not find the record. The lock's renewal may have made that write.
+    is_missing: bool,
+}
+
+pub(super) fn now_seconds() -> u64 {
+    clock::wall_micros() / 1_000_000
+}
+
+fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
+    let (draft, name) = (target.network.draft(), target.network.record_bucket(account));
+    let own = [
+        ("Environment", draft.environment.as_str()),
+        ("Project", &draft.project),
+        ("Region", &draft.region),
+        ("Name", &name),
+        (CLUSTER_TAG, target.name.as_str()),
+        (ROLE_TAG, "state"),
+    ];
+    let tags = draft.tags.clone().into_iter().chain(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let mut backend = StateBackend::of(&target.network, account);
+    backend.bucket.clone_from(&name);
+    // The policy requires TLS, so it would lock out a plain HTTP endpoint.
+    let is_plain = session.settings.aws.endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
+    let bucket = StateBucket { tags: tags.collect(), name, policy: (!is_plain).then(|| backend.policy()) };
+    RecordStore { bucket, account: account.to_owned() }
+}
+
+impl RemoteState {
+    /// Connects to the cluster's account. The record is empty until [`Self::load`].
+    pub(super) async fn connect(session: &Session, target: &AwsTarget) -> Result<Self, CommandError> {
+        let connected = Box::pin(target.connect_to_account(session)).await?;
+        Ok(Self {
+            session: session.clone(),
+            target: target.clone(),
+            store: record_store(session, target, &connected.caller.account),
+            connected,
+            record: StateRecord::default(),
+            status: LockStatus::NotHeld,
+            has_bucket: false,
+            has_current_secrets: false,
+            parameters: None,
+            data_key: None,
+            etag: None,
+            is_missing: false,
+        })
+    }
+
+    pub(super) fn clients(&self) -> &AwsClients {
+        self.connected.cloud.clients()
+    }
+
+    pub(super) fn parameter_store(&self) -> SharedStateStore<'_> {
+        SharedStateStore::of(self.clients(), self.target.network.shared_path())
+    }
+
+    pub(super) fn call_error(&self, failure: &CloudFailure) -> CommandError {
+        let stage = match self.status {
+            LockStatus::NotHeld => CommandStage::Untouched,
+            _ => CommandStage::Changed("run the same command again"),
+        };
+        let error = failure::from_call(failure, &self.target.network, stage);
+        if failure.class == FailureClass::Denied { error.hint(POLICY_HINT) } else { error }
+    }
+
+    pub(super) fn corrupt_error(&self) -> CommandError {
+        CommandError::failed(format!("the state in {} cannot be read", self.store.url()))
+            .hint("use the release of kvctl that wrote it, or restore the object's previous version in S3")
+    }
+
+    pub(super) async fn load(&mut self) -> Result<(), CommandError> {
+        (self.record, self.etag) = self.read().await?;
+        Ok(())
+    }
+
+    async fn read(&mut self) -> Result<(StateRecord, Option<String>), CommandError> {
+        let stored = Box::pin(self.store.read(self.clients())).await.map_err(|failure| self.call_error(&failure))?;
+        self.has_bucket = !matches!(stored, StoredRecord::NoBucket);
+        let StoredRecord::Found { bytes, etag } = stored else { return Ok(Default::default()) };
+        Ok((serde_json::from_slice(&bytes).map_err(|error| self.corrupt_error().because(&error))?, Some(etag)))
+    }
+
+    /// Returns the key of the shared secrets, which is read from Secrets Manager once.
+    pub(super) async fn read_data_key(&mut self, name: &str) -> Result<DataKey, CommandError> {
+        if let Some(key) = self.data_key {
+            return Ok(key);
+        }
+        let text = Box::pin(self.clients().read_secret(name)).await.map_err(|failure| match failure.class {
+            FailureClass::Gone | FailureClass::Invalid => self.call_error(&failure).hint(format!(
+                "restore the secret {name}, or on the machine of the last change run: kvctl cluster share"
+            )),
+            _ => self.call_error(&failure),
+        })?;
+        self.data_key = hex::decode(text.expose()).ok().and_then(|bytes| bytes.try_into().ok());
+        self.data_key.ok_or_else(|| self.corrupt_error())
+    }
+
+    /// Identifies this directory. A copy of it in another place is another owner.
+    fn owner(&self) -> Result<String, CommandError> {
+        let claim: Option<u64> = load_json(&self.target.dir, CLAIM_FILE)?;
+        let path = self.target.dir.root().canonicalize().unwrap_or_default();
+        Ok(digest(&(claim, platform::hostname(), path.to_string_lossy())))
+    }
+
+    /// Fails if another operator holds the lock of `record`.
+    pub(super) fn refuse_locked(&self, record: &StateRecord) -> Result<(), CommandError> {
+        let now = now_seconds();
+        let Some(lock) = record.blocking_lock(&self.owner()?, now) else { return Ok(()) };
+        let (name, holder, since) = (&self.target.name, lock.holder.escape_debug(), lock.since.escape_debug());
+        Err(CommandError::new(Exit::Refused, format!("{name} is locked by {holder} since {since}"))
+            .hint("nothing was changed; try again when that command has finished")
+            .hint(format!("if it was killed, its lock expires in {} s", lock.expires_at - now))
+            .contended())
+    }
+
+    pub(super) fn conflict_error(&self) -> CommandError {
+        if self.is_missing {
+            let exit = if self.status == LockStatus::NotHeld { Exit::Refused } else { Exit::Partial };
+            return CommandError::new(exit, format!("S3 does not find {}", self.store.url())).hint(
+                "a new bucket can take 15 minutes to settle; unless the cluster was deleted, run the command again",
+            );
+        }
+        let name = &self.target.name;
+        match self.status {
+            LockStatus::Lost => CommandError::new(Exit::Partial, format!("this command has lost the lock of {name}"))
+                .hint("it was not renewed in time, and another operator may hold it; run the command again"),
+            _ => CommandError::new(Exit::Refused, format!("another operator has changed {name} in the meantime"))
+                .hint("nothing was changed; run the command again")
+                .contended(),
+        }
+    }
+
+    /// Takes the lock, or renews it if half of its lifetime has passed, as after a long prompt or a suspend.
+    pub(super) async fn lock(&mut self) -> Result<(), CommandError> {
+        let is_fresh = |lock: &StateLock| lock.expires_at > now_seconds() + LOCK_LIFETIME.as_secs() / 2;
+        match self.status {
+            LockStatus::Unavailable => return Ok(()),
+            LockStatus::Held if self.record.lock.as_ref().is_some_and(is_fresh) => return Ok(()),
+            LockStatus::Held | LockStatus::Lost => return self.write(|_| ()).await,
+            LockStatus::NotHeld => {}
+        }
+        if self.etag.is_none() && !Box::pin(self.create_bucket()).await? {
+            self.status = LockStatus::Unavailable;
+            return Ok(());
+        }
+        if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
+            save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
+        }
+        let (owner, holder) =
+            (self.owner()?, format!("{} as {}", journal_file::process_name(), self.connected.caller.arn));
+        if let Some(expired) = self.record.lock.as_ref().filter(|lock| lock.owner != owner) {
+            let holder = expired.holder.escape_debug();
+            self.session.ui.warn(format!("warning: the lock of {holder} has expired; that change may be unfinished"));
+        }
+        let lock = StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 };
+        self.write(|record| record.lock = Some(lock)).await?;
+        self.status = LockStatus::Held;
+        Ok(())
+    }
+
+    async fn pause(&self) {
+        clock::sleep(BUCKET_RETRY_DELAY.div_f64(self.session.settings.aws.haste)).await;
+    }
+
+    /// Returns false if this identity may not set up the bucket.
+    async fn create_bucket(&mut self) -> Result<bool, CommandError> {
+        let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
+            Ok(()) => {
+                self.has_bucket = true;
+                self.session.ui.note(format!("the state of {} is kept in {}", self.target.name, self.store.url()));
+                return Ok(true);
+            }
+            Err(StateBucketError::Failed(failure)) if failure.class != FailureClass::Denied => {
+                return Err(self.call_error(&failure));
+            }
+            Err(error) => format!("cannot set up {}: {error}", self.store.url()),
+        };
+        if self.target.network.is_protected() {
+            return Err(CommandError::new(Exit::Credentials, reason)
+                .hint("the cluster was not changed; `deletion_protection` is stored there")
+                .hint(POLICY_HINT));
+        }
+        self.session.ui.warn(format!("warning: the cluster is not locked, and its state stays here: {reason}"));
+        Ok(false)
+    }
+
+    /// Changes the record and renews the lock in it.
+    pub(super) async fn write(&mut self, change: impl FnOnce(&mut StateRecord)) -> Result<(), CommandError> {
+        if self.status == LockStatus::Lost {
+            return Err(self.conflict_error());
+        }
+        let mut next = self.record.clone();
+        change(&mut next);
+        next.serial += 1;
+        if let Some(lock) = &mut next.lock {
+            lock.expires_at = now_seconds() + LOCK_LIFETIME.as_secs();
+        }
+        let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
+        let mut is_missing = false;
+        for _ in 0..WRITE_ATTEMPTS {
+            let written = Box::pin(self.store.replace(self.clients(), self.etag.as_deref(), &bytes)).await;
+            if let Some(etag) = written.map_err(|failure| self.call_error(&failure))? {
+                (self.record, self.etag) = (next, Some(etag));
+                self.has_bucket = true;
+                return Ok(());
+            }
+            let (current, etag) = self.read().await?;
+            is_missing = etag.is_none();
+            if is_missing {
+                self.pause().await;
+                continue;
+            }
+            let owner = self.owner()?;
+            if etag != self.etag && current.lock.as_ref().is_none_or(|lock| lock.owner != owner) {
+                if self.status == LockStatus::NotHeld {
+                    self.refuse_locked(&current)?;
+                }
+                break;
+            }
+            self.etag = etag;
+        }
+        if self.status == LockStatus::Held {
+            self.status = LockStatus::Lost;
+        }
+        self.is_missing = is_missing;
+        Err(self.conflict_error())
+    }
+
+    /// Releases the lock. A failure is only a warning, because the lock expires.
+    pub(super) async fn unlock(&mut self) {
+        match self.write(|record| record.lock = None).await {
+            Err(error) if self.status == LockStatus::Held => self.session.ui.warn(format!(
+                "warning: the cluster stays locked for other operators for up to {} s: {}",
+                LOCK_LIFETIME.as_secs(),
+                error.message()
+            )),
+            // A claim that stays is harmless: the next command uses it again.
+            _ => drop(embedded::remove(&self.target.dir.root().join(CLAIM_FILE))),
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! The frame of every command that changes a cluster: fetch the state, lock it, publish the changes, unlock.
+//!
+//! The lock is taken at the command's first change, so a dry run, a refusal or an open prompt holds no lock. The
+//! functions that change AWS call [`checkpoint`] first, and fail outside a transaction.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use infra::provider::FailureClass;
+use kvnode_runtime::clock;
+use tokio::sync::Mutex;
+
+use super::cache;
+use super::pull::SecretUse;
+use super::remote::{LockStatus, RemoteState, now_seconds};
+use crate::cluster::aws::account::binaries;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget, resolve};
+use crate::cluster::layout::LayoutOptions;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// Interval between renewals of the lock. Four in a row may fail before it expires.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+tokio::task_local! {
+    static CURRENT: Rc<Mutex<RemoteState>>;
+}
+
+pub(super) fn current() -> Result<Rc<Mutex<RemoteState>>, CommandError> {
+    CURRENT.try_with(Rc::clone).map_err(|_| {
+        CommandError::failed("this command tried to change the cluster without its lock").hint("please report this bug")
+    })
+}
+
+/// Runs a command that uses or changes the cluster's secrets. Its changes are published even if it fails or is
+/// aborted.
+///
+/// # Errors
+/// Another operator is changing the cluster (exit 13), the command fails, or its changes cannot be published.
+pub(crate) async fn with_sync<T>(
+    session: &Session,
+    target: &AwsTarget,
+    command: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    Box::pin(run(session, target, SecretUse::Required, command)).await
+}
+
+/// Like [`with_sync`], for a command that needs no secret.
+pub(crate) async fn with_lock<T>(
+    session: &Session,
+    target: &AwsTarget,
+    command: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    Box::pin(run(session, target, SecretUse::None, command)).await
+}
+
+/// Like [`with_lock`], for `down`. It is refused if the record or the given specification protects the cluster, and a
+/// dry run warns of that.
+pub(crate) async fn with_removal<T>(
+    session: &Session,
+    target: &AwsTarget,
+    dry_run: bool,
+    command: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    with_lock(session, target, async {
+        let recorded = current()?.lock().await.record.config.as_ref().and_then(|it| it.network.deletion_protection);
+        if recorded == Some(true) || target.network.is_protected() {
+            let message = format!("{} has deletion protection", target.name);
+            if !dry_run {
+                return Err(CommandError::new(Exit::Refused, message)
+                    .hint("nothing was changed; to turn it off, set `deletion_protection: false` in cluster.yaml")
+                    .hint(format!("then run: kvctl cluster unprotect {}", target.state_entry.label)));
+            }
+            session.ui.warn(format!("warning: {message}, so only a dry run is possible"));
+        }
+        command.await
+    })
+    .await
+}
+
+/// The resources that hold a cluster's state. They are in no plan.
+pub(crate) struct StoredState {
+    pub(crate) bucket: Option<String>,
+    pub(crate) secrets: Vec<String>,
+}
+
+pub(crate) async fn stored_state() -> Result<StoredState, CommandError> {
+    let shared = current()?;
+    let remote = shared.lock().await;
+    Ok(StoredState {
+        bucket: remote.has_bucket.then(|| remote.store.bucket.name.clone()),
+        secrets: remote.record.key_names.clone(),
+    })
+}
+
+async fn run<T>(
+    session: &Session,
+    target: &AwsTarget,
+    secrets: SecretUse,
+    command: impl Future<Output = Result<T, CommandError>>,
+) -> Result<T, CommandError> {
+    let mut remote = RemoteState::connect(session, target).await?;
+    let _lock = cache::lock_cache(&target.dir)?;
+    Box::pin(begin(&mut remote, secrets)).await?;
+    let _cleanup = session.interruption.postpone_abort();
+    let shared = Rc::new(Mutex::new(remote));
+    let mut command = Box::pin(CURRENT.scope(Rc::clone(&shared), command));
+    let done = tokio::select! {
+        biased;
+        () = await_abort(session, &shared) => Err(session.interruption.abort_error()),
+        done = &mut command => done,
+        lost = Box::pin(renew_until_lost(session, &shared)) => {
+            // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
+            if session.interruption.accept() {
+                drop((&mut command).await);
+            }
+            Err(lost)
+        }
+    };
+    drop(command);
+    let mut remote = shared.lock().await;
+    let published = match remote.status {
+        LockStatus::Held | LockStatus::Unavailable => Box::pin(remote.publish()).await,
+        LockStatus::NotHeld | LockStatus::Lost => Ok(()),
+    };
+    if remote.status == LockStatus::Held {
+        remote.unlock().await;
+    }
+    done.and_then(|value| published.map(|()| value))
+}
+
+/// Waits for an abort, and then for a write of the record that is in flight: it may be the one that takes the lock.
+async fn await_abort(session: &Session, shared: &Mutex<RemoteState>) {
+    session.interruption.wait_for_abort().await;
+    drop(shared.lock().await);
+}
+
+/// Fails if another command holds one of the cluster's locks. It keeps none of them.
+pub(crate) async fn check_unlocked(
+    session: &Session,
+    name: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<(), CommandError> {
+    let target = resolve(session, name, layout)?;
+    drop(cache::lock_cache(&target.dir)?);
+    let mut remote = RemoteState::connect(session, &target).await?;
+    remote.load().await?;
+    remote.refuse_locked(&remote.record)
+}
+
+async fn begin(remote: &mut RemoteState, secrets: SecretUse) -> Result<(), CommandError> {
+    let specification = |remote: &RemoteState| {
+        let config = cache::read_config(&remote.session, &remote.target)?;
+        Ok::<_, CommandError>(config.map(|config| (config.network, config.existing, config.engine)))
+    };
+    remote.load().await?;
+    remote.refuse_locked(&remote.record)?;
+    let before = specification(remote)?;
+    remote.pull(secrets).await?;
+    // The command was built from the specification before the pull.
+    if specification(remote)? != before {
+        return Err(remote.conflict_error());
+    }
+    Ok(())
+}
+
+async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> CommandError {
+    loop {
+        clock::sleep(RENEWAL_INTERVAL.div_f64(session.settings.aws.haste)).await;
+        let mut remote = shared.lock().await;
+        if remote.status == LockStatus::Held
+            && remote.write(|_| ()).await.is_err()
+            && remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= now_seconds())
+        {
+            remote.status = LockStatus::Lost;
+        }
+        if remote.status == LockStatus::Lost {
+            return remote.conflict_error();
+        }
+    }
+}
+
+/// Takes the cluster's lock. Call this before changing the cluster's directory.
+///
+/// # Errors
+/// Another operator has locked or changed the cluster since the command began (exit 13).
+pub(crate) async fn lock() -> Result<(), CommandError> {
+    Box::pin(current()?.lock().await.lock()).await
+}
+
+/// Like [`lock`], before a change of secrets. It first checks that they are current and can be published.
+pub(crate) async fn lock_secrets() -> Result<(), CommandError> {
+    let shared = current()?;
+    let mut remote = shared.lock().await;
+    if let Some(encrypted) = remote.record.secrets.clone() {
+        remote.read_data_key(&encrypted.key_name).await?;
+    }
+    if !remote.has_current_secrets {
+        return Err(CommandError::new(Exit::Undetermined, "the shared secrets were not fetched")
+            .hint("nothing was changed; to fetch them: kvctl cluster share --fetch"));
+    }
+    Box::pin(remote.lock()).await
+}
+
+/// Takes the lock and publishes the directory. Call this before changing AWS, so that another machine can resume.
+pub(crate) async fn checkpoint() -> Result<(), CommandError> {
+    lock().await?;
+    publish().await
+}
+
+/// Publishes the directory, taking the lock only if it has changes.
+pub(crate) async fn publish() -> Result<(), CommandError> {
+    Box::pin(current()?.lock().await.publish()).await
+}
+
+/// Records the binary of an `up` and publishes any changes. With `shares`, the secrets are shared from now on.
+pub(crate) async fn record_up(connected: &AwsConnection, shares: bool) -> Result<(), CommandError> {
+    let shared = current()?;
+    let mut remote = shared.lock().await;
+    binaries::record_binary(&remote.target, Some(&connected.binary.1))?;
+    binaries::record_job_programs(&remote.target, connected.job_digests())?;
+    let is_required = remote.target.network.draft().share_secrets == Some(true);
+    if shares && (is_required || remote.status != LockStatus::Unavailable) {
+        match Box::pin(remote.share(None)).await? {
+            Err(failure) if failure.class == FailureClass::Denied && !is_required => remote.session.ui.warn(format!(
+                "warning: the CA key and the admin token stay on this machine, because {} is not allowed\n         \
+                 keep a copy of {}, or update the IAM policy and run: kvctl cluster share",
+                failure.action,
+                remote.target.dir.root().display()
+            )),
+            other => other.map_err(|failure| remote.call_error(&failure))?,
+        }
+    }
+    Box::pin(remote.publish()).await
+}
+
+/// Takes the lock for the last steps of `down`, unless the cluster has no record. Without resources to delete, `down`
+/// has neither locked nor asked yet.
+pub(crate) async fn lock_for_cleanup(delete_data: bool) -> Result<(), CommandError> {
+    let shared = current()?;
+    let mut remote = shared.lock().await;
+    // The secrets may be all that is left of a lost cluster.
+    if delete_data && remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
+        let name = remote.target.name.as_str();
+        remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
+    }
+    if remote.record.serial > 0 {
+        Box::pin(remote.lock()).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the cluster's state in AWS, then its directory and its context.
+pub(crate) async fn delete_state(session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
+    lock_for_cleanup(true).await?;
+    let shared = current()?;
+    let mut remote = shared.lock().await;
+    Box::pin(remote.stop_sharing()).await?;
+    if remote.has_bucket {
+        Box::pin(remote.store.delete(remote.clients())).await.map_err(|failure| remote.call_error(&failure))?;
+    }
+    remote.status = LockStatus::NotHeld;
+    target.delete_local_state(session)
+}

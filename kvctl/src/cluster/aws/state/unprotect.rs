@@ -1,0 +1,46 @@
+//! `kvctl cluster unprotect`: turns deletion protection off in the cluster's record.
+//!
+//! It changes no resource and needs no secret, so it also works after a first `up` that cannot be finished.
+
+use super::cache;
+use super::pull::{SecretUse, resolve_current};
+use super::transaction::{current, with_lock};
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::layout::LayoutOptions;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+pub(crate) async fn run(session: &Session, name: Option<&str>, layout: &LayoutOptions) -> Result<Exit, CommandError> {
+    let target = resolve_current(session, name, layout, SecretUse::None).await?;
+    let changed = with_lock(session, &target, Box::pin(turn_off(session, &target))).await?;
+    let name = target.name.as_str();
+    if session.is_machine_readable() {
+        session.ui.json(&serde_json::json!({ "cluster": name, "deletion_protection": false, "changed": changed }))?;
+    } else {
+        session.ui.outcome(format!(
+            "Deletion protection of {name} is off. A file with `deletion_protection: true` turns it on again."
+        ))?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Changes the state directory, which the transaction publishes. Returns whether the protection was on.
+async fn turn_off(session: &Session, target: &AwsTarget) -> Result<bool, CommandError> {
+    let name = target.name.as_str();
+    let mut config = cache::read_config(session, target)?.ok_or_else(|| {
+        let region = target.network.region();
+        CommandError::usage(format!("there is no cluster {name} in {region}"))
+            .hint(format!("to see the account's clusters: kvctl cluster list --provider aws --region {region}"))
+    })?;
+    let shared = current()?;
+    let mut remote = shared.lock().await;
+    if remote.record.config.iter().chain([&config]).all(|one| one.network.deletion_protection != Some(true)) {
+        return Ok(false);
+    }
+    session.ui.confirm(&format!("This allows deleting cluster {name}"), name)?;
+    remote.lock().await?;
+    config.network.deletion_protection = Some(false);
+    cache::write_config(session, target, &remote.connected.caller, &config)?;
+    Ok(true)
+}

@@ -1,0 +1,132 @@
+//! The nodes' own health assessment of an AWS cluster, for `cluster status` and `doctor`.
+//!
+//! It is fetched through tunnels, because a command on an instance would have to change that node's token file. A
+//! machine that cannot open a tunnel learns nothing about the nodes, which is not the same as nodes that do not
+//! respond.
+
+use std::time::Duration;
+
+use kvnode_api::types::{ConditionKind, HealthDocument};
+use kvnode_runtime::clock;
+
+use super::service::{ServiceEstimate, ServiceLevel, is_absent};
+use crate::cluster::aws::account::connection::{AwsTarget, resolve};
+use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::nodes::sessions;
+use crate::cluster::aws::observation;
+use crate::cluster::aws::safeguards::{backups, lost_data};
+use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
+use crate::cluster::health::status::ClusterAssessment;
+use crate::cluster::health::{self, health_checks, token_expiry};
+use crate::cluster::layout::LayoutOptions;
+use crate::error::CommandError;
+use crate::provider::local::observe::NodeClients;
+use crate::session::Session;
+use crate::state::certificate_plan::CertificatePlan;
+
+/// How long a node may take to respond through a tunnel.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Fetches the nodes' health assessment. Returns `None` if the cluster has no instance.
+///
+/// # Errors
+/// The nodes cannot be queried from this machine.
+pub(crate) async fn assess(session: &Session, target: &AwsTarget) -> Result<Option<ClusterAssessment>, CommandError> {
+    let Some(tunnels) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
+    assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, target).await.map(Some)
+}
+
+async fn assess_with_clients(clients: &NodeClients, target: &AwsTarget) -> Result<ClusterAssessment, CommandError> {
+    let mut survey = match health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await {
+        // A node that refuses this machine's token says nothing about its health.
+        Err(error) if error.problem().is_some_and(|it| matches!(it.status, 401 | 403)) => return Err(error.into()),
+        survey => survey,
+    };
+    if let Ok(survey) = &mut survey {
+        advise_restarts(&mut survey.health);
+    }
+    let zones = target.network.nodes().iter().map(|node| node.zone.as_str()).collect();
+    let assessment = ClusterAssessment::from_layout(target.name.as_str(), survey, &zones).await;
+    Ok(assessment.with_certificates(&target.dir, &CertificatePlan::of_network(&target.network)))
+}
+
+/// Advises a rolling restart of failed nodes. In AWS, `cluster up` does not start the daemon on a running instance.
+fn advise_restarts(health: &mut HealthDocument) {
+    for condition in &mut health.conditions {
+        let kinds = [ConditionKind::NodeDown, ConditionKind::NodeUnreachable, ConditionKind::StoreFailing];
+        if let Some(node) = condition.node.as_ref().filter(|_| kinds.contains(&condition.kind))
+            && !condition.advice.commands.is_empty()
+        {
+            condition.advice.action.push_str("; if its instance is stopped or gone: kvctl cluster up; otherwise");
+            condition.advice.commands = vec![format!("kvctl rolling-restart --node {node}")];
+        }
+    }
+}
+
+/// The checks of `kvctl doctor` for one cluster. A cluster that is down and has its data has none.
+pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
+    let target = match resolve(session, Some(name), &LayoutOptions::default()) {
+        Ok(target) => target,
+        Err(error) => return vec![unknown_health(&error)],
+    };
+    let (mut checks, health) = match Box::pin(check_nodes(session, &target, check_data)).await {
+        Ok(Some(asked)) => asked,
+        not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
+            Ok(Some(check)) => (vec![check], None),
+            Ok(None) => return Vec::new(),
+            Err(error) => return vec![unknown_health(&error)],
+        },
+    };
+    checks.extend(token_expiry::doctor_checks(&target.dir));
+    // Without a record, the nodes cannot know that a backup is due.
+    if target.network.has_backups()
+        && health.as_ref().and_then(HealthDocument::last_backup).is_none()
+        && let Some(place) = &target.pinned
+    {
+        let newest = Box::pin(backups::find_newest(session, &target, &place.account)).await;
+        checks.retain(|check| check.check != "backup");
+        checks.push(backups::check(newest, health.as_ref().and_then(has_keys), clock::wall_micros() / 1_000_000));
+    }
+    checks
+}
+
+/// Returns the checks of the nodes and their health document, or `None` if the cluster has no instance.
+async fn check_nodes(
+    session: &Session,
+    target: &AwsTarget,
+    check_data: DataCheck,
+) -> Result<Option<(Vec<DoctorCheck>, Option<HealthDocument>)>, CommandError> {
+    // The checks read keys, so the tunnels must stay open.
+    let Some(tunnels) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
+    let assessment = assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, target).await?;
+    Ok(Some((health_checks::doctor_checks(&assessment, check_data).await, assessment.evaluation.health)))
+}
+
+/// Grades the health by what AWS shows. That can prove a fault, but only the nodes know of all warnings.
+async fn check_resources(
+    session: &Session,
+    target: &AwsTarget,
+    not_asked: Option<CommandError>,
+) -> Result<Option<DoctorCheck>, CommandError> {
+    let connected = target.connect_without_binary(session).await?;
+    let observed = observation::observe(target, &connected, CommandStage::Untouched).await?.observed;
+    let estimate = ServiceEstimate::of(&target.network, &observed);
+    let found = match estimate.level {
+        _ if lost_data::is_lost(target, &observed)? => format!("the data is lost: {}", lost_data::EVIDENCE),
+        _ if is_absent(&observed) => return Ok(None),
+        ServiceLevel::Down if observed.unseen.is_empty() => format!("UNAVAILABLE: {}", estimate.evidence),
+        ServiceLevel::Reduced if observed.unseen.is_empty() => format!("DEGRADED: {}", estimate.evidence),
+        _ => return Ok(Some(unknown_health(&not_asked.unwrap_or_else(|| CommandError::failed("none was found"))))),
+    };
+    Ok(Some(DoctorCheck::new("health", CheckGrade::Fail, found).with_fix("see what is missing: kvctl cluster status")))
+}
+
+fn unknown_health(error: &CommandError) -> DoctorCheck {
+    DoctorCheck::new("health", CheckGrade::Unknown, format!("the nodes were not asked: {}", error.message()))
+        .with_fix("see what AWS shows: kvctl cluster status")
+}
+
+/// Returns `None` if no node reports its number of keys.
+fn has_keys(health: &HealthDocument) -> Option<bool> {
+    health.nodes.iter().filter_map(|node| node.report.as_ref()).map(|report| report.keys > 0).max()
+}

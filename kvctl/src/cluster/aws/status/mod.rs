@@ -1,0 +1,7 @@
+//! `cluster status` and `doctor` for a cluster in AWS.
+//!
+//! `service` asks whether the nodes serve, `report` is `cluster status`, and `health` has the checks of `doctor`.
+
+pub(super) mod health;
+pub(super) mod report;
+pub(super) mod service;

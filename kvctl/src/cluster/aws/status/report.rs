@@ -1,0 +1,298 @@
+//! `cluster status` in AWS: a verdict, the nodes with their conditions, then the existing and desired resources by
+//! kind.
+//!
+//! The verdict is the worse of the nodes' own and that on the resources. If the nodes cannot be asked from this
+//! machine, `service` stands in for them, and the report says so. Nothing is changed.
+
+use std::collections::BTreeMap;
+
+use infra::observed::{ObservedCluster, ResourceStatus};
+use infra::plan::StepAction;
+use infra::resource::{Kind, Spec};
+use kvnode_api::types::Severity;
+use serde::Serialize;
+
+use super::health;
+use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
+use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
+use crate::cluster::aws::observation::{self, ObservedPlan};
+use crate::cluster::aws::resources::progress::pluralize_kind;
+use crate::cluster::aws::safeguards::{alerts, lost_data};
+use crate::cluster::health::certificates;
+use crate::cluster::health::status::{self, ClusterAssessment, HealthDetails};
+use crate::cluster::health::verdict::StatusVerdict;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+use crate::state::certificate_plan::CertificatePlan;
+use crate::ui::table::draw_table;
+use crate::ui::{OutputMode, Tone};
+
+#[derive(Serialize)]
+struct AwsStatusReport<'a> {
+    cluster: &'a str,
+    verdict: &'static str,
+    reasons: &'a [String],
+    kinds: Vec<ResourceKindRow>,
+    #[serde(flatten)]
+    maintenance: &'a MaintenanceReport,
+    read_at: &'a str,
+    calls: usize,
+    /// The reason that the nodes could not be queried. The verdict then rests on what AWS shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nodes_not_asked: Option<&'a str>,
+    #[serde(flatten)]
+    details: Option<HealthDetails<'a>>,
+    nodes: &'a [status::NodeStatusRow],
+}
+
+/// The counts for one resource kind.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+struct ResourceKindRow {
+    kind: String,
+    #[serde(rename = "wanted")]
+    desired: usize,
+    there: usize,
+    changed: usize,
+    not_ready: Vec<String>,
+}
+
+/// A verdict as it is printed, with its exit code.
+#[derive(Clone, Copy)]
+struct AwsVerdict {
+    word: &'static str,
+    tone: Tone,
+    exit: Exit,
+}
+
+impl AwsVerdict {
+    const HEALTHY: Self = Self { word: "HEALTHY", tone: Tone::Good, exit: Exit::Ok };
+    const DEGRADED: Self = Self { word: "DEGRADED", tone: Tone::Warning, exit: Exit::Findings };
+    const UNAVAILABLE: Self = Self { word: "UNAVAILABLE", tone: Tone::Bad, exit: Exit::Findings };
+    const UNKNOWN: Self = Self { word: "UNKNOWN", tone: Tone::Bad, exit: Exit::Undetermined };
+    /// Nothing of the cluster exists, except possibly its data.
+    const ABSENT: Self = Self { word: "ABSENT", tone: Tone::Bad, exit: Exit::Findings };
+
+    /// Replaces this verdict on the resources by a worse one. Resource problems keep their exit code.
+    fn worsened_to(self, worse: Self) -> Self {
+        if self.exit == Exit::Ok { worse } else { Self { exit: self.exit, ..worse } }
+    }
+
+    fn with_nodes(self, nodes: &ClusterAssessment) -> Self {
+        match nodes.evaluation.verdict {
+            StatusVerdict::Unavailable => {
+                self.worsened_to(Self { exit: status::verdict_exit_code(nodes), ..Self::UNAVAILABLE })
+            }
+            StatusVerdict::Degraded if self.exit == Exit::Ok => Self::DEGRADED,
+            _ => self,
+        }
+    }
+
+    fn with_estimate(self, level: ServiceLevel) -> Self {
+        match level {
+            ServiceLevel::Full => self,
+            ServiceLevel::Reduced => self.worsened_to(Self::DEGRADED),
+            ServiceLevel::Unknown => self.worsened_to(Self::UNKNOWN),
+            ServiceLevel::Down => self.worsened_to(Self::UNAVAILABLE),
+        }
+    }
+}
+
+/// The verdict of a cluster and what it rests on.
+struct AwsStatus {
+    verdict: AwsVerdict,
+    reasons: Vec<String>,
+    nodes: Option<ClusterAssessment>,
+    nodes_not_asked: Option<String>,
+    /// Stands in for `nodes`.
+    estimate: Option<ServiceEstimate>,
+}
+
+impl AwsStatus {
+    /// Adds the nodes' assessment, or else what AWS shows about them, to the verdict on the resources.
+    async fn add_service(&mut self, session: &Session, target: &AwsTarget, observed: &ObservedCluster) {
+        match Box::pin(health::assess(session, target)).await {
+            Ok(nodes) => self.nodes = nodes,
+            Err(error) => self.nodes_not_asked = Some(error.message().to_owned()),
+        }
+        let expiries = unreported_expiries(target, self.nodes.as_ref());
+        if self.verdict.exit == Exit::Ok && !expiries.is_empty() {
+            self.verdict = AwsVerdict::DEGRADED;
+        }
+        self.reasons.extend(expiries);
+        if let Some(nodes) = &self.nodes {
+            self.verdict = self.verdict.with_nodes(nodes);
+            self.reasons.splice(..0, nodes.evaluation.reasons.clone());
+        } else if observed.unseen.is_empty() {
+            let estimate = ServiceEstimate::of(&target.network, observed);
+            self.verdict = self.verdict.with_estimate(estimate.level);
+            if estimate.level != ServiceLevel::Full {
+                self.reasons.insert(0, estimate.evidence.clone());
+            }
+            self.estimate = Some(estimate);
+        }
+    }
+
+    fn headline(&self, session: &Session, target: &AwsTarget) -> String {
+        let summary = self.nodes.as_ref().and_then(ClusterAssessment::health).map(|health| &health.summary);
+        let why = match summary.or(self.estimate.as_ref().map(|estimate| &estimate.evidence)) {
+            Some(summary) if self.reasons.is_empty() => format!("{summary}; everything is as desired"),
+            _ => self.reasons.join("; "),
+        };
+        let caveat = if self.nodes_not_asked.is_some() { " (the nodes were not asked)" } else { "" };
+        format!("{}  {}: {why}{caveat}", session.ui.paint(self.verdict.tone, self.verdict.word), target.name)
+    }
+}
+
+pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, CommandError> {
+    let mut connected = target.connect_without_binary(session).await?;
+    // A cluster that another release deployed has that release's boot script, which is no fault.
+    connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
+    let mut observation = observation::observe(target, &connected, CommandStage::Untouched).await?;
+    infra::desired::accept_earlier_alarms(
+        &mut connected.desired,
+        observation.observed.found.iter().map(|found| &found.spec),
+    );
+    observation.plan = observation::plan_as_current_manager(&connected.desired, &observation.observed);
+    let observed = &observation.observed;
+    let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
+    for resource in &connected.desired {
+        *desired.entry(resource.key.kind).or_default() += 1;
+    }
+    let rows = resource_kind_rows(&desired, &observation);
+    let mut maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
+    if !is_absent(observed) {
+        Box::pin(alerts::add_notices(&mut maintenance, &target.network, &connected)).await;
+        alerts::add_unconfirmed_notice(&mut maintenance, observed);
+    }
+    let mut reasons = describe_resource_problems(&rows, observed, lost_data::is_lost(target, observed)?);
+    reasons.extend(maintenance.notices.iter().filter(|one| one.is_failure()).map(|one| one.message.clone()));
+    let verdict = evaluate_resources(&rows, &observation, &maintenance);
+    let mut status = AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None };
+    if !is_absent(observed) {
+        status.add_service(session, target, observed).await;
+    }
+    let nodes = status.nodes.as_ref();
+    if session.settings.output == OutputMode::Table {
+        session.ui.advise(status.headline(session, target))?;
+        maintenance.notices.iter().try_for_each(|notice| session.ui.advise(notice.to_string()))?;
+        print_status(session, nodes, &rows)?;
+        maintenance.unread.iter().for_each(|why| session.ui.note(why));
+        if let Some(why) = &status.nodes_not_asked {
+            session.ui.note(format!("the nodes were not asked: {why}"));
+        }
+        return Ok(status.verdict.exit);
+    }
+    let document = AwsStatusReport {
+        cluster: target.name.as_str(),
+        verdict: status.verdict.word,
+        reasons: &status.reasons,
+        kinds: rows,
+        maintenance: &maintenance,
+        read_at: &observation.at,
+        calls: observation.calls,
+        nodes_not_asked: status.nodes_not_asked.as_deref(),
+        details: nodes.and_then(ClusterAssessment::details),
+        nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
+    };
+    match session.settings.output {
+        OutputMode::Jsonl => session.ui.json_line(&document)?,
+        _ => session.ui.json(&document)?,
+    }
+    Ok(status.verdict.exit)
+}
+
+/// Describes expiring certificates with their advice, if no node's health document does.
+fn unreported_expiries(target: &AwsTarget, nodes: Option<&ClusterAssessment>) -> Vec<String> {
+    if let Some(nodes) = nodes {
+        return nodes.expiry_advice.iter().cloned().collect();
+    }
+    let conditions = certificates::conditions(&target.dir, &CertificatePlan::of_network(&target.network));
+    let warnings = conditions.iter().filter(|condition| condition.severity == Severity::Warning);
+    let advice = warnings.clone().next().map(|condition| certificates::format_advice(&condition.advice));
+    warnings.map(|condition| condition.summary.clone()).chain(advice).collect()
+}
+
+fn print_status(
+    session: &Session,
+    nodes: Option<&ClusterAssessment>,
+    rows: &[ResourceKindRow],
+) -> Result<(), CommandError> {
+    if let Some(nodes) = nodes.filter(|nodes| nodes.health().is_some()) {
+        for line in nodes.transfer_lines() {
+            session.ui.line(line)?;
+        }
+        nodes.draw_nodes(session)?;
+        session.ui.line("")?;
+    }
+    let cells = |row: &ResourceKindRow| {
+        let odd = if row.changed == 0 { String::new() } else { row.changed.to_string() };
+        [row.kind.clone(), format!("{} of {}", row.there, row.desired), odd, row.not_ready.join(", ")]
+    };
+    let cells: Vec<[String; 4]> = rows.iter().map(cells).collect();
+    session.ui.advise(draw_table(["kind", "there", "differs", "not ready"], &cells))
+}
+
+fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPlan) -> Vec<ResourceKindRow> {
+    let row = |(kind, desired): (&Kind, &usize)| {
+        let steps = || observation.plan.steps.iter().filter(|step| step.kind() == *kind);
+        let missing = steps().filter(|step| matches!(step.action, StepAction::Create { .. })).count();
+        let changed =
+            steps().filter(|step| matches!(step.action, StepAction::Update { .. } | StepAction::Delete { .. })).count();
+        let not_ready = observation.observed.of(*kind).filter_map(|found| match &found.condition {
+            ResourceStatus::Ready | ResourceStatus::Gone => None,
+            ResourceStatus::Pending { state } | ResourceStatus::Deleting { state } => {
+                Some(format!("{} {state}", found.id))
+            }
+            ResourceStatus::Failed { reason } => Some(format!("{} failed: {reason}", found.id)),
+        });
+        ResourceKindRow {
+            kind: pluralize_kind(*kind, *desired),
+            desired: *desired,
+            there: desired.saturating_sub(missing),
+            changed,
+            not_ready: not_ready.collect(),
+        }
+    };
+    desired.iter().map(row).collect()
+}
+
+fn describe_resource_problems(rows: &[ResourceKindRow], observed: &ObservedCluster, is_lost: bool) -> Vec<String> {
+    let mut reasons: Vec<String> =
+        observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
+    let kept = existing_kinds(observed).count();
+    if is_lost {
+        reasons.push(format!("its data is lost: {}", lost_data::EVIDENCE));
+    } else if kept > 0 && is_absent(observed) {
+        let kept = crate::ui::pluralize(kept, "resource");
+        reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
+    }
+    let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
+    let changed: usize = rows.iter().map(|row| row.changed).sum();
+    let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
+    for (count, what) in [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready")] {
+        if count > 0 {
+            reasons.push(format!("{count} {what}"));
+        }
+    }
+    reasons
+}
+
+fn evaluate_resources(
+    rows: &[ResourceKindRow],
+    observation: &ObservedPlan,
+    maintenance: &MaintenanceReport,
+) -> AwsVerdict {
+    if !observation.observed.unseen.is_empty() {
+        return AwsVerdict::UNKNOWN;
+    }
+    if is_absent(&observation.observed) {
+        return AwsVerdict::ABSENT;
+    }
+    let healthy = observation.plan.is_empty()
+        && rows.iter().all(|row| row.not_ready.is_empty())
+        && !maintenance.notices.iter().any(MaintenanceNotice::is_failure);
+    if healthy { AwsVerdict::HEALTHY } else { AwsVerdict::DEGRADED }
+}

@@ -1,0 +1,88 @@
+//! Lets `verify --fix` observe a cluster and apply single plans while it holds the cluster's lock.
+//!
+//! `verify::fix` chooses the steps and checks their effect.
+
+use std::time::Duration;
+
+use infra::plan::{Plan, PlanStep, StepAction};
+use infra::provider::aws;
+use infra::resource::Kind;
+use infra::verify::snapshot::Snapshot;
+
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::observation;
+use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::safeguards::lost_data;
+use crate::error::CommandError;
+use crate::session::Session;
+use crate::state::{ClusterDir, ClusterLock};
+
+/// The command that resumes an unfinished repair.
+const COMMAND: &str = "kvctl verify --fix";
+/// The timeout of one step. The slowest, a NAT gateway or a load balancer, takes a few minutes.
+const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// A cluster under repair. Its lock excludes other kvctl processes on this machine.
+pub(crate) struct DriftRepairer<'a> {
+    session: &'a Session,
+    target: &'a AwsTarget,
+    connected: AwsConnection,
+    _lock: ClusterLock,
+    changed: bool,
+}
+
+impl<'a> DriftRepairer<'a> {
+    /// Connects and takes the cluster's lock.
+    ///
+    /// # Errors
+    /// The credentials are rejected (exit 15), or another command holds the lock. Nothing was changed.
+    pub(crate) async fn begin(session: &'a Session, target: &'a AwsTarget) -> Result<Self, CommandError> {
+        let connected = target.connect_without_binary(session).await?;
+        ClusterDir::ensure_dir(target.dir.root())?;
+        let lock = target.dir.lock()?;
+        Ok(Self { session, target, connected, _lock: lock, changed: false })
+    }
+
+    pub(crate) fn account(&self) -> &str {
+        &self.connected.caller.account
+    }
+
+    fn stage(&self) -> CommandStage {
+        if self.changed { CommandStage::Changed(COMMAND) } else { CommandStage::Untouched }
+    }
+
+    /// Takes a snapshot of the cluster, with `taken` as its timestamp.
+    ///
+    /// # Errors
+    /// AWS does not respond.
+    pub(crate) async fn observe(&self, taken: String) -> Result<Snapshot, CommandError> {
+        let cluster = self.target.name.as_str();
+        aws::take_snapshot(&self.connected.cloud, cluster, &self.connected.desired, taken)
+            .await
+            .map_err(|failure| failure::from_call(&failure, &self.target.network, self.stage()))
+    }
+
+    /// Applies a plan.
+    ///
+    /// # Errors
+    /// A step failed or was interrupted. A second call resumes.
+    pub(crate) async fn apply(&mut self, plan: &Plan) -> Result<(), CommandError> {
+        let creates_node = |step: &PlanStep| {
+            matches!(step.kind(), Kind::Volume | Kind::Instance) && matches!(step.action, StepAction::Create { .. })
+        };
+        if plan.steps.iter().any(creates_node) {
+            let now = Box::pin(observation::observe(self.target, &self.connected, self.stage())).await?;
+            lost_data::require_consent(self.session, self.target, &self.connected, &now.observed).await?;
+        }
+        // The lineage needs the CA, which only the machine that created the cluster has. Rules need no lineage.
+        let lineage = self.target.lineage().unwrap_or_default();
+        let stage = self.stage();
+        self.changed = true;
+        let outcome = apply_plan(self.session, &self.connected.cloud, plan, STEP_TIMEOUT, lineage, stage).await?;
+        match failure::from_outcome(&outcome, COMMAND, &self.target.network) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Takes the snapshot that `verify` checks: a cluster and its surroundings, or all security groups.
+//!
+//! It only reads.
+
+use infra::provider::aws::{self, AwsClients};
+use infra::verify::exposure::inventory::Inventory;
+use infra::verify::snapshot::{Snapshot, UnseenQuery};
+
+use crate::cluster::aws::account::connection::{self, AwsTarget};
+use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::error::CommandError;
+use crate::session::Session;
+
+/// Takes a snapshot of the cluster, with `taken` as its timestamp.
+///
+/// # Errors
+/// Credentials are missing, wrong or for another account (exit 15), or AWS does not respond.
+pub(crate) async fn snapshot(session: &Session, target: &AwsTarget, taken: String) -> Result<Snapshot, CommandError> {
+    let connected = target.connect_without_binary(session).await?;
+    let snapshot = aws::take_snapshot(&connected.cloud, target.name.as_str(), &connected.desired, taken).await;
+    snapshot.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
+}
+
+/// Reads every security group of a region. Also returns the denied queries, the account and region for the headline,
+/// and the number of calls.
+///
+/// # Errors
+/// No region is known, credentials are missing or wrong (exit 15), or AWS does not respond.
+pub(crate) async fn all_groups(
+    session: &Session,
+    region: Option<&str>,
+    profile: Option<&str>,
+) -> Result<(Inventory, Vec<UnseenQuery>, String, usize), CommandError> {
+    let network = connection::network_in_region(region, profile).await?;
+    let clients = AwsClients::connect(&connection::client_options(session, &network)).await;
+    let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
+    let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
+    let account = clients.caller().await.map_err(failed)?.account;
+    let (inventory, refused) = aws::read_group_inventory(&clients).await.map_err(failed)?;
+    Ok((inventory, refused, format!(" in {account}/{}", network.region()), clients.log().count()))
+}
