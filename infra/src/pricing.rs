@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::observed::{ObservedCluster, ResourceStatus};
 use crate::resource::{DesiredResource, Kind, Spec};
 
 /// The month in which the price table was written.
@@ -90,10 +91,41 @@ impl CostEstimate {
 
 /// Estimates the cost of `resources`. It uses the prices of [`REGION`] for every region.
 pub fn estimate<'a>(region: &str, resources: impl Iterator<Item = &'a DesiredResource>) -> CostEstimate {
+    estimate_specs(region, resources.map(|resource| &resource.spec))
+}
+
+/// The existing resources of a cluster that cost money.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct RunningCost {
+    pub counts: BTreeMap<Kind, usize>,
+    pub cost: CostEstimate,
+}
+
+/// Estimates what a cluster costs as it is now. Returns `None` if all that exists is free.
+#[doc(hidden)]
+#[must_use]
+pub fn estimate_running(region: &str, observed: &ObservedCluster) -> Option<RunningCost> {
+    let billed = observed.found.iter().filter(|found| {
+        let is_own = found.cluster() == Some(observed.cluster.as_str());
+        let exists = matches!(found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. });
+        let is_stopped = matches!(&found.spec, Spec::Instance(instance) if !instance.running);
+        is_own && exists && !is_stopped && !matches!(price(&found.spec), Price::Free)
+    });
+
+    let mut counts = BTreeMap::new();
+    billed.clone().for_each(|found| *counts.entry(found.kind()).or_default() += 1);
+    if counts.is_empty() {
+        return None;
+    }
+    Some(RunningCost { counts, cost: estimate_specs(region, billed.map(|found| &found.spec)) })
+}
+
+fn estimate_specs<'a>(region: &str, specs: impl Iterator<Item = &'a Spec>) -> CostEstimate {
     let mut hourly = 0.0;
     let mut unknown: BTreeMap<String, u32> = BTreeMap::new();
-    for resource in resources {
-        match price(&resource.spec) {
+    for spec in specs {
+        match price(spec) {
             Price::Free => {}
             Price::Hourly(price) => hourly += price,
             Price::Unknown(what) => *unknown.entry(what).or_default() += 1,

@@ -35,8 +35,6 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
-    /// The instances and volumes that `cluster up` was asked to replace.
-    pub(crate) replacements: infra::plan::ReplacementRequest,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
     #[cfg(feature = "aws")]
     pub(crate) aws_access: Option<(String, Option<String>)>,
@@ -53,7 +51,6 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
-            replacements: infra::plan::ReplacementRequest::default(),
             #[cfg(feature = "aws")]
             aws_access: None,
         }

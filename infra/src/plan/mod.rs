@@ -9,6 +9,7 @@ mod build;
 mod compare;
 mod comparison;
 mod decide;
+mod manual;
 mod matching;
 mod order;
 mod outage;

@@ -18,7 +18,7 @@ pub(crate) use find::find_commands;
 pub use find::{ClusterSelection, FoundCommand};
 
 pub use crate::compat::{expected, find};
-use crate::context::{Contexts, DEFAULT_CLUSTER};
+use crate::context::{AwsLocation, Contexts, DEFAULT_CLUSTER};
 use crate::error::CommandError;
 
 /// Returns kvctl's command line grammar. It is passed in, because `cli` depends on every command.
@@ -37,6 +37,8 @@ pub struct HintCompleter {
     cluster: Arc<Mutex<Option<String>>>,
     /// The option that supplied the cluster's specification. Hints need it until the cluster has a context.
     spec_option: Arc<Mutex<Option<(&'static str, String)>>>,
+    /// The account and region that this invocation has connected to. A new cluster has no context that names them.
+    aws_location: Arc<Mutex<Option<AwsLocation>>>,
 }
 
 impl HintCompleter {
@@ -53,12 +55,13 @@ impl HintCompleter {
             env_context,
             cluster: Arc::default(),
             spec_option: Arc::default(),
+            aws_location: Arc::default(),
         }
     }
 
     /// Returns a copy that does not share its cluster with this one.
     pub(crate) fn detached(&self) -> Self {
-        Self { cluster: Arc::default(), spec_option: Arc::default(), ..self.clone() }
+        Self { cluster: Arc::default(), spec_option: Arc::default(), aws_location: Arc::default(), ..self.clone() }
     }
 
     /// Sets the cluster that this invocation targets, by cluster or context name.
@@ -75,6 +78,18 @@ impl HintCompleter {
     /// Records the option that supplied the cluster's specification, for example `file`.
     pub fn set_spec_option(&self, option: (&'static str, String)) {
         *self.spec_option.lock() = Some(option);
+    }
+
+    #[cfg(feature = "aws")]
+    pub(crate) fn set_aws_location(&self, location: AwsLocation) {
+        *self.aws_location.lock() = Some(location);
+    }
+
+    /// Returns where the targeted cluster is, if it is in AWS.
+    pub(crate) fn aws_location(&self) -> Option<AwsLocation> {
+        let cluster = self.cluster.lock().clone()?;
+        let connected = self.aws_location.lock().clone();
+        connected.or_else(|| Contexts::load(&self.state_dir).ok()?.contexts.remove(&cluster)?.aws)
     }
 
     /// Returns the text with the missing options added to its kvctl commands.

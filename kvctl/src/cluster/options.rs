@@ -17,7 +17,7 @@ use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 
 /// The engine and the external binaries given on the command line.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct ToolOptions {
     /// AWS only. The default is the engine that the context records.
     pub(crate) engine: Option<AwsEngine>,
@@ -38,8 +38,21 @@ pub(crate) struct PlanOptions {
     pub(crate) out: Option<PathBuf>,
 }
 
+impl PlanOptions {
+    pub(crate) fn as_dry_run(&self) -> UpOptions {
+        UpOptions {
+            name: self.name.clone(),
+            layout: self.layout.clone(),
+            tools: self.tools.clone(),
+            dry_run: true,
+            skip_preflight: self.skip_preflight,
+            ..UpOptions::default()
+        }
+    }
+}
+
 /// Options of `cluster up`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct UpOptions {
     /// The cluster; the default is that of the current context.
     pub(crate) name: Option<String>,
@@ -118,8 +131,23 @@ pub(crate) struct TerraformOptions {
     pub(crate) step: TerraformStep,
 }
 
+impl TerraformOptions {
+    /// Returns the options of `cluster up --engine terraform` for the same cluster.
+    pub(crate) fn as_up(&self) -> UpOptions {
+        let tools =
+            ToolOptions { engine: Some(AwsEngine::Terraform), terraform: self.terraform.clone(), ansible: None };
+        UpOptions { name: self.name.clone(), layout: self.layout.clone(), tools, ..UpOptions::default() }
+    }
+
+    /// Like [`Self::as_up`], for `cluster down`.
+    pub(crate) fn as_down(&self) -> DownOptions {
+        let UpOptions { name, layout, tools, .. } = self.as_up();
+        DownOptions { name, layout, tools, delete_data: false, dry_run: false, grace: Duration::ZERO, timeout: None }
+    }
+}
+
 /// One subcommand of `kvctl terraform`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum TerraformStep {
     Variables { kvnode: Option<PathBuf>, out: Option<PathBuf> },
     Bootstrap { dry_run: bool },

@@ -103,10 +103,22 @@ pub(crate) fn resolve(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result
     Err(unavailable())
 }
 
-pub(crate) async fn sharing<T>(
+pub(crate) async fn configured_region() -> Option<String> {
+    None
+}
+
+pub(crate) enum SecretUse {
+    Required,
+}
+
+/// A stub for what a command needs to change a cluster in AWS.
+pub(crate) type AwsCommand<'a> = &'a Infallible;
+
+pub(crate) async fn in_transaction<T>(
     _: &Session,
     _: &AwsTarget,
-    _: impl Future<Output = Result<T, CommandError>>,
+    _: SecretUse,
+    _: impl AsyncFnOnce(AwsCommand<'_>) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     Err(unavailable())
 }
@@ -151,7 +163,7 @@ pub(crate) async fn open_access(_: &Session, _: ApiAccess<'_>) -> Result<Option<
 pub(crate) struct CredentialDelivery<'a>(Infallible, PhantomData<&'a ()>);
 
 impl CredentialDelivery<'_> {
-    pub(crate) async fn begin(_: &Session, _: &AwsTarget, _: &AffectedCredentials) -> Result<Self, CommandError> {
+    pub(crate) async fn begin(_: AwsCommand<'_>, _: &AffectedCredentials) -> Result<Self, CommandError> {
         Err(unavailable())
     }
 

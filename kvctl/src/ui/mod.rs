@@ -164,6 +164,12 @@ impl Ui {
         if self.yes {
             return Ok(());
         }
+
+        // Clusters in different accounts or regions can have the same name.
+        let what = match self.caller.aws_location() {
+            Some(location) => format!("{what} (account {}, region {})", location.account, location.region),
+            None => what.to_owned(),
+        };
         let refused = |message: String| CommandError::new(Exit::Refused, message).hint("nothing was changed");
         if !self.interactive {
             return Err(refused(format!("{what}. There is no terminal to confirm on; add --yes to proceed")));

@@ -44,12 +44,12 @@ pub use material::{
     CertificateMaterial, MAX_ARTIFACT_BYTES, MAX_PEM_BYTES, MAX_SECRET_BYTES, MaterialError, MaterialSource, Secret,
     read_text,
 };
-#[doc(hidden)]
-pub use preflight::preflight_services;
 pub use preflight::{
     ExistingReferences, PreflightProblem, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
     run_preflight,
 };
+#[doc(hidden)]
+pub use preflight::{preflight_resources, preflight_services};
 pub use s3::objects::{BucketClient, StoredObject};
 #[doc(hidden)]
 pub use s3::record::{RecordStore, StoredRecord};

@@ -1,15 +1,28 @@
-//! Ends the event stream of `-o jsonl`, for both engines.
+//! The commands that run an engine. Each selects the cluster and the engine, and opens a transaction if it may change
+//! the cluster.
 //!
-//! A reader can then distinguish a command that failed from one that was killed.
+//! Each also ends the event stream of `-o jsonl`, so that a reader can tell a failed command from a killed one.
 
+use std::path::Path;
+
+use infra::provider::aws::configured_region;
 use serde::Serialize;
 
 use super::account::connection::AwsTarget;
-use super::state::{SecretUse, resolve_current};
+use super::account::placement::{PlacementPurpose, place_in_vpc};
+use super::engine::terraform::driver::TerraformSetup;
+use super::engine::{sdk, terraform};
+use super::state::{AwsCommand, SecretUse, in_transaction, resolve_current};
 use crate::cluster::layout::LayoutOptions;
+use crate::cluster::lifecycle::{certificates, partitions};
+use crate::cluster::options::{
+    AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
+};
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::OutputMode;
 
 #[derive(Serialize)]
@@ -18,8 +31,12 @@ struct EndEvent {
     exit_code: u8,
 }
 
-/// Prints the final event, which holds the exit code, and passes `result` on.
-pub(super) fn end_event_stream(session: &Session, result: Result<Exit, CommandError>) -> Result<Exit, CommandError> {
+/// Runs a command, and prints the final event with its exit code.
+async fn with_end_event(
+    session: &Session,
+    command: impl Future<Output = Result<Exit, CommandError>>,
+) -> Result<Exit, CommandError> {
+    let result = command.await;
     if session.settings.output == OutputMode::Jsonl {
         let exit_code = result.as_ref().map_or_else(CommandError::exit, |exit| *exit) as u8;
         session.ui.json_line(&EndEvent { event: "end", exit_code })?;
@@ -27,20 +44,149 @@ pub(super) fn end_event_stream(session: &Session, result: Result<Exit, CommandEr
     result
 }
 
-/// Like [`resolve_current`], for a command with an event stream, which a failure ends.
-pub(super) async fn resolve_for_command(
+/// Selects the cluster, and warns if that is the default one in a region that the user does not work in.
+async fn select_cluster(
     session: &Session,
     name: Option<&str>,
     layout: &LayoutOptions,
     secrets: SecretUse,
 ) -> Result<AwsTarget, CommandError> {
-    end_stream_on_error(session, Box::pin(resolve_current(session, name, layout, secrets)).await)
+    let target = Box::pin(resolve_current(session, name, layout, secrets)).await?;
+    let region = target.network.region();
+    if layout.file.is_none()
+        && target.pinned.is_none()
+        && let Some(configured) = configured_region().await.filter(|configured| configured != region)
+    {
+        session.ui.warn(format!(
+            "warning: without a file the region is {region}, although your AWS configuration names {configured}\n         \
+             to write a file for {configured}: kvctl cluster init --provider aws"
+        ));
+    }
+    Ok(target)
 }
 
-/// Prints the final event if a step before the command itself has failed.
-pub(super) fn end_stream_on_error<T>(session: &Session, result: Result<T, CommandError>) -> Result<T, CommandError> {
-    if let Err(error) = &result {
-        end_event_stream(session, Ok(error.exit()))?;
+/// Returns the engine from the command line, else the cluster's recorded engine, else the default.
+fn select_engine(tools: &ToolOptions, target: &AwsTarget) -> AwsEngine {
+    tools.engine.or(target.pinned.as_ref().map(|place| place.engine)).unwrap_or_default()
+}
+
+/// Runs `cluster plan`, which is a dry run of `up` that can save its plan.
+pub(crate) async fn plan(session: &Session, options: &PlanOptions) -> Result<Exit, CommandError> {
+    with_end_event(session, Box::pin(plan_or_apply(session, &options.as_dry_run(), options.out.as_deref()))).await
+}
+
+pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, CommandError> {
+    with_end_event(session, Box::pin(plan_or_apply(session, options, None))).await
+}
+
+async fn plan_or_apply(session: &Session, options: &UpOptions, out: Option<&Path>) -> Result<Exit, CommandError> {
+    let UpOptions { name, layout, tools, .. } = options;
+    terraform::check_binary(session, tools).await?;
+
+    // Only Terraform needs the secrets for a plan, and the record in AWS says which engine the cluster has.
+    let secrets = if options.dry_run { SecretUse::IfCached } else { SecretUse::Required };
+    let mut target = select_cluster(session, name.as_deref(), layout, secrets).await?;
+    let engine = select_engine(tools, &target);
+    if options.dry_run && engine == AwsEngine::Terraform {
+        target = Box::pin(resolve_current(session, name.as_deref(), layout, SecretUse::Required)).await?;
     }
-    result
+
+    let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
+    let target = &Box::pin(place_in_vpc(session, target, purpose)).await?;
+    let spec = target.network.draft();
+    partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
+    if !options.dry_run {
+        let up = async |command: AwsCommand<'_>| super::up::run(command, engine, options).await;
+        return Box::pin(in_transaction(session, target, SecretUse::Required, up)).await;
+    }
+
+    certificates::note_due(session, &target.dir, CertificatePlan::of_network(&target.network));
+    match engine {
+        AwsEngine::Sdk => Box::pin(sdk::plan::run(session, target, options, out)).await,
+        AwsEngine::Terraform => Box::pin(terraform::plan::run(session, target, options, out)).await,
+    }
+}
+
+pub(crate) async fn down(session: &Session, options: &DownOptions) -> Result<Exit, CommandError> {
+    let remove = async |command: AwsCommand<'_>| {
+        command.transaction.refuse_protected(options.dry_run).await?;
+        match select_engine(&options.tools, command.target) {
+            AwsEngine::Sdk => Box::pin(sdk::down::run(command, options)).await,
+            AwsEngine::Terraform => Box::pin(terraform::down::run(command, options)).await,
+        }
+    };
+    let command = async {
+        terraform::check_binary(session, &options.tools).await?;
+        let target = select_cluster(session, options.name.as_deref(), &options.layout, SecretUse::None).await?;
+        in_transaction(session, &target, SecretUse::None, remove).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+/// Runs `cluster adopt`, which moves a cluster to the other engine.
+pub(crate) async fn adopt(session: &Session, options: &AdoptOptions) -> Result<Exit, CommandError> {
+    let command = async {
+        let target = select_cluster(session, options.name.as_deref(), &options.layout, SecretUse::Required).await?;
+        let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
+        let adopt = async |command: AwsCommand<'_>| terraform::adopt::run(command, options).await;
+        in_transaction(session, &target, SecretUse::Required, adopt).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+pub(crate) async fn status(
+    session: &Session,
+    name: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<Exit, CommandError> {
+    let command = async {
+        let target = select_cluster(session, name, layout, SecretUse::IfCached).await?;
+        let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
+        super::status::report::run(session, &target).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+/// Runs a subcommand of `kvctl terraform`. Three of them are `cluster` commands with that engine.
+pub(crate) async fn terraform_step(session: &Session, options: &TerraformOptions) -> Result<Exit, CommandError> {
+    let base = options.as_up();
+    let setup = TerraformSetup { terraform: options.terraform.as_deref(), ..TerraformSetup::default() };
+    let find_cluster = async |secrets, purpose| {
+        let target = select_cluster(session, options.name.as_deref(), &options.layout, secrets).await?;
+        Box::pin(place_in_vpc(session, target, purpose)).await
+    };
+
+    match options.step.clone() {
+        TerraformStep::Plan { kvnode, out } => {
+            let options = UpOptions { kvnode, dry_run: true, ..base };
+            with_end_event(session, Box::pin(plan_or_apply(session, &options, out.as_deref()))).await
+        }
+        TerraformStep::Apply { kvnode, plan, timeout, accept_outage } => {
+            up(session, &UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, ..base }).await
+        }
+        TerraformStep::Destroy { delete_data, dry_run, timeout } => {
+            down(session, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() }).await
+        }
+        TerraformStep::Variables { kvnode, out } => {
+            let target = find_cluster(SecretUse::Required, PlacementPurpose::Plan).await?;
+            Box::pin(terraform::variables::run(session, &target, kvnode.as_deref(), out.as_deref())).await
+        }
+        TerraformStep::Bootstrap { dry_run } => {
+            let command = async {
+                terraform::check_binary(session, &base.tools).await?;
+                let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
+                terraform::bootstrap::run(session, &target, setup, dry_run).await
+            };
+            with_end_event(session, Box::pin(command)).await
+        }
+        TerraformStep::Unlock { id } => {
+            let command = async {
+                terraform::check_binary(session, &base.tools).await?;
+                let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
+                let unlock = async |command: AwsCommand<'_>| terraform::unlock::run(command, setup, &id).await;
+                in_transaction(session, &target, SecretUse::None, unlock).await
+            };
+            with_end_event(session, Box::pin(command)).await
+        }
+    }
 }

@@ -10,7 +10,7 @@ use super::account::binaries;
 use super::account::connection::{AwsTarget, resolve};
 use super::nodes::replace;
 use super::nodes::roll_driver::find_instances;
-use super::state::{self, SecretUse};
+use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
 use crate::cluster::layout::LayoutOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -26,12 +26,12 @@ pub(crate) async fn run(session: &Session, options: &RollOptions) -> Result<Exit
     let uses_secrets = !options.dry_run && (options.change.certificates || options.resume || is_bundled);
     let secrets = if uses_secrets { SecretUse::Required } else { SecretUse::None };
     let target = Box::pin(state::resolve_current(session, None, &LayoutOptions::default(), secrets)).await?;
-    let roll = Box::pin(roll(session, &target, options));
-    match secrets {
-        _ if options.dry_run => roll.await,
-        SecretUse::Required => state::with_sync(session, &target, roll).await,
-        _ => state::with_lock(session, &target, roll).await,
+
+    if options.dry_run {
+        return Box::pin(roll(session, &target, None, options)).await;
     }
+    let roll = async |command: AwsCommand<'_>| roll(session, &target, Some(command.transaction), options).await;
+    Box::pin(in_transaction(session, &target, secrets, roll)).await
 }
 
 /// Returns the nodes that have the change once the roll has finished.
@@ -44,7 +44,13 @@ fn rolled_nodes(target: &AwsTarget, options: &RollOptions, unfinished: Option<&R
     selected.map(|node| node.name.clone()).collect()
 }
 
-async fn roll(session: &Session, target: &AwsTarget, options: &RollOptions) -> Result<Exit, CommandError> {
+/// Rolls the nodes. A dry run has no transaction.
+async fn roll(
+    session: &Session,
+    target: &AwsTarget,
+    transaction: Option<&Transaction>,
+    options: &RollOptions,
+) -> Result<Exit, CommandError> {
     let dir = target.dir.clone();
     // Exclude other commands that change this cluster's instances.
     let _lock = if options.dry_run { None } else { Some(dir.lock()?) };
@@ -57,8 +63,11 @@ async fn roll(session: &Session, target: &AwsTarget, options: &RollOptions) -> R
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_remote_change)?;
     let driver = find_instances(session, target, &change).await?;
     let rolled = rolled_nodes(target, options, unfinished.as_ref());
-    if !options.dry_run {
-        if change.certificates && !options.abandon { state::lock_secrets().await } else { state::lock().await }?;
+
+    match transaction {
+        Some(transaction) if change.certificates && !options.abandon => transaction.lock_secrets().await?,
+        Some(transaction) => transaction.lock().await?,
+        None => {}
     }
     let result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
     if matches!(result, Ok(Exit::Ok)) && !options.dry_run && !options.abandon {

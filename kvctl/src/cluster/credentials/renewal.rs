@@ -5,7 +5,7 @@
 use kvnode_api::credentials::{CA, CERTIFICATE, KEYRING, TOKENS};
 
 use super::confirmation;
-use crate::cluster::dispatch::ClusterHandle;
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -14,10 +14,15 @@ use crate::state::secrets;
 /// Renews the certificates of the nodes in `only`, or else all, including the load balancer's.
 pub(crate) async fn run(session: &Session, only: &[String], dry_run: bool) -> Result<(), CommandError> {
     let cluster = ClusterHandle::find(session)?;
-    cluster.with_sync(session, renew(session, &cluster, only, dry_run)).await
+    cluster.with_sync(session, async |cluster| renew(session, cluster, only, dry_run).await).await
 }
 
-async fn renew(session: &Session, cluster: &ClusterHandle, only: &[String], dry_run: bool) -> Result<(), CommandError> {
+async fn renew(
+    session: &Session,
+    cluster: &SyncedCluster<'_>,
+    only: &[String],
+    dry_run: bool,
+) -> Result<(), CommandError> {
     let (dir, mut plan) = (cluster.dir(), cluster.certificate_plan());
     if let Some(name) = only.iter().find(|name| plan.nodes.iter().all(|planned| planned.node.as_str() != *name)) {
         return Err(CommandError::usage(format!("there is no node {name} in cluster {}", dir.cluster())));
@@ -47,7 +52,7 @@ async fn renew(session: &Session, cluster: &ClusterHandle, only: &[String], dry_
 /// Gives every node the credentials of the state directory.
 pub(crate) async fn sync(session: &Session, dry_run: bool) -> Result<(), CommandError> {
     let cluster = ClusterHandle::find(session)?;
-    let deliver = async {
+    let deliver = async |cluster: &SyncedCluster<'_>| {
         let _lock = cluster.dir().lock()?;
         if dry_run {
             return session.ui.line("would deliver the CA bundle, certificates, keyring and tokens to every node");
@@ -55,7 +60,7 @@ pub(crate) async fn sync(session: &Session, dry_run: bool) -> Result<(), Command
         let shared = [AffectedCredentials::Trust, AffectedCredentials::Tokens];
         let change =
             cluster.begin_change(session, &AffectedCredentials::of_plan(&cluster.certificate_plan(), &shared)).await?;
-        let running = confirmation::deliver(session, &cluster, &change, &[CA, CERTIFICATE, KEYRING, TOKENS]).await?;
+        let running = confirmation::deliver(session, cluster, &change, &[CA, CERTIFICATE, KEYRING, TOKENS]).await?;
         session.ui.note(format!("delivered; {}", super::tokens::describe_reload(&running, "credentials")));
         Ok(())
     };

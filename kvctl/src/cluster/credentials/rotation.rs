@@ -12,7 +12,7 @@ use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Terms, To
 use kvnode_runtime::clock;
 
 use super::tokens::{RevealToken, deliver_revocation, describe_reload, find_generations};
-use crate::cluster::dispatch::ClusterHandle;
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -48,12 +48,12 @@ pub(crate) async fn run(
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
     let cluster = ClusterHandle::find(session)?;
-    cluster.with_sync(session, rotate(session, &cluster, rotation, reveal)).await
+    cluster.with_sync(session, async |cluster| rotate(session, cluster, rotation, reveal).await).await
 }
 
 async fn rotate(
     session: &Session,
-    cluster: &ClusterHandle,
+    cluster: &SyncedCluster<'_>,
     rotation: &TokenRotation,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {

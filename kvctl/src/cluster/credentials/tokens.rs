@@ -7,7 +7,7 @@ use kvnode_api::credentials::TOKENS;
 use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Role, Terms, Token, TokenHash, is_name};
 
 use super::confirmation;
-use crate::cluster::dispatch::ClusterHandle;
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -36,17 +36,17 @@ pub(crate) fn list(session: &Session) -> Result<Vec<Entry>, CommandError> {
 
 pub(crate) async fn create(session: &Session, new: &NewToken, reveal: RevealToken<'_>) -> Result<(), CommandError> {
     let cluster = ClusterHandle::find(session)?;
-    cluster.with_sync(session, add(session, &cluster, new, reveal)).await
+    cluster.with_sync(session, async |cluster| add(session, cluster, new, reveal).await).await
 }
 
 pub(crate) async fn revoke(session: &Session, name: &str, dry_run: bool) -> Result<(), CommandError> {
     let cluster = ClusterHandle::find(session)?;
-    cluster.with_sync(session, remove(session, &cluster, name, dry_run)).await
+    cluster.with_sync(session, async |cluster| remove(session, cluster, name, dry_run).await).await
 }
 
 async fn add(
     session: &Session,
-    cluster: &ClusterHandle,
+    cluster: &SyncedCluster<'_>,
     create: &NewToken,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
@@ -96,7 +96,7 @@ async fn add(
     Ok(())
 }
 
-async fn remove(session: &Session, cluster: &ClusterHandle, name: &str, dry_run: bool) -> Result<(), CommandError> {
+async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_run: bool) -> Result<(), CommandError> {
     let dir = cluster.dir();
     let _lock = dir.lock()?;
     let mut entries = secrets::read_tokens(dir)?;
@@ -136,7 +136,7 @@ pub(super) fn find_generations(entries: &[Entry], name: &str) -> Vec<Entry> {
 /// Replaces the token list with `remaining`, and returns the running nodes once they have loaded it.
 pub(super) async fn deliver_revocation(
     session: &Session,
-    cluster: &ClusterHandle,
+    cluster: &SyncedCluster<'_>,
     remaining: &[Entry],
 ) -> Result<Vec<String>, CommandError> {
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;

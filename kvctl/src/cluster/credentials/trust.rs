@@ -6,7 +6,7 @@
 use serde_json::json;
 
 use super::confirmation;
-use crate::cluster::dispatch::{ClusterHandle, CredentialChange};
+use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -18,21 +18,25 @@ const FINISH: &str = "kvctl certs rotate-ca --finish";
 /// One run of a rotation command.
 struct Rotation<'a> {
     session: &'a Session,
-    cluster: &'a ClusterHandle,
+    cluster: &'a SyncedCluster<'a>,
     /// The command that resumes the run.
     resume: &'static str,
 }
 
 pub(crate) async fn rotate_keyring(session: &Session, dry_run: bool) -> Result<(), CommandError> {
     let cluster = &ClusterHandle::find(session)?;
-    let run = Rotation { session, cluster, resume: "kvctl certs rotate-keyring" };
-    cluster.with_sync(session, Box::pin(run.rotate_keyring(dry_run))).await
+    let resume = "kvctl certs rotate-keyring";
+    cluster
+        .with_sync(session, async |cluster| Rotation { session, cluster, resume }.rotate_keyring(dry_run).await)
+        .await
 }
 
 pub(crate) async fn rotate_ca(session: &Session, finish: bool, dry_run: bool) -> Result<(), CommandError> {
     let cluster = &ClusterHandle::find(session)?;
-    let run = Rotation { session, cluster, resume: if finish { FINISH } else { "kvctl certs rotate-ca" } };
-    cluster.with_sync(session, Box::pin(run.rotate_ca(finish, dry_run))).await
+    let resume = if finish { FINISH } else { "kvctl certs rotate-ca" };
+    cluster
+        .with_sync(session, async |cluster| Rotation { session, cluster, resume }.rotate_ca(finish, dry_run).await)
+        .await
 }
 
 impl Rotation<'_> {

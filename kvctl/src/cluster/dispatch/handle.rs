@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use infra::topology::{NodeName, Topology, ZoneName};
 
 use super::detect::detect_provider;
-use crate::cluster::aws::{self, CredentialDelivery};
+use crate::cluster::aws::{self, AwsCommand, CredentialDelivery, SecretUse};
 use crate::cluster::health::certificates;
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::options::AffectedCredentials;
@@ -45,6 +45,21 @@ pub(crate) enum ClusterHandle {
     Local(ClusterDir, Box<Topology>),
     Hosts(Box<hosts::HostsTarget>),
     Aws(Box<aws_target::AwsTarget>),
+}
+
+/// A cluster whose directory a command may change; see [`ClusterHandle::with_sync`].
+pub(crate) struct SyncedCluster<'a> {
+    handle: &'a ClusterHandle,
+    /// Set for a cluster in AWS.
+    aws: Option<AwsCommand<'a>>,
+}
+
+impl std::ops::Deref for SyncedCluster<'_> {
+    type Target = ClusterHandle;
+
+    fn deref(&self) -> &ClusterHandle {
+        self.handle
+    }
 }
 
 /// A change of tokens or certificates that the running nodes must reload.
@@ -177,14 +192,17 @@ impl ClusterHandle {
     pub(crate) async fn with_sync<T>(
         &self,
         session: &Session,
-        command: impl Future<Output = Result<T, CommandError>>,
+        command: impl AsyncFnOnce(&SyncedCluster<'_>) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
-        if let Self::Aws(target) = self {
-            return aws::sharing(session, target, Box::pin(command)).await;
-        }
-        command.await
+        let Self::Aws(target) = self else {
+            return Box::pin(command(&SyncedCluster { handle: self, aws: None })).await;
+        };
+        let synced = async |aws: AwsCommand<'_>| command(&SyncedCluster { handle: self, aws: Some(aws) }).await;
+        Box::pin(aws::in_transaction(session, target, SecretUse::Required, synced)).await
     }
+}
 
+impl SyncedCluster<'_> {
     /// Prepares the delivery of a change to the nodes. Call this before modifying the cluster's directory.
     ///
     /// # Errors
@@ -194,14 +212,15 @@ impl ClusterHandle {
         session: &'a Session,
         what: &AffectedCredentials,
     ) -> Result<CredentialChange<'a>, CommandError> {
-        Ok(match self {
-            Self::Local(dir, topology) => CredentialChange::Local(dir, topology),
-            Self::Hosts(target) => {
+        Ok(match self.handle {
+            ClusterHandle::Local(dir, topology) => CredentialChange::Local(dir, topology),
+            ClusterHandle::Hosts(target) => {
                 hosts::check_directory_is_current(session, target).await?;
                 CredentialChange::Hosts(target)
             }
-            Self::Aws(target) => {
-                CredentialChange::Aws(Box::new(CredentialDelivery::begin(session, target, what).await?))
+            ClusterHandle::Aws(_) => {
+                let command = self.aws.expect("invariant: `with_sync` opens a transaction in AWS");
+                CredentialChange::Aws(Box::new(CredentialDelivery::begin(command, what).await?))
             }
         })
     }

@@ -52,7 +52,6 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
     session.settings.keep_context = options.keep_context;
     session.accepts_risk = options.accept_risk;
     session.starts_empty = options.start_empty;
-    session.replacements.clone_from(&options.replacements);
     let provider = detect_provider(&session, options.name.as_deref(), &options.layout)?;
     warn_of_unused_settings(&session, options.name.as_deref(), &options.layout);
     if !options.dry_run {

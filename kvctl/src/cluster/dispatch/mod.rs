@@ -15,14 +15,14 @@ mod template;
 mod unused_input;
 
 pub(crate) use catalog::{list, list_with_provider, rebuild_context, run_doctor_checks};
-pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, refresh_credentials};
+pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, SyncedCluster, refresh_credentials};
 pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, status, terraform, up};
 pub(crate) use operations::{
     drill, local_node_processes, logs, open_prometheus, open_ssh_tunnels, open_tunnels, rolling_restart, shell,
     unprotect, verify, with_ring_lock, with_ring_lock_if_free,
 };
 pub(crate) use selection::{ClusterArguments, check_selection, find_lock_holder};
-pub(crate) use template::{initial_specification, required_edit, specification_in_vpc};
+pub(crate) use template::{configured_region, initial_specification, required_edit, specification_in_vpc};
 
 // Only AWS has these, so there is nothing to choose.
 pub(crate) use super::aws::{BackupBucket, BucketUpload, open_access};

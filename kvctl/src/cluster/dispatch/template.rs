@@ -29,6 +29,19 @@ pub(crate) async fn specification_in_vpc(
     )))
 }
 
+/// Returns the region of the user's AWS configuration, for a new specification in AWS.
+///
+/// Zones that the command line names may lie in the default region. That region then stays.
+pub(crate) async fn configured_region(layout: &LayoutOptions, in_vpc: bool) -> Option<String> {
+    if layout.provider != Some(Provider::Aws) && !(in_vpc && layout.provider.is_none()) {
+        return None;
+    }
+    if layout.zones.as_ref().is_some_and(|zones| zones.contains(&network::NetworkSpec::default().region)) {
+        return None;
+    }
+    crate::cluster::aws::configured_region().await.filter(|region| !region.is_empty())
+}
+
 /// The specification that `cluster init` writes.
 pub(crate) fn initial_specification(
     name: Option<&str>,

@@ -21,7 +21,7 @@ use super::files::now_rfc3339;
 use super::options::VerifyOptions;
 use super::source::{VerifyObservation, VerifySubject};
 use super::{desired, output};
-use crate::cluster::aws::{DriftRepairer, with_lock};
+use crate::cluster::aws::{AwsCommand, DriftRepairer, SecretUse, in_transaction};
 use crate::cluster::aws_target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -69,17 +69,18 @@ pub(super) async fn run(
     rules: &AcceptanceRules,
 ) -> Result<Exit, CommandError> {
     let target = require_live_cluster(subject)?;
-    with_lock(session, target, Box::pin(fix_findings(session, target, verify, subject, rules))).await
+    let change = async |command: AwsCommand<'_>| fix_findings(command, verify, subject, rules).await;
+    Box::pin(in_transaction(session, target, SecretUse::None, change)).await
 }
 
 async fn fix_findings(
-    session: &Session,
-    target: &aws_target::AwsTarget,
+    command: AwsCommand<'_>,
     verify: &VerifyOptions,
     subject: &VerifySubject,
     rules: &AcceptanceRules,
 ) -> Result<Exit, CommandError> {
-    let mut run = FixRun { session, target, subject, rules, repairer: DriftRepairer::begin(session, target).await? };
+    let AwsCommand { session, target, .. } = command;
+    let mut run = FixRun { session, target, subject, rules, repairer: DriftRepairer::begin(command).await? };
     let first = run.evaluate().await?;
     show(session, &first);
     refuse_foreign(&first.repair.plan)?;
@@ -95,9 +96,7 @@ async fn fix_findings(
         output::print_report(session, &first.document)?;
         return Ok(acceptance::findings_exit_code(&first.document, verify.fail_on));
     }
-    if !session.settings.yes {
-        session.ui.confirm(&format!("This changes account {}", run.repairer.account()), target.name.as_str())?;
-    }
+    target.confirm_change(session)?;
     let file = verify.undo_file.clone().unwrap_or_else(|| default_undo_file(target, &first.snapshot.taken));
     let last = run.repair(first, &file).await?;
     session.ui.note(format!("to undo: kvctl verify --undo {}", file.display()));
@@ -112,16 +111,13 @@ async fn fix_findings(
 pub(super) async fn undo(session: &Session, path: &Path, subject: &VerifySubject) -> Result<Exit, CommandError> {
     let target = require_live_cluster(subject)?;
     let undo = read_undo(path)?;
-    with_lock(session, target, Box::pin(revert(session, target, path, undo))).await
+    let change = async |command: AwsCommand<'_>| revert(command, path, undo).await;
+    Box::pin(in_transaction(session, target, SecretUse::None, change)).await
 }
 
-async fn revert(
-    session: &Session,
-    target: &aws_target::AwsTarget,
-    path: &Path,
-    undo: UndoLog,
-) -> Result<Exit, CommandError> {
-    let mut repairer = DriftRepairer::begin(session, target).await?;
+async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<Exit, CommandError> {
+    let AwsCommand { session, target, .. } = command;
+    let mut repairer = DriftRepairer::begin(command).await?;
     if undo.cluster != target.name.as_str() || undo.account != repairer.account() {
         let message = format!("{} belongs to cluster {} in account {}", path.display(), undo.cluster, undo.account);
         return Err(CommandError::usage(message).hint("nothing was changed"));
@@ -138,9 +134,7 @@ async fn revert(
         return Ok(Exit::Ok);
     }
     session.ui.note(plan.listing());
-    if !session.settings.yes {
-        session.ui.confirm(&format!("This changes account {}", repairer.account()), target.name.as_str())?;
-    }
+    target.confirm_change(session)?;
     repairer.apply(&plan).await?;
     session.ui.line(format!("reverted {}", pluralize(plan.steps.len(), "step")))?;
     Ok(Exit::Ok)

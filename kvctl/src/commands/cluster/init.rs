@@ -6,7 +6,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-use infra::spec;
+use infra::spec::{self, Specification};
 
 use super::flags::LayoutArgs;
 use crate::cluster::dispatch;
@@ -19,7 +19,7 @@ use crate::session::Session;
 pub struct InitArgs {
     /// Name of the cluster; in AWS, PROJECT-ENVIRONMENT [default: local, hosts, or kvstore-dev in AWS]
     pub name: Option<String>,
-    /// AWS region of the cluster [default: us-east-1]
+    /// AWS region of the cluster [default: that of AWS_REGION or the profile, else us-east-1]
     #[arg(long, value_name = "REGION")]
     pub region: Option<String>,
     /// Existing VPC to use; its subnets are read from AWS
@@ -33,11 +33,20 @@ pub struct InitArgs {
 }
 
 pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, CommandError> {
-    let (name, region, layout) = (init.name.as_deref(), init.region.as_deref(), init.layout.layout());
+    let name = init.name.as_deref();
+    let layout = init.layout.layout();
+    let configured = dispatch::configured_region(&layout, init.vpc.is_some()).await;
+    let region = init.region.as_deref().or(configured.as_deref());
     let specification = match &init.vpc {
         Some(vpc) => Box::pin(dispatch::specification_in_vpc(session, name, region, layout, vpc)).await?,
         None => dispatch::initial_specification(name, region, &layout)?,
     };
+    if let Specification::Aws(network) = &specification
+        && init.region.is_none()
+    {
+        session.ui.note(format!("the region is {}; --region chooses another", network.region()));
+    }
+
     let text = spec::render(&specification);
     if init.to.as_os_str() == "-" {
         session.ui.bytes(text.as_bytes())?;

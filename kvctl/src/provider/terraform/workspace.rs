@@ -101,11 +101,6 @@ impl TerraformWorkspace {
         Ok(write_if_changed(&self.dir.join(STAGE_VARIABLES), &format!("{variables:#}\n"))?)
     }
 
-    /// Mutes the alarms with these roles, until the next [`TerraformWorkspace::prepare`].
-    pub(crate) fn mute_alarms(&self, roles: &[&str]) -> Result<(), Error> {
-        Ok(write_if_changed(&self.dir.join(MUTED_ALARMS), &serde_json::json!({ "muted_alarms": roles }).to_string())?)
-    }
-
     /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.
     pub(crate) fn write_removals(&self, blocks: &str) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(REMOVALS), blocks)?)

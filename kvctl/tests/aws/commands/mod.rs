@@ -13,6 +13,7 @@ mod policy_denials;
 mod propagation;
 pub(crate) mod references;
 mod refusals;
+mod region;
 pub(crate) mod safeguards;
 mod saved_plans;
 pub(crate) mod services;
@@ -38,7 +39,7 @@ pub(crate) fn run_expecting_refusal(
 }
 
 #[track_caller]
-fn assert_refusal(bed: &AwsTestBed, run: &KvctlRun, exit: i32, fragments: &[&str]) {
+pub(crate) fn assert_refusal(bed: &AwsTestBed, run: &KvctlRun, exit: i32, fragments: &[&str]) {
     run.exits(exit);
     let reported = format!("{}{}", run.stdout, run.stderr);
     for word in fragments {
@@ -54,6 +55,6 @@ fn assert_no_changes(bed: &AwsTestBed, run: &KvctlRun) {
 }
 
 /// Returns a proxy rule that rejects every call of `actions`.
-fn reject_rule(actions: &'static str, status: u16, code: &'static str, message: &'static str) -> FaultRule {
+pub(crate) fn reject_rule(actions: &'static str, status: u16, code: &'static str, message: &'static str) -> FaultRule {
     FaultRule { actions, when: Trigger::Always, effect: FaultEffect::Refuse { status, code, message } }
 }

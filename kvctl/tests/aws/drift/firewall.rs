@@ -8,7 +8,7 @@ fn plan_reverts_security_group_and_acl_drift() {
     check_all(&EDITS);
 }
 
-const EDITS: [DriftCase; 15] = [
+pub(super) const EDITS: [DriftCase; 15] = [
     DriftCase {
         name: "ssh from everywhere",
         calls: &[Ec2(

@@ -8,7 +8,7 @@ fn plan_reverts_instance_drift() {
     check_all(&EDITS);
 }
 
-const EDITS: [DriftCase; 8] = [
+pub(super) const EDITS: [DriftCase; 8] = [
     DriftCase {
         name: "a machine stopped",
         calls: &[Ec2("StopInstances", &[("InstanceId.1", "@node-a1")]), Wait],

@@ -3,12 +3,14 @@
 //! Each table row gives the calls that cause drift, the expected plan steps, and the resources that are recreated. The
 //! rows of a table share one cluster. After each repair, the inventory must match the original, all other resources
 //! must keep their ids, and a second plan must be empty. Repairs run under the policy parts that the manual names.
+//! `terraform` runs the same tables against the other engine.
 
 mod firewall;
 mod instances;
 mod neighbours;
 mod network;
 mod services;
+pub(crate) mod terraform;
 
 use std::time::Duration;
 

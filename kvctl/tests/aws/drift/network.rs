@@ -13,7 +13,7 @@ fn plan_reverts_route_and_gateway_drift() {
     check_all(&ROUTING_EDITS);
 }
 
-const VPC_EDITS: [DriftCase; 12] = [
+pub(super) const VPC_EDITS: [DriftCase; 12] = [
     DriftCase {
         name: "DNS names off",
         calls: &[Ec2("ModifyVpcAttribute", &[("VpcId", "@vpc"), ("EnableDnsHostnames.Value", "false")])],
@@ -125,7 +125,7 @@ const VPC_EDITS: [DriftCase; 12] = [
     },
 ];
 
-const ROUTING_EDITS: [DriftCase; 11] = [
+pub(super) const ROUTING_EDITS: [DriftCase; 11] = [
     DriftCase {
         name: "a route deleted",
         calls: &[Ec2(

@@ -19,7 +19,7 @@ const TRUST_ALL_POLICY: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"sts:AssumeRole","Principal":{"AWS":"*"}}]}"#;
 const SUSPENDED: &str = r#"<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Status>Suspended</Status></VersioningConfiguration>"#;
 
-const SERVICE_EDITS: [DriftCase; 13] = [
+pub(super) const SERVICE_EDITS: [DriftCase; 13] = [
     DriftCase {
         name: "logs kept for a day",
         calls: &[Json(
@@ -163,7 +163,7 @@ const SECOND_TARGET_GROUP: DriftCall = Elb(
     ],
 );
 
-const BALANCER_EDITS: [DriftCase; 16] = [
+pub(super) const BALANCER_EDITS: [DriftCase; 16] = [
     DriftCase {
         name: "another health check",
         calls: &[Elb("ModifyTargetGroup", &[("TargetGroupArn", "@tg-nodes"), ("HealthCheckPath", "/")])],

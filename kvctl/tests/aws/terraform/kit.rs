@@ -12,46 +12,52 @@ use super::tools;
 use crate::harness::{AwsTestBed, CLUSTER, KvctlRun};
 use crate::inventory::AccountInventory;
 
-pub(super) const UP: &str = "cluster up --provider aws --engine terraform --yes";
-pub(super) const DOWN: &str = "cluster down kvstore-dev --provider aws --engine terraform --yes --delete-data";
+pub(crate) const UP: &str = "cluster up --provider aws --engine terraform --yes";
+pub(crate) const DOWN: &str = "cluster down kvstore-dev --provider aws --engine terraform --yes --delete-data";
 /// The bucket for Terraform's state.
-pub(super) const STATE_BUCKET: &str = "kvstore-terraform-state-123456789012-us-east-1";
+pub(crate) const STATE_BUCKET: &str = "kvstore-terraform-state-123456789012-us-east-1";
 /// The timeout for an expected call to reach the proxy.
 const CALL_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A test bed with Terraform's environment variables.
-pub(super) struct TerraformTestBed {
-    pub(super) bed: AwsTestBed,
+pub(crate) struct TerraformTestBed {
+    pub(crate) bed: AwsTestBed,
     environment: Vec<(&'static str, PathBuf)>,
 }
 
 impl TerraformTestBed {
     /// Returns `None` if the emulator, Terraform or its provider is missing.
-    pub(super) fn start() -> Option<Self> {
+    pub(crate) fn start() -> Option<Self> {
         Self::from_bed(AwsTestBed::start()?)
     }
 
     /// Adds Terraform to an existing test bed.
-    pub(super) fn from_bed(bed: AwsTestBed) -> Option<Self> {
+    pub(crate) fn from_bed(bed: AwsTestBed) -> Option<Self> {
         let environment = tools::prepare_environment(&bed.file(""))?;
         Some(Self { bed, environment })
     }
 
+    /// Uses the provider as users get it, with the checksum of the embedded lock file.
+    pub(crate) fn with_locked_provider(mut self) -> Self {
+        self.environment.retain(|(name, _)| *name != tools::VERSION_VARIABLE);
+        self
+    }
+
     /// Builds a kvctl command that can find Terraform.
-    pub(super) fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = self.bed.command(line);
         command.envs(self.environment.clone());
         command
     }
 
     /// Clears the call log and runs kvctl to completion.
-    pub(super) fn kvctl(&self, line: &str) -> KvctlRun {
+    pub(crate) fn kvctl(&self, line: &str) -> KvctlRun {
         self.bed.proxy.reset(Vec::new(), 0);
         self.bed.run_to_completion(self.command(line))
     }
 
     /// Starts kvctl and returns it, still running, once `action` has been called `times` times.
-    pub(super) fn start_until(&self, line: &str, action: &str, times: usize) -> Child {
+    pub(crate) fn start_until(&self, line: &str, action: &str, times: usize) -> Child {
         self.bed.proxy.reset(Vec::new(), 0);
         let mut command = self.command(line);
         let log = std::fs::File::create(self.bed.file("started")).expect("a file");
@@ -63,7 +69,7 @@ impl TerraformTestBed {
     }
 
     /// Waits until `action` has been called `times` times since `start_until`, running `check` on each poll.
-    pub(super) fn wait_for_calls(&self, action: &str, times: usize, mut check: impl FnMut()) {
+    pub(crate) fn wait_for_calls(&self, action: &str, times: usize, mut check: impl FnMut()) {
         let deadline = clock::monotonic_now() + CALL_WAIT_TIMEOUT;
         while self.bed.proxy.calls().iter().filter(|call| call.action == action).count() < times {
             check();
@@ -76,12 +82,12 @@ impl TerraformTestBed {
         }
     }
 
-    pub(super) fn started_output(&self) -> String {
+    pub(crate) fn started_output(&self) -> String {
         std::fs::read_to_string(self.bed.file("started")).unwrap_or_default()
     }
 
     /// Takes an inventory without the state bucket.
-    pub(super) fn inventory(&self) -> AccountInventory {
+    pub(crate) fn inventory(&self) -> AccountInventory {
         let mut census = self.bed.inventory();
         let of_states = [format!("bucket {STATE_BUCKET} "), format!("object {STATE_BUCKET}/")];
         census.lines.retain(|line| !of_states.iter().any(|start| line.starts_with(start)));
@@ -90,13 +96,13 @@ impl TerraformTestBed {
     }
 
     /// Returns the mutating actions, except object writes and deletes, which the state and its lock need.
-    pub(super) fn changes(&self) -> Vec<String> {
+    pub(crate) fn changes(&self) -> Vec<String> {
         let changes = self.bed.proxy.changes().into_iter().map(|call| call.action);
         changes.filter(|action| !matches!(action.as_str(), "PUT object" | "DELETE object")).collect()
     }
 
     /// Writes a state lock such as a crashed Terraform leaves.
-    pub(super) fn hold_lock(&self, id: &str) {
+    pub(crate) fn hold_lock(&self, id: &str) {
         let key = format!("{CLUSTER}/terraform.tfstate.tflock");
         let lock = serde_json::json!({
             "ID": id, "Operation": "OperationTypeApply", "Info": "", "Who": "somebody@elsewhere", "Version": "1.11.4",
@@ -107,14 +113,14 @@ impl TerraformTestBed {
     }
 
     /// Returns the content of the state lock, if it is held.
-    pub(super) fn lock(&self) -> Option<String> {
+    pub(crate) fn lock(&self) -> Option<String> {
         let reply = self.bed.client().s3("GET", &format!("/{STATE_BUCKET}/{CLUSTER}/terraform.tfstate.tflock"), "");
         (reply.status == 200).then_some(reply.body)
     }
 }
 
 /// Waits for a child and returns its exit code. Panics on timeout.
-pub(super) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
+pub(crate) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
     let deadline: Instant = clock::monotonic_now() + timeout;
     loop {
         match child.try_wait().expect("ours") {
@@ -126,7 +132,7 @@ pub(super) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
 }
 
 /// Returns the pids of a process's children, from `/proc`.
-pub(super) fn child_pids(parent: u32) -> Vec<i32> {
+pub(crate) fn child_pids(parent: u32) -> Vec<i32> {
     let entries = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok);
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let parent_of = |id: &i32| {

@@ -18,6 +18,7 @@ fn creates_and_deletes_reference_network() {
         assert!(run.stderr.contains(text), "{text}: {run}");
     }
     lab.inventory().assert_lines(&reference_lines(), run.exits(0));
+    crate::drift::terraform::check_sample(&lab);
     let run = lab.kvctl(DOWN);
     lab.bed.assert_nothing_denied();
     lab.inventory().assert_lines(&before.lines, run.exits(0));

@@ -54,7 +54,7 @@ fn parts_cover_optional_services() {
 
 #[test]
 fn a_named_profile_wins_over_keys_in_the_environment() {
-    let Some(lab) = TerraformTestBed::start() else { return };
+    let Some(lab) = TerraformTestBed::start().map(TerraformTestBed::with_locked_provider) else { return };
     write_spec(&lab.bed, "profile: prod\n");
     run_with_aws_config(&lab.bed, lab.command("terraform bootstrap -f cluster.yaml --yes"), PROD).exits(0);
     run_with_aws_config(&lab.bed, lab.command("cluster plan -f cluster.yaml --engine terraform"), PROD).exits(10);

@@ -137,11 +137,30 @@ const CLUSTER: ImportRules = &[
     ("*", SHARED),
 ];
 
+/// The modules of `cluster::aws` from the lowest to the highest.
+const AWS: ImportRules = &[
+    ("account", &[]),
+    ("state", &["account"]),
+    ("nodes", &["account", "state"]),
+    ("resources", &["account", "state"]),
+    ("change", &["account", "state", "nodes", "resources"]),
+    ("observation", &["account", "state", "nodes", "resources", "change"]),
+    ("safeguards", &["account", "state", "nodes", "resources"]),
+    ("engine", &["account", "state", "nodes", "resources", "change", "observation", "safeguards"]),
+    ("status", &["account", "state", "nodes", "resources", "safeguards"]),
+    ("verify", &["account", "state", "resources", "safeguards"]),
+    ("list", &["account"]),
+    ("rolling_restart", &["account", "state", "nodes"]),
+    ("up", &["account", "state", "nodes", "resources", "change", "observation", "safeguards", "engine"]),
+    ("command", &["account", "state", "engine", "status", "up"]),
+    ("mod", &["*"]),
+];
+
 const DISPATCH: &str = "kvctl/src/cluster/dispatch/";
 
 /// Returns the rows of a table that are layers.
 fn layers(table: ImportRules) -> Vec<(&'static str, &'static [&'static str])> {
-    table.iter().copied().filter(|(module, _)| !["compat", "main", "lib"].contains(module)).collect()
+    table.iter().copied().filter(|(module, _)| !["compat", "main", "lib", "mod"].contains(module)).collect()
 }
 
 /// Finds the imports that a table allows from a later row.
@@ -194,12 +213,14 @@ fn imports_go_one_way() {
     assert_no_violations("forbidden imports", &forbidden_imports(KVCTL, &sources));
     assert_no_violations("a command imports another", &forbidden_imports_within("commands", COMMANDS, &sources));
     assert_no_violations("forbidden imports within cluster", &forbidden_imports_within("cluster", CLUSTER, &sources));
+    assert_no_violations("forbidden imports within aws", &forbidden_imports_within("cluster::aws", AWS, &sources));
 }
 
 #[test]
 fn modules_have_one_order() {
     // `completions` and `man` print the grammar, which consists of every command's flags.
     assert_eq!(upward_imports(KVCTL), ["commands imports cli"]);
+    assert_eq!(upward_imports(AWS), [""; 0]);
     assert_eq!(upward_imports(&[("low", &["high::part"]), ("high", &["low"])]), ["low imports high::part"]);
 }
 
@@ -264,6 +285,7 @@ fn a_wrong_import_of_each_kind_fails() {
     check("cluster", CLUSTER, "cluster/hosts/up.rs", "use super::super::local;", "cluster::local");
     check("cluster", CLUSTER, "cluster/aws/up.rs", "use crate::cluster::dispatch;", "cluster::dispatch");
     check("cluster", CLUSTER, "cluster/layout.rs", "fn f() { super::aws::up() }", "cluster::aws::up");
+    check("cluster::aws", AWS, "cluster/aws/change/mod.rs", "use super::engine;", "cluster::aws::engine");
 }
 
 #[test]

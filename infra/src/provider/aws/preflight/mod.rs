@@ -100,16 +100,25 @@ pub async fn run_preflight(clients: &AwsClients, plan: &Plan, account: Option<&s
     if !report.problems.is_empty() {
         return report;
     }
+    let (permissions, resources) = tokio::join!(permissions::check(clients, plan), preflight_resources(clients, plan));
+    report.add(permissions);
+    report.add(resources);
+    report
+}
+
+/// The part of [`run_preflight`] that holds for any engine: quotas, and whether what the plan names exists.
+#[doc(hidden)]
+pub async fn preflight_resources(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let needs = PlanRequirements::of(plan);
-    let (permissions, quotas, processors, places, references, default_key) = tokio::join!(
-        permissions::check(clients, plan),
+    let (quotas, processors, places, references, default_key) = tokio::join!(
         quotas::check(clients, &needs),
         vcpus::check(clients, &needs),
         availability::check(clients, &needs, &plan.cluster),
         references::check(clients, plan),
         default_key::check(clients, plan),
     );
-    for part in [permissions, quotas, processors, places, references, default_key] {
+    let mut report = PreflightReport::default();
+    for part in [quotas, processors, places, references, default_key] {
         report.add(part);
     }
     report

@@ -8,19 +8,20 @@ use std::sync::Arc;
 use certificates::write_private;
 use infra::desired::{self, DesiredInputs};
 use infra::network::{Network, NetworkSpec};
+use infra::plan::with_manager_tag;
 use infra::provider::aws::{Aws, AwsClients, AwsOptions, CallerIdentity};
 use infra::resource::{DesiredResource, Kind};
 use infra::spec::{self, Specification};
+use infra::terraform::TERRAFORM;
 use infra::topology::NodeName;
 use infra::user_data::scripts::JobDigests;
 use kvclient::Trust;
 use kvnode_runtime::clock;
 
 use super::binaries::{self, BinarySelector, HashedBinary};
-use super::failure::CommandStage;
+use super::failure::{self, CommandStage};
 use super::state_dir;
 use crate::cluster::aws_target::saved_spec_file;
-pub(crate) use crate::cluster::aws_target::{AwsTarget, resolve};
 use crate::cluster::lifecycle::save_context;
 use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
@@ -28,6 +29,8 @@ use crate::exit_code::Exit;
 use crate::provider::aws::material::{self, ClusterDirMaterial};
 use crate::session::Session;
 use crate::state::{self, ClusterDir, secrets};
+
+pub(crate) use crate::cluster::aws_target::{AwsTarget, resolve};
 
 /// The file that holds the time when nodes were last retired.
 pub(crate) const RETIRED_FILE: &str = "retired";
@@ -44,6 +47,8 @@ pub(crate) struct AwsConnection {
     /// The identity of the AWS credentials.
     pub(crate) caller: CallerIdentity,
     pub(crate) desired: Vec<DesiredResource>,
+    /// The engine that plans through this connection.
+    pub(crate) engine: AwsEngine,
 }
 
 impl AwsConnection {
@@ -58,6 +63,25 @@ impl AwsConnection {
     pub(crate) fn job_digests(&self) -> JobDigests {
         let digest = |program: &Option<HashedBinary>| program.clone().unwrap_or_default().1;
         JobDigests { kvctl: digest(&self.kvctl), prometheus: digest(&self.prometheus) }
+    }
+
+    /// Returns the desired resources with the engine's `ManagedBy` tag.
+    pub(crate) fn managed_resources(&self) -> Vec<DesiredResource> {
+        match self.engine {
+            AwsEngine::Sdk => self.desired.clone(),
+            AwsEngine::Terraform => with_manager_tag(TERRAFORM, &self.desired),
+        }
+    }
+
+    /// Returns the URL at which clients reach the load balancer, if there is one.
+    pub(crate) async fn endpoint(
+        &self,
+        target: &AwsTarget,
+        stage: CommandStage,
+    ) -> Result<Option<String>, CommandError> {
+        let host = self.cloud.balancer_host(&target.network.name("alb")).await;
+        let host = host.map_err(|failure| failure::from_call(&failure, &target.network, stage))?;
+        Ok(host.map(|host| target.endpoint(&host)))
     }
 
     /// Returns the desired resources of another network, for the same account and binary.
@@ -78,8 +102,10 @@ impl AwsTarget {
         let caller = clients
             .caller()
             .await
-            .map_err(|failure| super::failure::from_call(&failure, &self.network, CommandStage::Untouched))?;
+            .map_err(|failure| failure::from_call(&failure, &self.network, CommandStage::Untouched))?;
         self.refuse_other_account(&caller)?;
+        session.ui.caller.set_aws_location(self.location(&caller, AwsEngine::default()));
+
         let material = ClusterDirMaterial::new(self.dir.clone(), PathBuf::new(), String::new());
         let cloud = Aws::new(clients, Arc::new(material));
         Ok(AwsConnection {
@@ -89,6 +115,7 @@ impl AwsTarget {
             prometheus: None,
             caller,
             desired: Vec::new(),
+            engine: AwsEngine::Sdk,
         })
     }
 
@@ -128,6 +155,10 @@ impl AwsTarget {
         Ok(connected)
     }
 
+    fn location(&self, caller: &CallerIdentity, engine: AwsEngine) -> AwsLocation {
+        AwsLocation { account: caller.account.clone(), region: self.network.region().to_owned(), engine }
+    }
+
     fn refuse_other_account(&self, caller: &CallerIdentity) -> Result<(), CommandError> {
         let specified = self.network.draft().account.as_deref().map(|account| (account, "cluster.yaml"));
         let recorded = self.pinned.as_ref().map(|place| (place.account.as_str(), "its context"));
@@ -145,6 +176,11 @@ impl AwsTarget {
             }
         }
         Ok(())
+    }
+
+    /// Asks the operator to confirm the changes that were just shown.
+    pub(crate) fn confirm_change(&self, session: &Session) -> Result<(), CommandError> {
+        session.ui.confirm(&format!("This changes cluster {}", self.name), self.name.as_str())
     }
 
     /// Returns the client URL of the load balancer at `host`, with a name that its certificate covers.
@@ -166,7 +202,7 @@ impl AwsTarget {
         endpoint: Option<String>,
     ) -> Result<(), CommandError> {
         ClusterDir::ensure_dir(self.dir.root())?;
-        let place = AwsLocation { account: caller.account.clone(), region: self.network.region().to_owned(), engine };
+        let place = self.location(caller, engine);
         state_dir::save_location(&self.state_entry, &place)?;
         // Save every derived address, so that adding zones later changes none of them.
         let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())

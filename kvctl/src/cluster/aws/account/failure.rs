@@ -4,16 +4,22 @@
 
 use infra::apply::{ApplyOutcome, StepFailure, StepFailureReason};
 use infra::network::Network;
-use infra::plan::{Blocker, Outage};
+use infra::plan::{Blocker, Outage, Plan};
 use infra::provider::{CloudFailure, FailureClass};
 use infra::topology::NodeName;
 
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::InstanceError;
 
 /// Maximum number of failed steps listed in an error.
 const MAX_LISTED_FAILURES: usize = 5;
+
+/// The command that resumes an `up`.
+pub(crate) const UP_COMMAND: &str = "kvctl cluster up";
+/// The stage of errors that occur after the first change of an `up`.
+pub(crate) const DURING_UP: CommandStage = CommandStage::Changed(UP_COMMAND);
 
 /// Whether a command had changed anything when it failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,10 +48,23 @@ impl CommandStage {
     }
 }
 
-/// Returns one line per blocker. All resources that another engine manages share a single line.
-pub(crate) fn blocker_lines(blockers: &[Blocker]) -> Vec<String> {
-    let others = blockers.iter().filter(|one| !matches!(one, Blocker::OtherManager { .. })).map(ToString::to_string);
-    describe_other_manager(blockers).into_iter().chain(others).collect()
+/// Fails if `engine` must not apply the plan: a read was denied (exit 11), or something is in the way (exit 13).
+pub(crate) fn refuse_blocked(plan: &Plan, engine: AwsEngine, stage: CommandStage) -> Result<(), CommandError> {
+    if plan.blockers.is_empty() {
+        return Ok(());
+    }
+
+    // All resources that another engine manages share a single line.
+    let manager = describe_other_manager(&plan.blockers);
+    let others = plan.blockers.iter().filter(|one| !matches!(one, Blocker::OtherManager { .. }));
+    let lines: Vec<String> = manager.iter().cloned().chain(others.map(ToString::to_string)).collect();
+    let is_unseen = plan.blockers.iter().any(|one| matches!(one, Blocker::Unseen(_)));
+
+    let mut error = CommandError::new(if is_unseen { Exit::Undetermined } else { Exit::Refused }, lines.join("\n"));
+    if manager.is_some() {
+        error = switch_engine_hints(engine).into_iter().fold(error, CommandError::hint);
+    }
+    Err(error.hint(stage.hint()))
 }
 
 /// Describes the resources that another engine manages, if there are any.
@@ -62,11 +81,19 @@ pub(crate) fn describe_other_manager(blockers: &[Blocker]) -> Option<String> {
     Some(format!("{id} {more} managed by {manager}; only one engine can manage a cluster"))
 }
 
-/// Hints for a cluster that Terraform manages.
-pub(crate) const SWITCH_ENGINE_HINTS: [&str; 2] = [
-    "to keep using Terraform, add --engine terraform",
-    "to hand the cluster over to kvctl's own engine: kvctl cluster adopt --engine sdk",
-];
+/// Returns the hints for using `engine` on a cluster that the other engine manages.
+pub(crate) const fn switch_engine_hints(engine: AwsEngine) -> [&'static str; 2] {
+    match engine {
+        AwsEngine::Sdk => [
+            "to keep using Terraform, add --engine terraform",
+            "to hand the cluster over to kvctl's own engine: kvctl cluster adopt --engine sdk",
+        ],
+        AwsEngine::Terraform => [
+            "to keep using kvctl's own engine, add --engine sdk",
+            "to hand the cluster over to Terraform: kvctl cluster adopt --engine terraform",
+        ],
+    }
+}
 
 /// Returns the error for a plan that stops too many nodes without `--accept-outage`.
 pub(crate) fn from_outage(outage: &Outage) -> CommandError {

@@ -7,23 +7,17 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
-use crate::cluster::aws::account::connection::AwsTarget;
-use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::session::Session;
 
-pub(crate) const COMMAND: &str = "kvctl cluster up";
-/// The stage for errors that occur after the first change.
-pub(crate) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
-
-/// Applies stages: the SDK engine in `sdk`, or Terraform.
+/// The part of an engine that applies stages.
 pub(crate) trait StageEngine {
     /// Returns the timeout of one stage.
     fn timeout(&self) -> Duration;
 
-    /// Creates the network of `target`. Instances outside the scope keep their type and image.
-    async fn apply(&self, session: &Session, target: &AwsTarget, scope: StageScope<'_>) -> Result<(), CommandError>;
+    /// Creates the network of the command's target. Instances outside the scope keep their type and image.
+    async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError>;
 }
 
 /// The nodes that a stage may stop.
@@ -42,6 +36,8 @@ pub(crate) struct StageScope<'a> {
 /// The state of a node change after its stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StagesOutcome {
+    /// The change needs no stages, so the engine's plan is still to be applied.
+    NotStaged,
     Complete,
     /// The ring is as desired, but the next `up` must delete some resources of retired nodes.
     DeletionsPending,

@@ -1,10 +1,10 @@
 //! Adds, removes or replaces the nodes of an AWS cluster while it keeps serving.
 //!
 //! This file finds the change and decides whether it can run in stages. `ring` queries the nodes, `preview` describes
-//! the change, `stages` orders it, and an `StageEngine` applies one stage. `repair` plans requested replacements, and
+//! the change, `stages` orders it, and a `StageEngine` applies one stage. `repair` plans requested replacements, and
 //! `removal` deletes broken and retired nodes. Both engines use this path.
 
-pub(super) mod engine;
+mod engine;
 mod preview;
 mod removal;
 mod repair;
@@ -16,12 +16,10 @@ use std::path::PathBuf;
 use certificates::write_private;
 use infra::network::ExistingResources;
 use infra::observed::{ObservedCluster, ResourceStatus};
-use infra::plan::{NodeTransition, Outage, Plan, TransitionState};
+use infra::plan::{NodeTransition, Outage, Plan, ReplacementRequest, TransitionState};
 use infra::resource::Kind;
 use infra::topology::NodeName;
 
-pub(super) use self::engine::{StageEngine, StageScope, StagesOutcome};
-pub(super) use self::preview::NodeChangePreview;
 use self::repair::RepairPlanner;
 use super::account::connection::{AwsConnection, AwsTarget};
 use super::account::failure;
@@ -34,6 +32,9 @@ use crate::exit_code::Exit;
 use crate::rolling::driver::RollDriver;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
+
+pub(super) use self::engine::{StageEngine, StageScope, StagesOutcome};
+pub(super) use self::preview::NodeChangePreview;
 
 /// Holds the [`TransitionState`] while a change is not finished.
 const FILE: &str = super::account::state_dir::TRANSITION_FILE;
@@ -50,7 +51,7 @@ struct SavedTransition {
 }
 
 /// The node additions, removals and replacements that `up` must make.
-pub(super) struct NodeChange<'a> {
+pub(crate) struct NodeChange<'a> {
     session: &'a Session,
     target: &'a AwsTarget,
     transition: NodeTransition,
@@ -74,6 +75,7 @@ impl<'a> NodeChange<'a> {
         target: &'a AwsTarget,
         connected: &AwsConnection,
         observed: &ObservedCluster,
+        request: &ReplacementRequest,
     ) -> Result<Self, CommandError> {
         let SavedTransition { mut origin, existing } = load_transition(target)?;
         let existing = target.network.existing().clone().with_leaving(&existing);
@@ -81,7 +83,8 @@ impl<'a> NodeChange<'a> {
             &Box::pin(MaintenanceReport::read(connected.cloud.clients(), &target.network, observed)).await;
         let unrefreshed = NodeTransition::between(&origin, &target.network, observed).origin.images;
         let discarded =
-            Box::pin(RepairPlanner { session, target, connected, observed, maintenance }.plan(&mut origin)).await?;
+            Box::pin(RepairPlanner { session, target, connected, observed, maintenance, request }.plan(&mut origin))
+                .await?;
         let mut transition = NodeTransition::between(&origin, &target.network, observed);
         for nodes in [&mut transition.absent, &mut transition.outdated] {
             nodes.retain(|node| !discarded.instances.contains(node));

@@ -9,13 +9,13 @@ use infra::plan::{Plan, StepAction};
 use infra::resource::Kind;
 use infra::topology::NodeName;
 
-use super::engine::{AFTER_CHANGES, COMMAND};
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome};
 use crate::cluster::aws::account::connection::AwsConnection;
-use crate::cluster::aws::account::failure;
+use crate::cluster::aws::account::failure::{self, DURING_UP, UP_COMMAND};
 use crate::cluster::aws::nodes::maintenance::join_names;
-use crate::cluster::aws::observation::{self, ObservedPlan};
 use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::resources::observe::{self, ObservedPlan};
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 
@@ -26,46 +26,48 @@ impl NodeChange<'_> {
     /// Observes AWS again, and plans as the engine that manages the cluster.
     pub(super) async fn observe_resources(&self) -> Result<(AwsConnection, ObservedPlan), CommandError> {
         let connected = self.target.connect_without_binary(self.session).await?;
-        let observation =
-            Box::pin(observation::observe_as_current_manager(self.target, &connected, AFTER_CHANGES)).await?;
-        observation.refuse_blocked(None, AFTER_CHANGES)?;
+        let mut observation = observe::plan(self.target, &connected, DURING_UP).await?;
+        observation.plan = observe::plan_as_current_manager(&connected.desired, &observation.observed);
+        failure::refuse_blocked(&observation.plan, connected.engine, DURING_UP)?;
         Ok((connected, observation))
     }
 
     /// Deletes the instances and volumes that are being repaired.
-    pub(super) async fn discard_broken(&self, timeout: Duration) -> Result<(), CommandError> {
+    pub(super) async fn discard_broken(&self, command: AwsCommand<'_>, timeout: Duration) -> Result<(), CommandError> {
         let discarded = &self.preview.discard;
         Box::pin(discarded.check_again(self.session, self.target)).await?;
         let flags = discarded.instances.iter().map(|node| match discarded.volumes.contains(node) {
             true => format!("--replace-volume {node}"),
             false => format!("--replace-instance {node}"),
         });
-        let command = format!("{COMMAND} {}", flags.collect::<Vec<_>>().join(" "));
-        self.discard(&discarded.instances, &discarded.volumes, timeout, &command).await
+        let resume = format!("{UP_COMMAND} {}", flags.collect::<Vec<_>>().join(" "));
+        self.discard(command, &discarded.instances, &discarded.volumes, timeout, &resume).await
     }
 
     /// Applies the stage that deletes the retired nodes. If only deletions fail, that is a warning.
     pub(super) async fn apply_final_stage(
         &self,
+        command: AwsCommand<'_>,
         engine: &impl StageEngine,
         scope: StageScope<'_>,
     ) -> Result<StagesOutcome, CommandError> {
         let abandoned = &self.preview.abandon;
-        let discarded = self.discard(abandoned, abandoned, engine.timeout().min(ABANDONED_TIMEOUT), COMMAND).await;
+        let discarded =
+            self.discard(command, abandoned, abandoned, engine.timeout().min(ABANDONED_TIMEOUT), UP_COMMAND).await;
         let is_fatal = |error: &CommandError| {
             scope.retired.is_empty() || matches!(error.exit(), Exit::Interrupted | Exit::Credentials)
         };
         let applied = match discarded {
             Err(error) if is_fatal(&error) => return Err(error),
-            discarded => Box::pin(engine.apply(self.session, self.target, scope)).await.and(discarded),
+            discarded => Box::pin(engine.apply_stage(command, scope)).await.and(discarded),
         };
         let Err(error) = applied else { return Ok(StagesOutcome::Complete) };
-        if is_fatal(&error) || !self.detach_retired_zones(engine.timeout()).await? {
+        if is_fatal(&error) || !self.detach_retired_zones(command, engine.timeout()).await? {
             return Err(error);
         }
         self.session.ui.warn(format!(
             "warning: the ring no longer has {}, but not all resources could be deleted: {}\n\
-             they cost money until they are; to try again: {COMMAND}",
+             they cost money until they are; to try again: {UP_COMMAND}",
             join_names(scope.retired),
             error.message()
         ));
@@ -74,7 +76,7 @@ impl NodeChange<'_> {
 
     /// Takes the retired zones out of the load balancer and the endpoints, which Terraform postpones after a failed
     /// deletion. Returns false, and changes nothing, if more than that and deletions remains of the stage.
-    async fn detach_retired_zones(&self, timeout: Duration) -> Result<bool, CommandError> {
+    async fn detach_retired_zones(&self, command: AwsCommand<'_>, timeout: Duration) -> Result<bool, CommandError> {
         let (connected, observation) = self.observe_resources().await?;
         // Targets and alarms come after the stages, and this connection may have found another binary than `up` uses.
         let rest = observation
@@ -85,42 +87,29 @@ impl NodeChange<'_> {
             matches!(step.action, StepAction::Update { .. })
                 && matches!(step.kind(), Kind::LoadBalancer | Kind::InterfaceEndpoint | Kind::GatewayEndpoint)
         });
-        if only_detaches {
-            self.apply_directly(&connected, &rest, timeout, COMMAND).await?;
+        if only_detaches && !rest.is_empty() {
+            apply_plan(command, &connected, &rest, timeout, UP_COMMAND).await?;
         }
         Ok(only_detaches)
     }
 
     async fn discard(
         &self,
+        command: AwsCommand<'_>,
         instances: &[NodeName],
         volumes: &[NodeName],
         timeout: Duration,
-        command: &str,
+        resume: &str,
     ) -> Result<(), CommandError> {
         if instances.is_empty() {
             return Ok(());
         }
         let (connected, observation) = self.observe_resources().await?;
         for plan in Plan::discarding(&connected.desired, &observation.observed, instances, volumes) {
-            self.apply_directly(&connected, &plan, timeout, command).await?;
+            if !plan.is_empty() {
+                apply_plan(command, &connected, &plan, timeout, resume).await?;
+            }
         }
         Ok(())
-    }
-
-    /// Applies a plan that creates no volume, and so needs no lineage. `command` resumes after a failure.
-    async fn apply_directly(
-        &self,
-        connected: &AwsConnection,
-        plan: &Plan,
-        timeout: Duration,
-        command: &str,
-    ) -> Result<(), CommandError> {
-        if plan.is_empty() {
-            return Ok(());
-        }
-        let outcome =
-            Box::pin(apply_plan(self.session, &connected.cloud, plan, timeout, String::new(), AFTER_CHANGES)).await?;
-        failure::from_outcome(&outcome, command, &self.target.network).map_or(Ok(()), Err)
     }
 }

@@ -5,7 +5,7 @@
 
 use infra::desired::DATA_DEVICE;
 use infra::observed::ObservedCluster;
-use infra::plan::TransitionState;
+use infra::plan::{ReplacementRequest, TransitionState};
 use infra::provider::aws::{describe_image, lacks_device};
 use infra::resource::Kind;
 use infra::topology::NodeName;
@@ -53,6 +53,7 @@ pub(super) struct RepairPlanner<'a> {
     pub(super) connected: &'a AwsConnection,
     pub(super) observed: &'a ObservedCluster,
     pub(super) maintenance: &'a MaintenanceReport,
+    pub(super) request: &'a ReplacementRequest,
 }
 
 impl RepairPlanner<'_> {
@@ -61,7 +62,7 @@ impl RepairPlanner<'_> {
     /// # Errors
     /// The request is invalid (exit 2), or may lose data (exit 13).
     pub(super) async fn plan(&self, origin: &mut TransitionState) -> Result<DiscardedResources, CommandError> {
-        let (request, observed) = (&self.session.replacements, self.observed);
+        let Self { request, observed, .. } = *self;
         let named = self.requested_nodes()?;
         let mut discarded = DiscardedResources::default();
         // An incomplete observation blocks the plan anyway.
@@ -105,7 +106,7 @@ impl RepairPlanner<'_> {
     }
 
     fn requested_nodes(&self) -> Result<Vec<NodeName>, CommandError> {
-        let request = &self.session.replacements;
+        let request = self.request;
         let named = [&request.instances[..], &request.volumes].concat();
         let known: Vec<NodeName> = self.target.network.nodes().iter().map(|node| node.name.clone()).collect();
         if let Some(node) = named.iter().find(|node| !known.contains(node)) {

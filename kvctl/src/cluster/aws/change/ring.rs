@@ -11,7 +11,7 @@ use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
 use crate::cluster::aws::account::connection::AwsTarget;
-use crate::cluster::aws::account::failure;
+use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::cluster::aws::nodes::sessions;
 use crate::cluster::ring::resize::{DesiredRing, NodeAccess, RING_CHANGE_TIMEOUT, ResizePlan, RingResizer};
 use crate::error::CommandError;
@@ -78,7 +78,7 @@ pub(super) async fn converge(
     // A leaving node may be dead. The remaining nodes must confirm that it has left the ring.
     silent.retain(|(node, _)| !leaving.contains(node));
     if !silent.is_empty() {
-        return Err(failure::from_unresponsive(Exit::Partial, &silent).hint(super::engine::AFTER_CHANGES.hint()));
+        return Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()));
     }
     let (clients, progress) = (tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?, session.ui.progress());
     let deadline = Some(clock::monotonic_now() + timeout);

@@ -9,12 +9,13 @@ use std::time::Duration;
 use infra::plan::{NodeTransition, TransitionState};
 use infra::topology::NodeName;
 
-use super::engine::AFTER_CHANGES;
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome, ring, save_transition};
 use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::failure::DURING_UP;
 use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT, NodeWait};
 use crate::cluster::aws::nodes::replace;
 use crate::cluster::aws::nodes::roll_driver::find_instances;
+use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::layout::invalid_spec_error;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -33,13 +34,18 @@ impl NodeChange<'_> {
     /// A stage did not finish. Running `up` again resumes.
     pub(crate) async fn apply_stages(
         &self,
+        command: AwsCommand<'_>,
         engine: &impl StageEngine,
         boots: &BootMonitor<'_>,
     ) -> Result<StagesOutcome, CommandError> {
+        if !self.is_staged() {
+            return Ok(StagesOutcome::NotStaged);
+        }
+
         let Self { target, transition, .. } = self;
-        Box::pin(self.discard_broken(engine.timeout())).await?;
+        Box::pin(self.discard_broken(command, engine.timeout())).await?;
         if self.changes_ring() && !self.has_only_deletions_pending() {
-            Box::pin(self.resize_ring(engine, boots)).await?;
+            Box::pin(self.resize_ring(command, engine, boots)).await?;
         }
         let now = self.observe().await?;
         let replaced = if self.rolls { now.serving_and_idle().1 } else { now.outdated.clone() };
@@ -49,7 +55,7 @@ impl NodeChange<'_> {
             absent: &now.absent,
             abandoned: &self.preview.abandon,
         };
-        if Box::pin(self.apply_final_stage(engine, scope)).await? == StagesOutcome::DeletionsPending {
+        if Box::pin(self.apply_final_stage(command, engine, scope)).await? == StagesOutcome::DeletionsPending {
             return self.postpone_deletions();
         }
         if !transition.leaving.is_empty() {
@@ -59,7 +65,7 @@ impl NodeChange<'_> {
         let mut remaining = TransitionState { images, replaced, ..TransitionState::at_rest(&target.network) };
         save_transition(target, &remaining, target.network.existing())?;
         if self.rolls
-            && let Err(error) = Box::pin(self.roll(engine, boots, &now.absent)).await
+            && let Err(error) = Box::pin(self.roll(command, engine, boots, &now.absent)).await
         {
             // A later `up` must not carry out a request that was refused.
             if error.exit() == Exit::Refused {
@@ -88,7 +94,7 @@ impl NodeChange<'_> {
         save_transition(self.target, &TransitionState { retired, ..self.transition.origin.clone() }, &self.existing)?;
         if self.rolls {
             let message = "healthy instances are replaced only after the retired nodes have been deleted";
-            return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
+            return Err(CommandError::new(Exit::Partial, message).hint(DURING_UP.hint()));
         }
         Ok(StagesOutcome::DeletionsPending)
     }
@@ -100,7 +106,12 @@ impl NodeChange<'_> {
     }
 
     /// Runs the stages that bring the ring to the desired nodes. They stop no serving node.
-    async fn resize_ring(&self, engine: &impl StageEngine, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
+    async fn resize_ring(
+        &self,
+        command: AwsCommand<'_>,
+        engine: &impl StageEngine,
+        boots: &BootMonitor<'_>,
+    ) -> Result<(), CommandError> {
         let Self { session, target, transition, .. } = self;
         let network =
             transition.interim_with(self.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;
@@ -115,7 +126,7 @@ impl NodeChange<'_> {
                 abandoned: &self.preview.abandon,
                 ..StageScope::default()
             };
-            Box::pin(engine.apply(session, &interim, scope)).await?;
+            Box::pin(engine.apply_stage(AwsCommand { target: &interim, ..command }, scope)).await?;
         }
         let instances = find_instances(session, target, &Default::default()).await?;
         let nodes = instances.nodes();
@@ -123,7 +134,7 @@ impl NodeChange<'_> {
         for node in &nodes {
             let registered = instances.register(node).await;
             registered.map_err(|failed| {
-                CommandError::new(Exit::Partial, format!("{node}: {failed}")).hint(AFTER_CHANGES.hint())
+                CommandError::new(Exit::Partial, format!("{node}: {failed}")).hint(DURING_UP.hint())
             })?;
         }
         self.interruptible(ring::converge(session, target, &interim, &transition.leaving, engine.timeout())).await
@@ -132,6 +143,7 @@ impl NodeChange<'_> {
     /// Replaces the outdated instances, after waiting for the newly created or started nodes in `started`.
     async fn roll(
         &self,
+        command: AwsCommand<'_>,
         engine: &impl StageEngine,
         boots: &BootMonitor<'_>,
         started: &[NodeName],
@@ -153,7 +165,7 @@ impl NodeChange<'_> {
             let NodeTransition { mut outdated, absent, .. } = self.observe().await?;
             outdated.retain(|one| one == node);
             let scope = StageScope { replaced: &outdated, absent: &absent, ..StageScope::default() };
-            Box::pin(engine.apply(&uninterruptible, target, scope)).await?;
+            Box::pin(engine.apply_stage(AwsCommand { session: &uninterruptible, ..command }, scope)).await?;
             awaited.replace(Some(node.clone()));
             Ok(!outdated.is_empty() || absent.contains(node))
         };
@@ -192,14 +204,14 @@ impl NodeChange<'_> {
             timeout_prefix: "",
         };
         let waiting = wait.run(self.session, async || {
-            Ok(instances.observe().await.nodes.into_iter().find_map(|(node, (_, seen))| match seen {
+            Ok(Box::pin(instances.observe()).await.nodes.into_iter().find_map(|(node, (_, seen))| match seen {
                 NodeObservation::Silent { why } if nodes.contains(&node) => {
                     Some(format!("{node} does not answer: {why}"))
                 }
                 _ => None,
             }))
         });
-        let responded = self.interruptible(boots.monitor_during(waiting, |node| nodes.contains(node))).await;
+        let responded = self.interruptible(Box::pin(boots.monitor_during(waiting, |node| nodes.contains(node)))).await;
         instances.leave().await;
         responded
     }
@@ -208,7 +220,7 @@ impl NodeChange<'_> {
     async fn interruptible(&self, wait: impl Future<Output = Result<(), CommandError>>) -> Result<(), CommandError> {
         tokio::select! {
             biased;
-            () = self.session.interruption.wait() => Err(CommandError::new(Exit::Interrupted, "interrupted").hint(AFTER_CHANGES.hint())),
+            () = self.session.interruption.wait() => Err(CommandError::new(Exit::Interrupted, "interrupted").hint(DURING_UP.hint())),
             done = wait => done,
         }
     }

@@ -1,6 +1,7 @@
 //! The two engines that create and delete a cluster's resources.
 //!
-//! `sdk` calls AWS itself, and `terraform` runs the modules of `terraform/`.
+//! `interface` is what `up` asks of them. `sdk` calls AWS itself, and `terraform` runs the modules of `terraform/`.
 
+pub(super) mod interface;
 pub(super) mod sdk;
 pub(super) mod terraform;

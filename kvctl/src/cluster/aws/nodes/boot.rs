@@ -16,14 +16,13 @@ use kvnode_runtime::clock;
 use parking_lot::Mutex;
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::{self, InstanceList};
 use crate::session::Session;
 use crate::ui::progress::ProgressTask;
 
-const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
 /// Time between two reads of the boot logs. A read takes up to 20 s more, which keeps a failure's report within a
 /// minute.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -44,6 +43,7 @@ pub(crate) struct BootMonitor<'a> {
 }
 
 /// Nodes whose first boot had failed before this command.
+#[derive(Default)]
 pub(crate) struct FailedBoots(BTreeMap<NodeName, BootFailure>);
 
 impl FailedBoots {
@@ -72,8 +72,9 @@ impl<'a> BootMonitor<'a> {
 
     async fn observe(&self, kinds: &[Kind]) -> Result<ObservedCluster, CommandError> {
         let observed =
-            instances::observe(&self.connected.cloud, kinds, &self.target.network, &self.connected.desired).await;
-        observed.map_err(|failure| failure::from_call(&failure, &self.target.network, AFTER_CHANGES))
+            Box::pin(instances::observe(&self.connected.cloud, kinds, &self.target.network, &self.connected.desired))
+                .await;
+        observed.map_err(|failure| failure::from_call(&failure, &self.target.network, DURING_UP))
     }
 
     /// Returns the incomplete boots of running instances, omitting those whose log cannot be read.
@@ -132,7 +133,7 @@ impl<'a> BootMonitor<'a> {
         if silent.is_empty() {
             Ok(())
         } else {
-            Err(failure::from_unresponsive(Exit::Partial, &silent).hint(AFTER_CHANGES.hint()))
+            Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()))
         }
     }
 
@@ -234,15 +235,13 @@ impl NodeWait<'_> {
             if clock::monotonic_now() >= deadline {
                 task.failed("");
                 let message = format!("{}{reason}", self.timeout_prefix);
-                return Err(CommandError::new(Exit::TimedOut, message)
-                    .hint("see: kvctl logs")
-                    .hint(AFTER_CHANGES.hint()));
+                return Err(CommandError::new(Exit::TimedOut, message).hint("see: kvctl logs").hint(DURING_UP.hint()));
             }
             task.waiting(&reason);
             tokio::select! {
                 biased;
                 () = session.interruption.wait() => {
-                    return Err(CommandError::new(Exit::Interrupted, "interrupted").hint(AFTER_CHANGES.hint()));
+                    return Err(CommandError::new(Exit::Interrupted, "interrupted").hint(DURING_UP.hint()));
                 }
                 () = clock::sleep(self.poll.div_f64(session.settings.aws.haste)) => {}
             }

@@ -13,9 +13,9 @@ use infra::network::Network;
 use infra::provider::{CloudFailure, FailureClass};
 use infra::topology::NodeName;
 
-use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::aws::state;
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::failure::{self, DURING_UP};
+use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -38,8 +38,6 @@ const TRUST_ENTRY: &str = "trust";
 const BALANCER_ENTRY: &str = "load-balancer";
 /// The time allowed for a reimported certificate to reach the load balancer. AWS does not report when it has.
 const BALANCER_PROPAGATION: Duration = Duration::from_secs(180);
-/// The stage for errors that occur after the state directory has changed.
-const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
 /// Attempts per call on throttling or transient errors. The delay starts at [`FIRST_RETRY_DELAY`] and doubles.
 const MAX_ATTEMPTS: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -50,8 +48,7 @@ struct PendingItems(BTreeSet<String>);
 
 /// Delivers a change of tokens or certificates to an AWS cluster.
 pub(crate) struct CredentialDelivery<'a> {
-    session: &'a Session,
-    target: &'a AwsTarget,
+    command: AwsCommand<'a>,
     connected: AwsConnection,
 }
 
@@ -114,17 +111,14 @@ impl<'a> CredentialDelivery<'a> {
     ///
     /// # Errors
     /// AWS is unreachable, or the state directory cannot be written. Nothing was changed.
-    pub(crate) async fn begin(
-        session: &'a Session,
-        target: &'a AwsTarget,
-        changed: &AffectedCredentials,
-    ) -> Result<Self, CommandError> {
+    pub(crate) async fn begin(command: AwsCommand<'a>, changed: &AffectedCredentials) -> Result<Self, CommandError> {
+        let AwsCommand { session, target, transaction } = command;
         let connected = target.connect_without_binary(session).await?;
-        state::lock_secrets().await?;
+        transaction.lock_secrets().await?;
         let mut pending = PendingItems::load(&target.dir)?;
         pending.add(changed);
         pending.save(&target.dir)?;
-        Ok(Self { session, target, connected })
+        Ok(Self { command, connected })
     }
 
     /// Delivers all pending items and returns the running nodes that now use them.
@@ -132,20 +126,20 @@ impl<'a> CredentialDelivery<'a> {
     /// # Errors
     /// AWS refuses a call, or an instance accepts no commands. `cluster up` resumes the delivery.
     pub(crate) async fn deliver(&self) -> Result<Vec<String>, CommandError> {
-        deliver(self.session, self.target, &self.connected).await
+        deliver(self.command, &self.connected).await
     }
 
     /// Fetches the nodes' credential metrics through their instances' agents.
     pub(crate) async fn fetch_metrics(&self) -> Result<NodeMetrics, CommandError> {
-        let (network, AwsConnection { cloud, desired, .. }) = (&self.target.network, &self.connected);
-        let found = InstanceList::find(cloud, network, desired, self.session.settings.aws.haste).await;
-        Ok(found.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?.fetch_metrics().await)
+        let (network, AwsConnection { cloud, desired, .. }) = (&self.command.target.network, &self.connected);
+        let found = InstanceList::find(cloud, network, desired, self.command.session.settings.aws.haste).await;
+        Ok(found.map_err(|failure| failure::from_call(&failure, network, DURING_UP))?.fetch_metrics().await)
     }
 
     /// Gives the load balancer time to show its new certificate.
     pub(crate) async fn await_balancer(&self) {
-        self.session.ui.note("waiting 3 minutes for the load balancer to show its new certificate");
-        RunClock::start(self.session.settings.aws.haste).sleep(BALANCER_PROPAGATION).await;
+        self.command.session.ui.note("waiting 3 minutes for the load balancer to show its new certificate");
+        RunClock::start(self.command.session.settings.aws.haste).sleep(BALANCER_PROPAGATION).await;
     }
 }
 
@@ -154,22 +148,18 @@ impl<'a> CredentialDelivery<'a> {
 ///
 /// # Errors
 /// The operator declines, or the state directory cannot be written.
-pub(crate) async fn renew_due(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-) -> Result<(), CommandError> {
+pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
+    let AwsCommand { session, target, transaction } = command;
     let plan = CertificatePlan::of_network(&target.network);
     let Some(plan) = renewal::find_due(&target.dir, plan, secrets::now_seconds()) else { return Ok(()) };
-    let what = format!("This renews the cluster's certificates in account {}", connected.caller.account);
-    session.ui.confirm(&what, target.name.as_str())?;
-    state::lock_secrets().await?;
+    session.ui.confirm("This renews the cluster's certificates", target.name.as_str())?;
+    transaction.lock_secrets().await?;
     let mut pending = PendingItems::load(&target.dir)?;
     pending.add(&AffectedCredentials::of_plan(&plan, &[]));
     pending.save(&target.dir)?;
     secrets::renew_planned(&target.dir, &plan)?;
     session.ui.note(format!("renewed the certificates of {}", plan.owners().join(", ")));
-    if let Err(error) = Box::pin(deliver(session, target, connected)).await {
+    if let Err(error) = Box::pin(deliver(command, connected)).await {
         session.ui.note(format!("the certificates will be delivered at the end: {}", error.message()));
     }
     Ok(())
@@ -179,28 +169,21 @@ pub(crate) async fn renew_due(
 ///
 /// # Errors
 /// See [`CredentialDelivery::deliver`].
-pub(crate) async fn resume_pending(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-) -> Result<(), CommandError> {
-    if PendingItems::load(&target.dir)?.0.is_empty() {
+pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
+    if PendingItems::load(&command.target.dir)?.0.is_empty() {
         return Ok(());
     }
-    let nodes = deliver(session, target, connected).await?;
-    session.ui.note(format!("delivered the changed tokens and certificates to {} running nodes", nodes.len()));
+    let nodes = deliver(command, connected).await?;
+    command.session.ui.note(format!("delivered the changed tokens and certificates to {} running nodes", nodes.len()));
     Ok(())
 }
 
-async fn deliver(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-) -> Result<Vec<String>, CommandError> {
-    state::checkpoint().await?;
+async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<Vec<String>, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    transaction.checkpoint().await?;
     let (network, mut pending) = (&target.network, PendingItems::load(&target.dir)?);
     pending.drop_retired_nodes(&target.dir, network);
-    let failed = |failure: CloudFailure| failure::from_call(&failure, network, AFTER_CHANGES);
+    let failed = |failure: CloudFailure| failure::from_call(&failure, network, DURING_UP);
     for role in pending.parameters() {
         with_retries(session, async || connected.cloud.renew_parameter(&network.parameter(&role), &role).await)
             .await

@@ -15,17 +15,14 @@ use infra::user_data::scripts;
 
 use super::prometheus;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::cluster::aws::account::failure::{self, CommandStage};
+use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::cluster::aws::account::state_dir::JOBS_PENDING_FILE;
-use crate::cluster::aws::state;
+use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::{InstanceError, InstanceList};
 use crate::provider::embedded;
-use crate::session::Session;
-
-const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster up");
 
 fn marker_file(target: &AwsTarget) -> PathBuf {
     target.dir.root().join(JOBS_PENDING_FILE)
@@ -41,18 +38,18 @@ pub(crate) struct JobChange {
 impl JobChange {
     /// Stops the jobs that were switched off, before the change takes their permissions away. A failure is left to
     /// [`install`], because it must not prevent the repair of an instance.
-    pub(crate) async fn stop_disabled(&self, session: &Session, target: &AwsTarget, connected: &AwsConnection) {
+    pub(crate) async fn stop_disabled(&self, command: AwsCommand<'_>, connected: &AwsConnection) {
         if !self.stops_a_job {
             return;
         }
         // A job that is being switched on has no permissions yet.
         let script = scripts::stop_jobs_command(
-            &target.network,
+            &command.target.network,
             &connected.caller.account,
             &connected.job_digests(),
             self.starts_a_job,
         );
-        let _repeated_by_install = Box::pin(send_command(session, target, connected, &script)).await;
+        let _repeated_by_install = Box::pin(send_command(command, connected, &script)).await;
     }
 }
 
@@ -77,19 +74,17 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
 ///
 /// # Errors
 /// The installation failed, or a recorded change did not reach an instance. Running `up` again resumes.
-pub(crate) async fn install(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-) -> Result<(), CommandError> {
-    let (network, is_pending) = (&target.network, marker_file(target).exists());
+pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let network = &target.network;
+    let is_pending = marker_file(target).exists();
     if !network.has_jobs() && !is_pending {
         return Ok(());
     }
-    state::lock().await?;
-    Box::pin(prometheus::update_token(session, target)).await?;
+    transaction.lock().await?;
+    Box::pin(prometheus::update_token(command)).await?;
     let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());
-    let missed = send_command(session, target, connected, &script).await?;
+    let missed = send_command(command, connected, &script).await?;
     if missed.iter().any(|(_, error)| is_pending || !error.agentless) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));
@@ -102,13 +97,13 @@ pub(crate) async fn install(
 
 /// Sends the jobs' settings to all instances, and returns those that did not apply them.
 async fn send_command(
-    session: &Session,
-    target: &AwsTarget,
+    command: AwsCommand<'_>,
     connected: &AwsConnection,
     script: &str,
 ) -> Result<Vec<(NodeName, InstanceError)>, CommandError> {
-    let network = &target.network;
-    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, session.settings.aws.haste).await;
-    let instances = instances.map_err(|failure| failure::from_call(&failure, network, AFTER_CHANGES))?;
+    let network = &command.target.network;
+    let instances =
+        InstanceList::find(&connected.cloud, network, &connected.desired, command.session.settings.aws.haste).await;
+    let instances = instances.map_err(|failure| failure::from_call(&failure, network, DURING_UP))?;
     Ok(instances.install_jobs(script).await)
 }

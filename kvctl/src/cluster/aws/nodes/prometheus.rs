@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::credentials::CredentialDelivery;
 use super::sessions;
-use crate::cluster::aws::account::connection::AwsTarget;
-use crate::cluster::aws::state::{self, SecretUse};
+use crate::cluster::aws::state::{self, AwsCommand, SecretUse};
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
@@ -21,9 +20,10 @@ use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 
 /// Makes the nodes accept Prometheus's token if it is on, and refuse it if it is off.
-pub(crate) async fn update_token(session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
+pub(crate) async fn update_token(command: AwsCommand<'_>) -> Result<(), CommandError> {
+    let target = command.target;
     let Some(entries) = prometheus_token::updated_list(&target.dir, &target.network)? else { return Ok(()) };
-    let delivery = CredentialDelivery::begin(session, target, &AffectedCredentials::Tokens).await?;
+    let delivery = CredentialDelivery::begin(command, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(&target.dir, &entries)?;
     delivery.deliver().await.map(drop)
 }

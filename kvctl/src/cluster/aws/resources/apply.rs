@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use infra::apply::{self, ApplyClock, ApplyEvent, ApplyOutcome};
+use infra::apply::{self, ApplyClock, ApplyEvent};
 use infra::plan::Plan;
-use infra::provider::Cloud;
 use infra::resource::Kind;
 use kvnode_runtime::clock;
 use parking_lot::Mutex;
@@ -17,8 +16,9 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 
 use super::progress::{PlanProgress, ProgressState};
-use crate::cluster::aws::account::failure::CommandStage;
-use crate::cluster::aws::state;
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::failure;
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::provider::aws::clock::RunClock;
 use crate::session::Session;
@@ -66,33 +66,32 @@ impl ApplyDisplay<'_> {
     }
 }
 
-/// Applies a plan and shows its progress.
+/// Applies a plan under the lock, and returns the number of its steps.
 ///
 /// # Errors
-/// The plan cannot be applied as it is, or the event stream cannot be written. Failed steps are reported in the
-/// [`ApplyOutcome`] instead.
+/// The plan was not completed. The error advises the command line `resume`.
 pub(crate) async fn apply_plan(
-    session: &Session,
-    cloud: &impl Cloud,
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
     plan: &Plan,
-    deadline: Duration,
-    lineage: String,
-    stage: CommandStage,
-) -> Result<ApplyOutcome, CommandError> {
-    apply_plan_with_wait_flag(session, cloud, plan, deadline, lineage, stage, &AtomicBool::default()).await
+    timeout: Duration,
+    resume: &str,
+) -> Result<usize, CommandError> {
+    Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await
 }
 
 /// Like [`apply_plan`], but sets `awaits_targets` while the only work left is to wait for healthy targets.
 pub(crate) async fn apply_plan_with_wait_flag(
-    session: &Session,
-    cloud: &impl Cloud,
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
     plan: &Plan,
-    deadline: Duration,
-    lineage: String,
-    stage: CommandStage,
+    timeout: Duration,
+    resume: &str,
     awaits_targets: &AtomicBool,
-) -> Result<ApplyOutcome, CommandError> {
-    state::checkpoint().await?;
+) -> Result<usize, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    transaction.checkpoint().await?;
+
     let time = RunClock::start(session.settings.aws.haste);
     session.interruption.end_orderly();
     let random = SysRng
@@ -100,11 +99,13 @@ pub(crate) async fn apply_plan_with_wait_flag(
         .map_err(|error| CommandError::failed("cannot get random bytes from the operating system").because(&error))?;
     let options = apply::ApplyOptions {
         nonce: format!("{random:016x}"),
-        lineage,
+        // Only a new volume needs the lineage, and a machine that just repairs or deletes may lack its CA.
+        lineage: target.lineage().unwrap_or_default(),
         seed: random,
-        deadline: Some(deadline),
+        deadline: Some(timeout),
         ..apply::ApplyOptions::default()
     };
+
     let screen = Mutex::new(ApplyDisplay {
         session,
         progress: session.ui.progress(),
@@ -113,7 +114,8 @@ pub(crate) async fn apply_plan_with_wait_flag(
         failed: None,
     });
     let mut sink = |event: ApplyEvent| screen.lock().handle_event(&event);
-    let work = Box::pin(apply::apply_plan(cloud, plan, &time, &options, session.interruption.wait(), &mut sink));
+    let work =
+        Box::pin(apply::apply_plan(&connected.cloud, plan, &time, &options, session.interruption.wait(), &mut sink));
     let ticking = Box::pin(async {
         loop {
             clock::sleep(REDRAW_INTERVAL).await;
@@ -127,8 +129,10 @@ pub(crate) async fn apply_plan_with_wait_flag(
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => never,
     };
-    match screen.into_inner().failed {
-        Some(error) => Err(error),
-        None => outcome.map_err(|error| CommandError::failed(error.to_string()).hint(stage.hint())),
+
+    if let Some(error) = screen.into_inner().failed {
+        return Err(error);
     }
+    let outcome = outcome.map_err(|error| CommandError::failed(error.to_string()).hint("this plan was not started"))?;
+    failure::from_outcome(&outcome, resume, &target.network).map_or(Ok(outcome.done.len()), Err)
 }

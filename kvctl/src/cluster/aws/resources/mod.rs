@@ -1,11 +1,14 @@
-//! Applies a plan through the SDK, and shows resources.
+//! Reads, changes and shows a cluster's resources through the SDK.
 //!
-//! `apply` runs the steps while `progress` displays them. `overview` counts resources. `remains` lists those that still
-//! cost money, and `kept_bucket` the backups that outlive a cluster.
+//! `observe` reads and plans, and `preflight` finds what AWS would refuse. `apply` runs the steps while `progress`
+//! displays them. `overview` counts resources, `remains` lists those that still cost money, and `kept_bucket` the
+//! backups that outlive a cluster.
 
 pub(super) mod apply;
 pub(super) mod kept_bucket;
+pub(super) mod observe;
 pub(super) mod overview;
+pub(super) mod preflight;
 pub(super) mod progress;
 #[cfg(test)]
 mod progress_tests;

@@ -1,15 +1,26 @@
-//! The end of the report of `cluster down` and of its dry run: the state that stays, and the cost of all that stays.
+//! What still costs money after `cluster down`, or after an `up` that has failed.
 //!
-//! Both engines print it after their own lists of kept resources.
+//! Both engines print it. The prices are in `infra::pricing`.
+
+use std::time::Duration;
 
 use infra::observed::ObservedCluster;
 use infra::pricing::{self, REGION, S3_GIB_MONTH};
 use infra::resource::Spec;
+use kvnode_runtime::clock;
 use serde::Serialize;
 
-use crate::cluster::aws::state;
-use crate::error::CommandError;
+use super::observe;
+use super::progress::pluralize_kind;
+use crate::cluster::aws::account::binaries;
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::failure::DURING_UP;
+use crate::cluster::aws::state::{self, AwsCommand, Transaction};
 
+/// How long the error of `up` may wait for the list of running resources.
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The state that stays after `down`, and the cost of all that stays.
 #[derive(Default, Serialize)]
 pub(crate) struct Remains {
     /// The buckets that hold the state of kvctl or of Terraform.
@@ -26,18 +37,19 @@ pub(crate) struct Remains {
 impl Remains {
     /// Determines what will stay of `observed`. `keeps_other_bucket` is true if a bucket with backups stays.
     pub(crate) async fn find(
+        transaction: &Transaction,
         observed: &ObservedCluster,
         delete_data: bool,
         keeps_other_bucket: bool,
-    ) -> Result<Self, CommandError> {
+    ) -> Self {
         if delete_data {
-            return Ok(Self { keeps_other_bucket, ..Self::default() });
+            return Self { keeps_other_bucket, ..Self::default() };
         }
         let own = observed.found.iter().filter(|found| found.cluster() == Some(observed.cluster.as_str()));
         let volume_gib = own.map(|found| if let Spec::Volume(volume) = &found.spec { volume.gib } else { 0 }).sum();
-        let state::StoredState { bucket, secrets } = state::stored_state().await?;
+        let state::StoredState { bucket, secrets } = transaction.stored_state().await;
         let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secrets.len().try_into().unwrap_or(u32::MAX));
-        Ok(Self { state_buckets: Vec::from_iter(bucket), secrets, volume_gib, monthly_cost, keeps_other_bucket })
+        Self { state_buckets: Vec::from_iter(bucket), secrets, volume_gib, monthly_cost, keeps_other_bucket }
     }
 
     /// Returns the lines for people, each preceded by a line break.
@@ -58,4 +70,32 @@ impl Remains {
         }
         text
     }
+}
+
+/// Says which resources a failed `up` leaves running, and what they cost.
+pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &AwsConnection) {
+    let AwsCommand { session, target, .. } = command;
+    let region = target.network.region();
+    let read = observe::read_resources(target, connected, DURING_UP);
+    let observed = clock::until(clock::monotonic_now() + READ_TIMEOUT, read).await.and_then(Result::ok);
+
+    let mut text = match observed.filter(|observed| observed.unseen.is_empty()) {
+        Some(observed) => {
+            let Some(running) = pricing::estimate_running(region, &observed) else { return };
+            let counts =
+                running.counts.iter().map(|(kind, count)| format!("{count} {}", pluralize_kind(*kind, *count)));
+            format!("running  {}\ncost     {}", counts.collect::<Vec<_>>().join(", "), running.cost.sentence())
+        }
+        None => {
+            let whole = pricing::estimate(region, connected.desired.iter()).sentence();
+            format!("running  unknown, because AWS could not be read\ncost     for the whole cluster, {whole}")
+        }
+    };
+
+    // A cluster that has served must not get the advice to stop.
+    if binaries::is_first_start(target).unwrap_or_default() {
+        let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
+        text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));
+    }
+    session.ui.warn(text);
 }

@@ -2,67 +2,16 @@
 //!
 //! Both engines create alarms muted. After an interrupted `up` they are drift, which the next one repairs.
 
-use std::time::Duration;
-
-use infra::apply::ApplyClock as _;
 use infra::network::Network;
 use infra::observed::{ObservedCluster, ObservedResource};
 use infra::plan::PlanNote;
-use infra::provider::aws::{AlarmState, TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
+use infra::provider::aws::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
 use infra::resource::{Kind, ResourceKey, Spec, Topic};
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::nodes::maintenance::{MaintenanceReport, NoticeKind};
-use crate::cluster::aws::observation;
-use crate::cluster::aws::resources::apply::apply_plan;
 use crate::error::CommandError;
-use crate::provider::aws::clock::RunClock;
-use crate::session::Session;
-
-const COMMAND: &str = "kvctl cluster up";
-const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
-/// How long new alarms may take to turn OK. Nodes publish once a minute, and CloudWatch evaluates as often.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-const POLL_INTERVAL: Duration = Duration::from_secs(10);
-const UNMUTE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-
-/// Unmutes the muted alarms once they are OK, or after a timeout. Returns whether there were any.
-pub(crate) async fn unmute(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-) -> Result<bool, CommandError> {
-    if !target.network.has_alerts() {
-        return Ok(false);
-    }
-    let read_muted = async || {
-        let all = read_alarm_states(connected.cloud.clients(), target.name.as_str()).await;
-        let all = all.map_err(|failure| failure::from_call(&failure, &target.network, AFTER_CHANGES))?;
-        Ok::<Vec<AlarmState>, CommandError>(all.into_iter().filter(|alarm| alarm.is_muted).collect())
-    };
-    let mut muted = read_muted().await?;
-    if muted.is_empty() {
-        return Ok(false);
-    }
-    let plan = observation::observe_as_current_manager(target, connected, AFTER_CHANGES).await?.plan.unmuting_alarms();
-    let is_unsettled = |alarm: &AlarmState| {
-        (alarm.is_firing || alarm.awaits_data) && plan.steps.iter().any(|step| step.name == alarm.name)
-    };
-    if muted.iter().any(is_unsettled) {
-        session.ui.note("waiting up to 5 minutes for the new alarms to turn OK, so that they notify nobody");
-    }
-    let clock = RunClock::start(session.settings.aws.haste);
-    while muted.iter().any(is_unsettled) && clock.now() < SETTLE_TIMEOUT && !session.interruption.is_requested() {
-        clock.sleep(POLL_INTERVAL).await;
-        muted = read_muted().await?;
-    }
-    if plan.steps.is_empty() {
-        return Ok(false);
-    }
-    let outcome = apply_plan(session, &connected.cloud, &plan, UNMUTE_TIMEOUT, String::new(), AFTER_CHANGES).await?;
-    failure::from_outcome(&outcome, COMMAND, &target.network).map_or(Ok(true), Err)
-}
 
 /// Adds a notice for each firing alarm, and for a topic that cannot deliver. An older policy may deny the reads.
 pub(crate) async fn add_notices(report: &mut MaintenanceReport, network: &Network, connected: &AwsConnection) {

@@ -1,9 +1,8 @@
 //! The frame of every command that changes a cluster: fetch the state, lock it, publish the changes, unlock.
 //!
 //! The lock is taken at the command's first change, so a dry run, a refusal or an open prompt holds no lock. The
-//! functions that change AWS call [`checkpoint`] first, and fail outside a transaction.
+//! functions that change AWS take the [`Transaction`], and call [`Transaction::checkpoint`] first.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use infra::provider::FailureClass;
@@ -23,60 +22,17 @@ use crate::session::Session;
 /// Interval between renewals of the lock. Four in a row may fail before it expires.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-tokio::task_local! {
-    static CURRENT: Rc<Mutex<RemoteState>>;
+/// A command's access to the cluster's record and lock. Only [`in_transaction`] creates one.
+pub(crate) struct Transaction {
+    pub(super) remote: Mutex<RemoteState>,
 }
 
-pub(super) fn current() -> Result<Rc<Mutex<RemoteState>>, CommandError> {
-    CURRENT.try_with(Rc::clone).map_err(|_| {
-        CommandError::failed("this command tried to change the cluster without its lock").hint("please report this bug")
-    })
-}
-
-/// Runs a command that uses or changes the cluster's secrets. Its changes are published even if it fails or is
-/// aborted.
-///
-/// # Errors
-/// Another operator is changing the cluster (exit 13), the command fails, or its changes cannot be published.
-pub(crate) async fn with_sync<T>(
-    session: &Session,
-    target: &AwsTarget,
-    command: impl Future<Output = Result<T, CommandError>>,
-) -> Result<T, CommandError> {
-    Box::pin(run(session, target, SecretUse::Required, command)).await
-}
-
-/// Like [`with_sync`], for a command that needs no secret.
-pub(crate) async fn with_lock<T>(
-    session: &Session,
-    target: &AwsTarget,
-    command: impl Future<Output = Result<T, CommandError>>,
-) -> Result<T, CommandError> {
-    Box::pin(run(session, target, SecretUse::None, command)).await
-}
-
-/// Like [`with_lock`], for `down`. It is refused if the record or the given specification protects the cluster, and a
-/// dry run warns of that.
-pub(crate) async fn with_removal<T>(
-    session: &Session,
-    target: &AwsTarget,
-    dry_run: bool,
-    command: impl Future<Output = Result<T, CommandError>>,
-) -> Result<T, CommandError> {
-    with_lock(session, target, async {
-        let recorded = current()?.lock().await.record.config.as_ref().and_then(|it| it.network.deletion_protection);
-        if recorded == Some(true) || target.network.is_protected() {
-            let message = format!("{} has deletion protection", target.name);
-            if !dry_run {
-                return Err(CommandError::new(Exit::Refused, message)
-                    .hint("nothing was changed; to turn it off, set `deletion_protection: false` in cluster.yaml")
-                    .hint(format!("then run: kvctl cluster unprotect {}", target.state_entry.label)));
-            }
-            session.ui.warn(format!("warning: {message}, so only a dry run is possible"));
-        }
-        command.await
-    })
-    .await
+/// What a command needs to change a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct AwsCommand<'a> {
+    pub(crate) session: &'a Session,
+    pub(crate) target: &'a AwsTarget,
+    pub(crate) transaction: &'a Transaction,
 }
 
 /// The resources that hold a cluster's state. They are in no plan.
@@ -85,32 +41,28 @@ pub(crate) struct StoredState {
     pub(crate) secrets: Vec<String>,
 }
 
-pub(crate) async fn stored_state() -> Result<StoredState, CommandError> {
-    let shared = current()?;
-    let remote = shared.lock().await;
-    Ok(StoredState {
-        bucket: remote.has_bucket.then(|| remote.store.bucket.name.clone()),
-        secrets: remote.record.key_names.clone(),
-    })
-}
-
-async fn run<T>(
+/// Runs a command on the cluster's current state. Its changes are published even if it fails or is aborted.
+///
+/// # Errors
+/// Another operator is changing the cluster (exit 13), the command fails, or its changes cannot be published.
+pub(crate) async fn in_transaction<T>(
     session: &Session,
     target: &AwsTarget,
     secrets: SecretUse,
-    command: impl Future<Output = Result<T, CommandError>>,
+    command: impl AsyncFnOnce(AwsCommand<'_>) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     let mut remote = RemoteState::connect(session, target).await?;
     let _lock = cache::lock_cache(&target.dir)?;
     Box::pin(begin(&mut remote, secrets)).await?;
+
     let _cleanup = session.interruption.postpone_abort();
-    let shared = Rc::new(Mutex::new(remote));
-    let mut command = Box::pin(CURRENT.scope(Rc::clone(&shared), command));
+    let transaction = &Transaction { remote: Mutex::new(remote) };
+    let mut command = Box::pin(command(AwsCommand { session, target, transaction }));
     let done = tokio::select! {
         biased;
-        () = await_abort(session, &shared) => Err(session.interruption.abort_error()),
+        () = await_abort(session, &transaction.remote) => Err(session.interruption.abort_error()),
         done = &mut command => done,
-        lost = Box::pin(renew_until_lost(session, &shared)) => {
+        lost = Box::pin(renew_until_lost(session, &transaction.remote)) => {
             // Stop as after Ctrl-C, so that Terraform saves its state and no node stays drained.
             if session.interruption.accept() {
                 drop((&mut command).await);
@@ -118,8 +70,10 @@ async fn run<T>(
             Err(lost)
         }
     };
+
+    // An aborted command may still hold the mutex.
     drop(command);
-    let mut remote = shared.lock().await;
+    let mut remote = transaction.remote.lock().await;
     let published = match remote.status {
         LockStatus::Held | LockStatus::Unavailable => Box::pin(remote.publish()).await,
         LockStatus::NotHeld | LockStatus::Lost => Ok(()),
@@ -181,85 +135,109 @@ async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> Com
     }
 }
 
-/// Takes the cluster's lock. Call this before changing the cluster's directory.
-///
-/// # Errors
-/// Another operator has locked or changed the cluster since the command began (exit 13).
-pub(crate) async fn lock() -> Result<(), CommandError> {
-    Box::pin(current()?.lock().await.lock()).await
-}
-
-/// Like [`lock`], before a change of secrets. It first checks that they are current and can be published.
-pub(crate) async fn lock_secrets() -> Result<(), CommandError> {
-    let shared = current()?;
-    let mut remote = shared.lock().await;
-    if let Some(encrypted) = remote.record.secrets.clone() {
-        remote.read_data_key(&encrypted.key_name).await?;
+impl Transaction {
+    /// Takes the cluster's lock. Call this before changing the cluster's directory.
+    ///
+    /// # Errors
+    /// Another operator has locked or changed the cluster since the command began (exit 13).
+    pub(crate) async fn lock(&self) -> Result<(), CommandError> {
+        Box::pin(self.remote.lock().await.lock()).await
     }
-    if !remote.has_current_secrets {
-        return Err(CommandError::new(Exit::Undetermined, "the shared secrets were not fetched")
-            .hint("nothing was changed; to fetch them: kvctl cluster share --fetch"));
+
+    /// Like [`Self::lock`], before a change of secrets. It first checks that they are current and can be published.
+    pub(crate) async fn lock_secrets(&self) -> Result<(), CommandError> {
+        let mut remote = self.remote.lock().await;
+        if let Some(encrypted) = remote.record.secrets.clone() {
+            remote.read_data_key(&encrypted.key_name).await?;
+        }
+        if !remote.has_current_secrets {
+            return Err(CommandError::new(Exit::Undetermined, "the shared secrets were not fetched")
+                .hint("nothing was changed; to fetch them: kvctl cluster share --fetch"));
+        }
+        Box::pin(remote.lock()).await
     }
-    Box::pin(remote.lock()).await
-}
 
-/// Takes the lock and publishes the directory. Call this before changing AWS, so that another machine can resume.
-pub(crate) async fn checkpoint() -> Result<(), CommandError> {
-    lock().await?;
-    publish().await
-}
+    /// Takes the lock and publishes the directory. Call this before changing AWS, so that another machine can resume.
+    pub(crate) async fn checkpoint(&self) -> Result<(), CommandError> {
+        self.lock().await?;
+        self.publish().await
+    }
 
-/// Publishes the directory, taking the lock only if it has changes.
-pub(crate) async fn publish() -> Result<(), CommandError> {
-    Box::pin(current()?.lock().await.publish()).await
-}
+    /// Publishes the directory, taking the lock only if it has changes.
+    pub(crate) async fn publish(&self) -> Result<(), CommandError> {
+        Box::pin(self.remote.lock().await.publish()).await
+    }
 
-/// Records the binary of an `up` and publishes any changes. With `shares`, the secrets are shared from now on.
-pub(crate) async fn record_up(connected: &AwsConnection, shares: bool) -> Result<(), CommandError> {
-    let shared = current()?;
-    let mut remote = shared.lock().await;
-    binaries::record_binary(&remote.target, Some(&connected.binary.1))?;
-    binaries::record_job_programs(&remote.target, connected.job_digests())?;
-    let is_required = remote.target.network.draft().share_secrets == Some(true);
-    if shares && (is_required || remote.status != LockStatus::Unavailable) {
-        match Box::pin(remote.share(None)).await? {
+    /// Records the binary of an `up` and publishes any changes. With `shares`, the secrets are shared from now on.
+    pub(crate) async fn record_up(&self, connected: &AwsConnection, shares: bool) -> Result<(), CommandError> {
+        let mut remote = self.remote.lock().await;
+        binaries::record_binary(&remote.target, Some(&connected.binary.1))?;
+        binaries::record_job_programs(&remote.target, connected.job_digests())?;
+        let is_required = remote.target.network.draft().share_secrets == Some(true);
+        if shares && (is_required || remote.status != LockStatus::Unavailable) {
+            match Box::pin(remote.share(None)).await? {
             Err(failure) if failure.class == FailureClass::Denied && !is_required => remote.session.ui.warn(format!(
                 "warning: the CA key and the admin token stay on this machine, because {} is not allowed\n         \
-                 keep a copy of {}, or update the IAM policy and run: kvctl cluster share",
+                     keep a copy of {}, or update the IAM policy and run: kvctl cluster share",
                 failure.action,
                 remote.target.dir.root().display()
             )),
             other => other.map_err(|failure| remote.call_error(&failure))?,
         }
+        }
+        Box::pin(remote.publish()).await
     }
-    Box::pin(remote.publish()).await
-}
 
-/// Takes the lock for the last steps of `down`, unless the cluster has no record. Without resources to delete, `down`
-/// has neither locked nor asked yet.
-pub(crate) async fn lock_for_cleanup(delete_data: bool) -> Result<(), CommandError> {
-    let shared = current()?;
-    let mut remote = shared.lock().await;
-    // The secrets may be all that is left of a lost cluster.
-    if delete_data && remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
-        let name = remote.target.name.as_str();
-        remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
+    /// Takes the lock for the last steps of `down`, unless the cluster has no record. Without resources to delete, `down`
+    /// has neither locked nor asked yet.
+    pub(crate) async fn lock_for_cleanup(&self, delete_data: bool) -> Result<(), CommandError> {
+        let mut remote = self.remote.lock().await;
+        // The secrets may be all that is left of a lost cluster.
+        if delete_data && remote.status == LockStatus::NotHeld && remote.record.secrets.is_some() {
+            let name = remote.target.name.as_str();
+            remote.session.ui.confirm(&format!("This deletes the CA and the tokens of {name}"), name)?;
+        }
+        if remote.record.serial > 0 {
+            Box::pin(remote.lock()).await?;
+        }
+        Ok(())
     }
-    if remote.record.serial > 0 {
-        Box::pin(remote.lock()).await?;
-    }
-    Ok(())
-}
 
-/// Deletes the cluster's state in AWS, then its directory and its context.
-pub(crate) async fn delete_state(session: &Session, target: &AwsTarget) -> Result<(), CommandError> {
-    lock_for_cleanup(true).await?;
-    let shared = current()?;
-    let mut remote = shared.lock().await;
-    Box::pin(remote.stop_sharing()).await?;
-    if remote.has_bucket {
-        Box::pin(remote.store.delete(remote.clients())).await.map_err(|failure| remote.call_error(&failure))?;
+    /// Deletes the cluster's state in AWS, then its directory and its context.
+    pub(crate) async fn delete_state(&self) -> Result<(), CommandError> {
+        self.lock_for_cleanup(true).await?;
+        let mut remote = self.remote.lock().await;
+        Box::pin(remote.stop_sharing()).await?;
+        if remote.has_bucket {
+            Box::pin(remote.store.delete(remote.clients())).await.map_err(|failure| remote.call_error(&failure))?;
+        }
+        remote.status = LockStatus::NotHeld;
+        remote.target.delete_local_state(&remote.session)
     }
-    remote.status = LockStatus::NotHeld;
-    target.delete_local_state(session)
+
+    /// Refuses `down` if the record or the given specification protects the cluster. A dry run only warns.
+    pub(crate) async fn refuse_protected(&self, dry_run: bool) -> Result<(), CommandError> {
+        let RemoteState { session, target, record, .. } = &*self.remote.lock().await;
+        let recorded = record.config.as_ref().and_then(|config| config.network.deletion_protection);
+        if recorded != Some(true) && !target.network.is_protected() {
+            return Ok(());
+        }
+
+        let message = format!("{} has deletion protection", target.name);
+        if dry_run {
+            session.ui.warn(format!("warning: {message}, so only a dry run is possible"));
+            return Ok(());
+        }
+        Err(CommandError::new(Exit::Refused, message)
+            .hint("nothing was changed; to turn it off, set `deletion_protection: false` in cluster.yaml")
+            .hint(format!("then run: kvctl cluster unprotect {}", target.state_entry.label)))
+    }
+
+    pub(crate) async fn stored_state(&self) -> StoredState {
+        let remote = self.remote.lock().await;
+        StoredState {
+            bucket: remote.has_bucket.then(|| remote.store.bucket.name.clone()),
+            secrets: remote.record.key_names.clone(),
+        }
+    }
 }

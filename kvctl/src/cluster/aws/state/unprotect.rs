@@ -4,8 +4,7 @@
 
 use super::cache;
 use super::pull::{SecretUse, resolve_current};
-use super::transaction::{current, with_lock};
-use crate::cluster::aws::account::connection::AwsTarget;
+use super::transaction::{AwsCommand, in_transaction};
 use crate::cluster::layout::LayoutOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -13,7 +12,7 @@ use crate::session::Session;
 
 pub(crate) async fn run(session: &Session, name: Option<&str>, layout: &LayoutOptions) -> Result<Exit, CommandError> {
     let target = resolve_current(session, name, layout, SecretUse::None).await?;
-    let changed = with_lock(session, &target, Box::pin(turn_off(session, &target))).await?;
+    let changed = Box::pin(in_transaction(session, &target, SecretUse::None, turn_off)).await?;
     let name = target.name.as_str();
     if session.is_machine_readable() {
         session.ui.json(&serde_json::json!({ "cluster": name, "deletion_protection": false, "changed": changed }))?;
@@ -26,15 +25,15 @@ pub(crate) async fn run(session: &Session, name: Option<&str>, layout: &LayoutOp
 }
 
 /// Changes the state directory, which the transaction publishes. Returns whether the protection was on.
-async fn turn_off(session: &Session, target: &AwsTarget) -> Result<bool, CommandError> {
+async fn turn_off(AwsCommand { session, target, transaction }: AwsCommand<'_>) -> Result<bool, CommandError> {
     let name = target.name.as_str();
     let mut config = cache::read_config(session, target)?.ok_or_else(|| {
         let region = target.network.region();
         CommandError::usage(format!("there is no cluster {name} in {region}"))
             .hint(format!("to see the account's clusters: kvctl cluster list --provider aws --region {region}"))
     })?;
-    let shared = current()?;
-    let mut remote = shared.lock().await;
+
+    let mut remote = transaction.remote.lock().await;
     if remote.record.config.iter().chain([&config]).all(|one| one.network.deletion_protection != Some(true)) {
         return Ok(false);
     }

@@ -13,7 +13,7 @@ use super::service::{ServiceEstimate, ServiceLevel, is_absent};
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::nodes::sessions;
-use crate::cluster::aws::observation;
+use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::safeguards::{backups, lost_data};
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
@@ -109,7 +109,7 @@ async fn check_resources(
     not_asked: Option<CommandError>,
 ) -> Result<Option<DoctorCheck>, CommandError> {
     let connected = target.connect_without_binary(session).await?;
-    let observed = observation::observe(target, &connected, CommandStage::Untouched).await?.observed;
+    let observed = observe::read_resources(target, &connected, CommandStage::Untouched).await?;
     let estimate = ServiceEstimate::of(&target.network, &observed);
     let found = match estimate.level {
         _ if lost_data::is_lost(target, &observed)? => format!("the data is lost: {}", lost_data::EVIDENCE),

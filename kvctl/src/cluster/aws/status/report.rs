@@ -17,7 +17,7 @@ use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
-use crate::cluster::aws::observation::{self, ObservedPlan};
+use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::safeguards::{alerts, lost_data};
 use crate::cluster::health::certificates;
@@ -150,12 +150,12 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     let mut connected = target.connect_without_binary(session).await?;
     // A cluster that another release deployed has that release's boot script, which is no fault.
     connected.desired.retain(|resource| !matches!(&resource.spec, Spec::Object(object) if object.is_support_file()));
-    let mut observation = observation::observe(target, &connected, CommandStage::Untouched).await?;
+    let mut observation = observe::plan(target, &connected, CommandStage::Untouched).await?;
     infra::desired::accept_earlier_alarms(
         &mut connected.desired,
         observation.observed.found.iter().map(|found| &found.spec),
     );
-    observation.plan = observation::plan_as_current_manager(&connected.desired, &observation.observed);
+    observation.plan = observe::plan_as_current_manager(&connected.desired, &observation.observed);
     let observed = &observation.observed;
     let mut desired: BTreeMap<Kind, usize> = BTreeMap::new();
     for resource in &connected.desired {

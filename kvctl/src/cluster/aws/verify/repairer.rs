@@ -9,13 +9,13 @@ use infra::provider::aws;
 use infra::resource::Kind;
 use infra::verify::snapshot::Snapshot;
 
-use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::aws::observation;
 use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::safeguards::lost_data;
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
-use crate::session::Session;
 use crate::state::{ClusterDir, ClusterLock};
 
 /// The command that resumes an unfinished repair.
@@ -25,8 +25,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// A cluster under repair. Its lock excludes other kvctl processes on this machine.
 pub(crate) struct DriftRepairer<'a> {
-    session: &'a Session,
-    target: &'a AwsTarget,
+    command: AwsCommand<'a>,
     connected: AwsConnection,
     _lock: ClusterLock,
     changed: bool,
@@ -37,11 +36,12 @@ impl<'a> DriftRepairer<'a> {
     ///
     /// # Errors
     /// The credentials are rejected (exit 15), or another command holds the lock. Nothing was changed.
-    pub(crate) async fn begin(session: &'a Session, target: &'a AwsTarget) -> Result<Self, CommandError> {
+    pub(crate) async fn begin(command: AwsCommand<'a>) -> Result<Self, CommandError> {
+        let AwsCommand { session, target, .. } = command;
         let connected = target.connect_without_binary(session).await?;
         ClusterDir::ensure_dir(target.dir.root())?;
         let lock = target.dir.lock()?;
-        Ok(Self { session, target, connected, _lock: lock, changed: false })
+        Ok(Self { command, connected, _lock: lock, changed: false })
     }
 
     pub(crate) fn account(&self) -> &str {
@@ -57,10 +57,10 @@ impl<'a> DriftRepairer<'a> {
     /// # Errors
     /// AWS does not respond.
     pub(crate) async fn observe(&self, taken: String) -> Result<Snapshot, CommandError> {
-        let cluster = self.target.name.as_str();
+        let cluster = self.command.target.name.as_str();
         aws::take_snapshot(&self.connected.cloud, cluster, &self.connected.desired, taken)
             .await
-            .map_err(|failure| failure::from_call(&failure, &self.target.network, self.stage()))
+            .map_err(|failure| failure::from_call(&failure, &self.command.target.network, self.stage()))
     }
 
     /// Applies a plan.
@@ -72,17 +72,10 @@ impl<'a> DriftRepairer<'a> {
             matches!(step.kind(), Kind::Volume | Kind::Instance) && matches!(step.action, StepAction::Create { .. })
         };
         if plan.steps.iter().any(creates_node) {
-            let now = Box::pin(observation::observe(self.target, &self.connected, self.stage())).await?;
-            lost_data::require_consent(self.session, self.target, &self.connected, &now.observed).await?;
+            let now = Box::pin(observe::read_resources(self.command.target, &self.connected, self.stage())).await?;
+            lost_data::require_consent(self.command.session, self.command.target, &self.connected, &now).await?;
         }
-        // The lineage needs the CA, which only the machine that created the cluster has. Rules need no lineage.
-        let lineage = self.target.lineage().unwrap_or_default();
-        let stage = self.stage();
         self.changed = true;
-        let outcome = apply_plan(self.session, &self.connected.cloud, plan, STEP_TIMEOUT, lineage, stage).await?;
-        match failure::from_outcome(&outcome, COMMAND, &self.target.network) {
-            Some(error) => Err(error),
-            None => Ok(()),
-        }
+        apply_plan(self.command, &self.connected, plan, STEP_TIMEOUT, COMMAND).await.map(drop)
     }
 }

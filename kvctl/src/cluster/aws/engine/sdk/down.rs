@@ -8,24 +8,27 @@ use std::time::Duration;
 
 use infra::observed::ObservedCluster;
 use infra::plan::Plan;
-use infra::provider::Cloud;
 use infra::resource::Kind;
 use kvnode_runtime::clock;
 use serde::Serialize;
 
+use super::DEFAULT_TIMEOUT;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
-use crate::cluster::aws::resources::kept_bucket;
+use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::resources::remains::Remains;
+use crate::cluster::aws::resources::{kept_bucket, observe};
 use crate::cluster::aws::safeguards::alerts;
-use crate::cluster::aws::state;
+use crate::cluster::aws::state::AwsCommand;
+use crate::cluster::options::DownOptions;
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::ClusterDir;
-use crate::ui::{OutputMode, pluralize};
+use crate::ui::pluralize;
 
 /// Maximum number of removal plans per run. Later rounds delete resources that became visible in the meantime.
 const MAX_ROUNDS: u32 = 3;
@@ -38,16 +41,6 @@ const OBSERVATION_INTERVAL: Duration = Duration::from_millis(500);
 const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster down");
 /// Maximum number of names listed per resource kind.
 const MAX_LISTED_NAMES: usize = 8;
-
-/// The default timeout. Deleting load balancers and gateways takes minutes, and network interfaces can linger for half
-/// an hour.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
-
-pub(crate) struct SdkDownOptions {
-    pub(crate) delete_data: bool,
-    pub(crate) dry_run: bool,
-    pub(crate) timeout: Duration,
-}
 
 #[derive(Serialize)]
 struct AwsDownReport<'a> {
@@ -63,37 +56,38 @@ struct AwsDownReport<'a> {
     seconds: f64,
 }
 
-pub(crate) async fn run(session: &Session, target: &AwsTarget, options: &SdkDownOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Result<Exit, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
     let began = clock::monotonic_now();
     let connected = target.connect_without_binary(session).await?;
+    let find_remains = async |observed: &ObservedCluster, plan: &Plan| {
+        let keeps_bucket = kept_resources(plan).contains_key(&Kind::Bucket);
+        Remains::find(transaction, observed, options.delete_data, keeps_bucket).await
+    };
     if options.dry_run {
-        let (observed, plan) = observe(target, &connected, options.delete_data, CommandStage::Untouched).await?;
-        return print_plan(session, &plan, &find_remains(&observed, &plan, options).await?);
+        let (observed, plan) = plan_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+        return print_plan(session, &plan, &find_remains(&observed, &plan).await);
     }
+
     ClusterDir::ensure_dir(target.dir.root())?;
     let lock = target.dir.lock()?;
     let (observed, mut plan) =
         plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
     let mut deleted = 0;
     if !plan.is_empty() {
-        refuse_blocked(&plan, CommandStage::Untouched)?;
+        failure::refuse_blocked(&plan, AwsEngine::Sdk, CommandStage::Untouched)?;
         session.ui.note(plan.listing().trim_end());
-        let what = format!(
-            "This deletes {} of cluster {} in {}, account {}",
-            format_resource_count(plan.steps.len()),
-            target.name,
-            target.network.region(),
-            connected.caller.account
-        );
+        let what = format!("This deletes {} of cluster {}", format_resource_count(plan.steps.len()), target.name,);
         session.ui.confirm(&what, target.name.as_str())?;
         if !session.settings.yes {
             // The resources may have changed while the prompt was open.
-            let (observed, _) = observe(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+            let (observed, _) = plan_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
             plan.check(&observed).map_err(|stale| {
                 CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
             })?;
         }
     }
+
     let mut rounds = 0;
     while !plan.is_empty() {
         rounds += 1;
@@ -102,54 +96,45 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget, options: &SdkDown
             return Err(CommandError::new(Exit::Partial, message).hint("to continue: kvctl cluster down"));
         }
         let stage = if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES };
-        refuse_blocked(&plan, stage)?;
-        let left = options.timeout.saturating_sub(clock::monotonic_now().duration_since(began));
-        let outcome = apply_plan(session, &connected.cloud, &plan, left, String::new(), stage).await?;
-        deleted += outcome.done.len();
-        if let Some(error) = failure::from_outcome(&outcome, "kvctl cluster down", &target.network) {
-            return Err(error);
-        }
+        failure::refuse_blocked(&plan, AwsEngine::Sdk, stage)?;
+        let left =
+            options.timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
+        deleted += apply_plan(command, &connected, &plan, left, "kvctl cluster down").await?;
         plan = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?.1;
     }
+
     let kept = kept_resources(&plan);
     for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
-        state::lock_for_cleanup(options.delete_data).await?;
+        transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
     }
     drop(lock);
     if options.delete_data {
-        Box::pin(state::delete_state(session, target)).await?;
+        Box::pin(transaction.delete_state()).await?;
     }
+
     let document = AwsDownReport {
         cluster: target.name.as_str(),
         label: &target.state_entry.label,
         deleted,
         kept,
-        remains: find_remains(&observed, &plan, options).await?,
+        remains: find_remains(&observed, &plan).await,
         data_deleted: options.delete_data,
         calls: connected.cloud.clients().log().count(),
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
     };
-    print_report(session, &document)
-}
-
-async fn find_remains(
-    observed: &ObservedCluster,
-    plan: &Plan,
-    options: &SdkDownOptions,
-) -> Result<Remains, CommandError> {
-    Remains::find(observed, options.delete_data, kept_resources(plan).contains_key(&Kind::Bucket)).await
+    print_result(session, &document, |ui| ui.outcome(render_report(&document)))?;
+    Ok(Exit::Ok)
 }
 
 /// Observes the cluster's resources and plans their removal.
-async fn observe(
+async fn plan_removal(
     target: &AwsTarget,
     connected: &AwsConnection,
     delete_data: bool,
     stage: CommandStage,
 ) -> Result<(ObservedCluster, Plan), CommandError> {
-    let observed = connected.cloud.observe(target.name.as_str(), &connected.desired).await;
-    let mut observed = observed.map_err(|failure| failure::from_call(&failure, &target.network, stage))?;
+    let mut observed = observe::read_resources(target, connected, stage).await?;
     let bucket = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
     let topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
     let mut plan = Plan::removal(&observed, !delete_data);
@@ -167,7 +152,7 @@ async fn plan_remaining_removal(
 ) -> Result<(ObservedCluster, Plan), CommandError> {
     let mut observations = 1;
     loop {
-        let (observed, plan) = observe(target, connected, delete_data, stage).await?;
+        let (observed, plan) = plan_removal(target, connected, delete_data, stage).await?;
         if !plan.is_empty() || observations == REQUIRED_EMPTY_OBSERVATIONS {
             return Ok((observed, plan));
         }
@@ -194,39 +179,11 @@ fn format_resource_count(resources: usize) -> String {
     pluralize(resources, "resource")
 }
 
-fn refuse_blocked(plan: &Plan, stage: CommandStage) -> Result<(), CommandError> {
-    if plan.blockers.is_empty() {
-        return Ok(());
-    }
-    let lines = failure::blocker_lines(&plan.blockers);
-    let unseen = plan.blockers.iter().any(|one| matches!(one, infra::plan::Blocker::Unseen(_)));
-    let exit = if unseen { Exit::Undetermined } else { Exit::Refused };
-    let mut error = CommandError::new(exit, lines.join("\n"));
-    if failure::describe_other_manager(&plan.blockers).is_some() {
-        error = failure::SWITCH_ENGINE_HINTS.into_iter().fold(error, CommandError::hint);
-    }
-    Err(error.hint(stage.hint()))
-}
-
 fn print_plan(session: &Session, plan: &Plan, remains: &Remains) -> Result<Exit, CommandError> {
-    match session.settings.output {
-        OutputMode::Table => session
-            .ui
-            .line(format!("{}\n{}", plan.verdict(), plan.listing()).trim_end().to_owned() + &remains.render())?,
-        OutputMode::Json => session.ui.json(plan)?,
-        OutputMode::Jsonl => session.ui.json_line(plan)?,
-    }
-    refuse_blocked(plan, CommandStage::Untouched)?;
+    let text = format!("{}\n{}", plan.verdict(), plan.listing()).trim_end().to_owned() + &remains.render();
+    print_result(session, plan, |ui| ui.line(text))?;
+    failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
     Ok(if plan.is_empty() { Exit::Ok } else { Exit::Findings })
-}
-
-fn print_report(session: &Session, document: &AwsDownReport<'_>) -> Result<Exit, CommandError> {
-    match session.settings.output {
-        OutputMode::Json => session.ui.json(document)?,
-        OutputMode::Jsonl => session.ui.json_line(document)?,
-        OutputMode::Table => session.ui.outcome(render_report(document))?,
-    }
-    Ok(Exit::Ok)
 }
 
 fn render_report(document: &AwsDownReport<'_>) -> String {

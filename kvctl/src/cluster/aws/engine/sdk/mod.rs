@@ -4,5 +4,7 @@
 
 pub(crate) mod down;
 pub(crate) mod plan;
-pub(crate) mod stage;
 pub(crate) mod up;
+
+/// The default timeout. Load balancers and gateways take minutes, and network interfaces can linger for half an hour.
+const DEFAULT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(45 * 60);

@@ -5,41 +5,157 @@
 use std::path::Path;
 
 use certificates::write_private;
+use infra::plan::{NewPublicAccess, Outage, Plan, PlanStep, StepAction};
+use infra::pricing::{self, CostEstimate};
+use infra::provider::aws::PreflightReport;
+use serde::Serialize;
 
-use crate::cluster::aws::account::connection::AwsTarget;
-use crate::cluster::aws::observation;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::failure;
+use crate::cluster::aws::change::NodeChangePreview;
+use crate::cluster::aws::observation::PendingChange;
+use crate::cluster::aws::resources::observe::ObservedPlan;
+use crate::cluster::aws::resources::overview::{self, print_result};
+use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::safeguards::lost_data;
+use crate::cluster::aws::state::StatePlan;
+use crate::cluster::options::UpOptions;
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::OutputMode;
+use crate::ui::Tone;
+
+/// The JSON output of a plan.
+#[derive(Serialize)]
+struct AwsPlanReport<'a> {
+    cluster: &'a str,
+    account: &'a str,
+    region: &'a str,
+    verdict: PlanVerdict,
+    read_at: &'a str,
+    calls: usize,
+    preflight: Option<&'a PreflightReport>,
+    cost: CostEstimate,
+    /// The outage that needs `--accept-outage`, if any.
+    outage: Option<Outage>,
+    nodes: Option<&'a NodeChangePreview>,
+    /// Network access that is now blocked and that the plan would reopen.
+    openings: Vec<NewPublicAccess>,
+    state: StatePlan,
+    plan: &'a Plan,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum PlanVerdict {
+    /// Everything is as desired.
+    NoChanges,
+    /// The plan has changes and can be applied.
+    Changes,
+    /// The plan has changes, but a blocker or the preflight forbids them.
+    Blocked,
+}
 
 pub(crate) async fn run(
     session: &Session,
     target: &AwsTarget,
-    binary: Option<&Path>,
+    options: &UpOptions,
     out: Option<&Path>,
-    skip_preflight: bool,
 ) -> Result<Exit, CommandError> {
-    let connected = target.connect(session, binary).await?;
-    let (observation, _) = observation::observe_with_node_change(session, target, &connected).await?;
-    let preflight = observation::check_before_apply(target, &connected, &observation.plan, skip_preflight).await;
-    let cost = observation::estimate_cost(target, &connected);
-    let document = observation.document(&connected, &target.network, preflight.as_ref(), &cost);
-    match session.settings.output {
-        OutputMode::Table => session.ui.line(observation.render(session, preflight.as_ref()))?,
-        OutputMode::Json => session.ui.json(&document)?,
-        OutputMode::Jsonl => session.ui.json_line(&document)?,
-    }
-    lost_data::warn(session, target, &observation.observed)?;
+    let connected = target.connect(session, options.kvnode.as_deref()).await?;
+    let mut pending = PendingChange::observe(session, target, &connected, options).await?;
+    pending.run_preflight(target, &connected, options).await;
+    let ObservedPlan { observed, plan, calls, at } = &pending.resources;
+
+    let document = AwsPlanReport {
+        cluster: &plan.cluster,
+        account: &connected.caller.account,
+        region: target.network.region(),
+        verdict: verdict(&pending),
+        read_at: at,
+        calls: *calls,
+        preflight: pending.preflight.as_ref(),
+        cost: pricing::estimate(target.network.region(), connected.desired.iter()),
+        outage: pending.nodes.outage(plan),
+        nodes: pending.nodes.preview(),
+        openings: plan.openings(plan),
+        state: pending.state,
+        plan,
+    };
+    print_result(session, &document, |ui| ui.line(render(session, target, &connected, &pending)))?;
+    lost_data::warn(session, target, observed)?;
+
     if let Some(path) = out {
-        let text = observation
-            .plan
-            .to_json()
-            .map_err(|error| CommandError::failed("cannot write the plan").because(&error))?;
+        let text = plan.to_json().map_err(|error| CommandError::failed("cannot write the plan").because(&error))?;
         write_private(path, text.as_bytes())
             .map_err(|error| CommandError::failed(format!("cannot write {}", path.display())).because(&error))?;
         session.ui.note(format!("saved the plan to {}; to apply it: kvctl cluster up --plan {0}", path.display()));
     }
-    Ok(observation.exit(preflight.as_ref()))
+
+    Ok(match pending.refuse_blocked(AwsEngine::Sdk) {
+        _ if !observed.unseen.is_empty() => Exit::Undetermined,
+        Err(refusal) => refusal.exit(),
+        Ok(()) if document.verdict == PlanVerdict::Changes => Exit::Findings,
+        Ok(()) => Exit::Ok,
+    })
+}
+
+fn verdict(pending: &PendingChange<'_>) -> PlanVerdict {
+    match pending.refuse_blocked(AwsEngine::Sdk) {
+        Err(_) => PlanVerdict::Blocked,
+        Ok(()) if pending.resources.plan.is_empty() && pending.is_settled() => PlanVerdict::NoChanges,
+        Ok(()) => PlanVerdict::Changes,
+    }
+}
+
+fn render_headline(session: &Session, pending: &PendingChange<'_>) -> String {
+    let ObservedPlan { observed, plan, calls, at } = &pending.resources;
+    let word = match verdict(pending) {
+        PlanVerdict::NoChanges => session.ui.paint(Tone::Good, "NO CHANGES"),
+        PlanVerdict::Changes => session.ui.paint(Tone::Warning, "CHANGES"),
+        PlanVerdict::Blocked => session.ui.paint(Tone::Bad, "BLOCKED"),
+    };
+
+    let counts = plan.verdict();
+    let summary = if !plan.is_empty() || pending.is_settled() {
+        counts.split_once("  ").map_or(counts.as_str(), |(_, rest)| rest)
+    } else if pending.nodes.is_pending() {
+        &format!("{}: its nodes do not match the specification yet", plan.cluster)
+    } else {
+        &format!("{}: no resource changes", plan.cluster)
+    };
+    let denied = if observed.unseen.is_empty() { "no".to_owned() } else { observed.unseen.len().to_string() };
+    format!("{word}  {summary}      (read {at}, {calls} calls, {denied} reads denied)")
+}
+
+/// Renders the verdict, the steps, the preflight and the cost.
+pub(super) fn render(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    pending: &PendingChange<'_>,
+) -> String {
+    let plan = &pending.resources.plan;
+    let created = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }));
+    let summary = overview::render_creations(created.map(PlanStep::kind), pluralize_kind);
+    let mut text = format!("{}\n{summary}{}", render_headline(session, pending), plan.listing());
+
+    text.extend(pending.nodes.outage(plan).map(|outage| format!("outage   {outage}; requires --accept-outage\n")));
+    text.extend(plan.openings(plan).iter().map(|opening| format!("opens    {opening}\n")));
+    if let Some(PreflightReport { problems, warnings, facts }) = &pending.preflight {
+        text.extend(problems.iter().map(|problem| format!("refused  {}\n         {}\n", problem.what, problem.fix)));
+        text.extend(warnings.iter().map(|warning| format!("warning  {warning}\n")));
+        text.extend(facts.iter().map(|fact| format!("checked  {fact}\n")));
+    }
+    if failure::describe_other_manager(&plan.blockers).is_some() {
+        text.extend(failure::switch_engine_hints(AwsEngine::Sdk).map(|line| format!("manager  {line}\n")));
+    }
+
+    text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
+    text.push_str(&pending.state.render());
+    if verdict(pending) != PlanVerdict::NoChanges {
+        text.push_str(&overview::render_cost(&target.network, &connected.desired));
+    }
+    text.trim_end().to_owned()
 }

@@ -1,18 +1,21 @@
-//! Applies a confirmed Terraform plan, and works around the provider's calls that the operator's policy denies.
+//! Applies a confirmed Terraform plan, and does through the SDK what the provider cannot, or may not.
 //!
 //! Terraform cannot continue a plan, so a workaround plans again. The new plan may change only confirmed resources.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Kind;
-use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TERRAFORM, TerraformResourceChange};
+use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
-use super::driver::{TerraformDriver, TerraformObservation};
+use super::driver::TerraformDriver;
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::resources::observe::ObservedPlan;
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{Error, TerraformPlanFile};
@@ -24,62 +27,82 @@ pub(super) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
 const DEFAULT_GROUP_TYPE: &str = "aws_default_security_group";
 const TAG_PROPAGATION: Duration = Duration::from_secs(30);
 
-/// Applies `planned`. `seen` is the observation that it was made from, or `None` for a saved plan, which is applied
-/// exactly or not at all.
+/// Terraform's plan, and the steps that kvctl takes before it.
+pub(crate) struct TerraformPlan {
+    pub(super) file: TerraformPlanFile,
+    /// See [`instance_repairs`]. A saved plan has none.
+    pub(super) repairs: Option<Plan>,
+    /// The nodes whose instances the plan replaces.
+    pub(super) outdated: Vec<NodeName>,
+    /// A saved plan is applied exactly or not at all.
+    pub(super) is_saved: bool,
+}
+
+impl TerraformPlan {
+    /// Plans against the remote state, or without `remote` against an empty one.
+    pub(super) async fn create(
+        driver: &TerraformDriver<'_>,
+        seen: &ObservedPlan,
+        outdated: &[NodeName],
+        remote: bool,
+    ) -> Result<Self, CommandError> {
+        let file = driver.plan_desired(&seen.observed, outdated, remote).await?;
+        Ok(Self { file, repairs: instance_repairs(&seen.plan, outdated), outdated: outdated.to_vec(), is_saved: false })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.file.changes.is_empty() && self.repairs.is_none()
+    }
+}
+
 pub(super) async fn run(
+    command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
-    planned: &TerraformPlanFile,
-    seen: Option<&TerraformObservation>,
+    plan: &TerraformPlan,
 ) -> Result<(), CommandError> {
-    let continued = driver.connected.cloud.continue_tokens(&driver.desired).await;
+    let continued = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
     continued.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
-    let planned = match seen {
-        Some(seen) if Box::pin(restore_instance_groups(driver, seen)).await? => {
-            &Box::pin(plan_again(driver, planned, &seen.outdated)).await?
+
+    // The repairs come first, because a load balancer registers only running instances.
+    let planned = match &plan.repairs {
+        Some(repairs) => {
+            apply_plan(command, &driver.connected, repairs, driver.time_left(), COMMAND).await?;
+            &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await?
         }
-        _ => planned,
+        None => &plan.file,
     };
+
     let mut is_tag_late = false;
-    let applied = driver.apply_inspecting_failure("apply", planned, |error| is_tag_late = is_late_tag(error)).await;
+    let applied = driver.apply(command.transaction, "apply", planned, |error| is_tag_late = is_late_tag(error)).await;
     if !is_tag_late || driver.session.interruption.is_requested() {
         return applied;
     }
+
     let explanation = "EC2 may not have applied the new tag of the VPC's default group yet";
-    if seen.is_none() {
+    if plan.is_saved {
         return applied.map_err(|error| error.hint(format!("{explanation}; a new plan continues")));
     }
     driver.session.ui.note(format!("{explanation}; trying again"));
     clock::sleep(TAG_PROPAGATION.div_f64(driver.session.settings.aws.haste)).await;
-    driver.apply("apply", &Box::pin(plan_again(driver, planned, &[])).await?).await
+    let rest = Box::pin(plan_again(driver, planned, &[])).await?;
+    driver.apply(command.transaction, "apply", &rest, |_| ()).await
 }
 
-/// Restores the instances' security groups through the SDK, and returns whether any differed. The provider would change
-/// their network interfaces, which have no tags, so a policy could allow that only for the whole account.
-async fn restore_instance_groups(
-    driver: &TerraformDriver<'_>,
-    seen: &TerraformObservation,
-) -> Result<bool, CommandError> {
-    let only_groups = |step: &PlanStep| {
-        let mut step = step.clone();
-        let StepAction::Update { changes, .. } = &mut step.action else { return None };
-        changes.retain(|change| change.field == "groups");
-        (!changes.is_empty()).then_some(step)
-    };
-    let mut plan = Plan::between_as(TERRAFORM, &driver.desired, &seen.observed);
-    // A step with dependencies may need a group that Terraform has yet to create.
-    plan.steps = plan
-        .steps
-        .iter()
-        .filter(|step| step.kind() == Kind::Instance && step.after.is_empty())
-        .filter_map(only_groups)
-        .collect();
-    if plan.steps.is_empty() {
-        return Ok(false);
+/// Returns the steps of `plan` that start stopped instances and restore their security groups, if there are any.
+///
+/// Terraform ignores whether an instance runs. For the groups it would change network interfaces, which have no tags,
+/// so a policy could allow that only for the whole account.
+fn instance_repairs(plan: &Plan, outdated: &[NodeName]) -> Option<Plan> {
+    let mut steps = Vec::new();
+    for mut step in plan.steps.iter().filter(|step| step.kind() == Kind::Instance).cloned() {
+        let StepAction::Update { changes, .. } = &mut step.action else { continue };
+        // A step with dependencies may need a group that Terraform has yet to create.
+        changes.retain(|change| change.field == "running" || (change.field == "groups" && step.after.is_empty()));
+        if !changes.is_empty() && outdated.iter().all(|node| node.as_str() != step.key.role) {
+            steps.push(PlanStep { after: BTreeSet::new(), ..step });
+        }
     }
-    let outcome =
-        apply_plan(driver.session, &driver.connected.cloud, &plan, driver.time_left(), String::new(), AFTER_CHANGES)
-            .await?;
-    failure::from_outcome(&outcome, COMMAND, &driver.target.network).map_or(Ok(true), Err)
+    if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
 }
 
 /// Whether the apply failed only because a change of the default group's rules was denied.
@@ -99,8 +122,9 @@ async fn plan_again(
     confirmed: &TerraformPlanFile,
     outdated: &[NodeName],
 ) -> Result<TerraformPlanFile, CommandError> {
-    let seen = TerraformObservation { outdated: outdated.to_vec(), ..driver.observe(AFTER_CHANGES).await? };
-    let planned = driver.plan_desired(&seen, true).await?;
+    let observed = driver.observe(AFTER_CHANGES).await?.observed;
+    let planned = driver.plan_desired(&observed, outdated, true).await?;
+
     // Terraform replaces a default group whose creation failed, which deletes nothing.
     let is_confirmed = |change: &TerraformResourceChange| {
         let is_harmless = change.kind == DEFAULT_GROUP_TYPE || change.deed == ChangeAction::Update;

@@ -4,8 +4,7 @@
 
 use infra::provider::aws::StateBucketStatus;
 
-use super::driver::TerraformDriver;
-use super::options::TerraformRunOptions;
+use super::driver::{TerraformDriver, TerraformSetup};
 use super::output;
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::error::CommandError;
@@ -16,9 +15,10 @@ use crate::session::Session;
 pub(crate) async fn run(
     session: &Session,
     target: &AwsTarget,
-    options: &TerraformRunOptions<'_>,
+    setup: TerraformSetup<'_>,
+    dry_run: bool,
 ) -> Result<Exit, CommandError> {
-    let driver = TerraformDriver::begin(session, target, options, false).await?;
+    let driver = TerraformDriver::begin(session, target, setup).await?;
     let bucket_status = driver.bucket_status().await?;
     let name = &driver.bucket.name;
     if bucket_status == StateBucketStatus::Complete {
@@ -26,12 +26,12 @@ pub(crate) async fn run(
         return Ok(Exit::Ok);
     }
     let lacks = output::missing_bucket_settings(&bucket_status).join(", ");
-    if options.dry_run {
+    if dry_run {
         session.ui.line(format!("CHANGES  the state bucket {name} would be created (missing: {lacks})"))?;
         return Ok(Exit::Findings);
     }
     session.ui.note(format!("the state bucket {name} will be created (missing: {lacks})"));
-    session.ui.confirm(&format!("This changes account {}", driver.account()), target.name.as_str())?;
+    session.ui.confirm("This sets up the state bucket", target.name.as_str())?;
     driver.ensure_bucket().await?;
     session.ui.line(format!("The state bucket {name} is ready: versioned, encrypted, public access blocked."))?;
     Ok(Exit::Ok)

@@ -17,21 +17,23 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::driver::{TerraformDriver, TerraformObservation, refuse_blocked};
-use super::options::TerraformRunOptions;
+use super::driver::{BinaryUse, TerraformDriver, TerraformSetup};
 use super::{failure, validation_record};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::kept_bucket;
+use crate::cluster::aws::resources::observe::ObservedPlan;
+use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::remains::Remains;
 use crate::cluster::aws::safeguards::alerts;
-use crate::cluster::aws::state;
+use crate::cluster::aws::state::{AwsCommand, Transaction};
+use crate::cluster::options::DownOptions;
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, TerraformPlanFile};
 use crate::session::Session;
-use crate::ui::OutputMode;
 
 /// Address prefixes that Terraform must not destroy: the data volumes, and the bucket with its settings and objects.
 const DETACHED_PREFIXES: [&str; 2] = ["module.nodes.aws_ebs_volume.data[", "module.nodes.aws_s3_"];
@@ -95,46 +97,44 @@ impl DestroyPlan {
 }
 
 /// Takes down a cluster that Terraform manages.
-pub(crate) async fn run(
-    session: &Session,
-    target: &AwsTarget,
-    options: &TerraformRunOptions<'_>,
-) -> Result<Exit, CommandError> {
-    let driver = TerraformDriver::begin(session, target, options, false).await?;
+pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Result<Exit, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let terraform = options.tools.terraform.as_deref();
+    let setup = TerraformSetup { terraform, kvnode: BinaryUse::None, timeout: options.timeout };
+    let driver = TerraformDriver::begin(session, target, setup).await?;
+
     let mut seen = driver.observe(CommandStage::Untouched).await?;
     let kept = exclude_kept(&driver, &mut seen, options.delete_data, CommandStage::Untouched).await?;
     let removal = Plan::removal_as(TERRAFORM, &seen.observed, !options.delete_data);
-    refuse_blocked(target.name.as_str(), &removal)?;
+    aws_failure::refuse_blocked(&removal, AwsEngine::Terraform, CommandStage::Untouched)?;
     let remote = driver.bucket_status().await? != StateBucketStatus::Absent;
     let intent = plan_destroy(&driver, &seen, &removal, kept, options.delete_data, remote).await?;
-    let mut remains = Remains::find(&seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await?;
+    let mut remains =
+        Remains::find(transaction, &seen.observed, options.delete_data, !intent.kept_buckets.is_empty()).await;
     remains.state_buckets.extend(remote.then(|| driver.bucket.name.clone()));
     if options.dry_run {
         return print_plan(session, target, &intent, &remains);
     }
+
     if !intent.is_empty() {
         session.ui.note(intent.render(target.name.as_str()));
-        let what = format!(
-            "This deletes {} resources of cluster {} in {}, account {}",
-            intent.count(),
-            target.name,
-            target.network.region(),
-            driver.account()
-        );
+        let what = format!("This deletes {} resources of cluster {}", intent.count(), target.name,);
         session.ui.confirm(&what, target.name.as_str())?;
         if remote {
-            destroy(&driver, &intent).await?;
+            destroy(transaction, &driver, &intent).await?;
         }
     }
-    let kept_buckets = delete_leftovers(&driver, options.delete_data, &intent).await?;
+
+    let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &intent).await?;
     for bucket in &kept_buckets {
-        state::lock_for_cleanup(options.delete_data).await?;
+        transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
     }
     if options.delete_data {
-        state::lock_for_cleanup(true).await?;
+        transaction.lock_for_cleanup(true).await?;
         delete_remote_state(&driver, remote).await?;
     }
+
     let document = TerraformDownReport {
         cluster: target.name.as_str(),
         engine: "terraform",
@@ -149,7 +149,7 @@ pub(crate) async fn run(
     };
     drop(driver);
     if options.delete_data {
-        Box::pin(state::delete_state(session, target)).await?;
+        Box::pin(transaction.delete_state()).await?;
     }
     print_report(session, &document)
 }
@@ -162,7 +162,7 @@ struct KeptResources {
 
 async fn exclude_kept(
     driver: &TerraformDriver<'_>,
-    seen: &mut TerraformObservation,
+    seen: &mut ObservedPlan,
     delete_data: bool,
     stage: CommandStage,
 ) -> Result<KeptResources, CommandError> {
@@ -175,7 +175,7 @@ async fn exclude_kept(
 
 async fn plan_destroy(
     driver: &TerraformDriver<'_>,
-    seen: &TerraformObservation,
+    seen: &ObservedPlan,
     removal: &Plan,
     KeptResources { buckets: kept_buckets, topic: kept_topic }: KeptResources,
     delete_data: bool,
@@ -227,9 +227,13 @@ fn destroyed_ids(planned: &TerraformPlanFile) -> BTreeSet<String> {
 }
 
 /// Runs Terraform's destroy plan, unless it includes a resource that was not shown to the operator.
-async fn destroy(driver: &TerraformDriver<'_>, intent: &DestroyPlan) -> Result<(), CommandError> {
+async fn destroy(
+    transaction: &Transaction,
+    driver: &TerraformDriver<'_>,
+    intent: &DestroyPlan,
+) -> Result<(), CommandError> {
     if !intent.detached.is_empty() {
-        driver.state_rm(&intent.detached).await?;
+        driver.state_rm(transaction, &intent.detached).await?;
     }
     let planned = driver.plan(PlanMode::Destroy).await?;
     let shown: BTreeSet<&str> = intent.changes.changes.iter().map(|one| one.address.as_str()).collect();
@@ -239,12 +243,13 @@ async fn destroy(driver: &TerraformDriver<'_>, intent: &DestroyPlan) -> Result<(
         return Err(CommandError::new(Exit::Refused, message)
             .hint(format!("nothing was destroyed; run the command again: {COMMAND}")));
     }
-    if planned.changes.is_empty() { Ok(()) } else { driver.apply("destroy", &planned).await }
+    if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_| ()).await }
 }
 
 /// Deletes the cluster's remaining resources. Any that were not shown to the operator are parts of ones that were.
 /// Returns the names of the buckets that are kept.
 async fn delete_leftovers(
+    command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
     delete_data: bool,
     intent: &DestroyPlan,
@@ -254,16 +259,11 @@ async fn delete_leftovers(
         let mut seen = driver.observe(AFTER_CHANGES).await?;
         let buckets = exclude_kept(driver, &mut seen, delete_data, AFTER_CHANGES).await?.buckets;
         let plan = Plan::removal_as(TERRAFORM, &seen.observed, !delete_data);
-        refuse_blocked(target.name.as_str(), &plan)?;
+        aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, AFTER_CHANGES)?;
         if plan.is_empty() {
             return Ok(buckets.into_iter().map(|bucket| bucket.name).collect());
         }
-        let left = driver.time_left();
-        let outcome =
-            apply_plan(driver.session, &driver.connected.cloud, &plan, left, String::new(), AFTER_CHANGES).await?;
-        if let Some(error) = aws_failure::from_outcome(&outcome, COMMAND, &target.network) {
-            return Err(error);
-        }
+        apply_plan(command, &driver.connected, &plan, driver.time_left(), COMMAND).await?;
     }
     let message =
         format!("some resources of cluster {} still exist ({} were to be destroyed)", target.name, intent.count());
@@ -298,11 +298,7 @@ fn print_plan(
         "kept_bucket": intent.kept_buckets.first().map(|bucket| &bucket.name),
         "kept_buckets": intent.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
     });
-    match session.settings.output {
-        OutputMode::Table => session.ui.line(intent.render(target.name.as_str()) + &remains.render())?,
-        OutputMode::Json => session.ui.json(&document)?,
-        OutputMode::Jsonl => session.ui.json_line(&document)?,
-    }
+    print_result(session, &document, |ui| ui.line(intent.render(target.name.as_str()) + &remains.render()))?;
     Ok(if intent.is_empty() { Exit::Ok } else { Exit::Findings })
 }
 
@@ -319,10 +315,6 @@ fn print_report(session: &Session, document: &TerraformDownReport<'_>) -> Result
     text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
     text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
     text.push_str(&document.remains.render());
-    match session.settings.output {
-        OutputMode::Json => session.ui.json(document)?,
-        OutputMode::Jsonl => session.ui.json_line(document)?,
-        OutputMode::Table => session.ui.outcome(text)?,
-    }
+    print_result(session, document, |ui| ui.outcome(text))?;
     Ok(Exit::Ok)
 }

@@ -1,29 +1,27 @@
 //! Runs Terraform for one cluster: its workspace, its state bucket, and observations of its resources.
 //!
-//! It refuses a cluster that another engine manages. Its callers evaluate the plans.
+//! Its callers evaluate the plans.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use infra::observed::ObservedCluster;
-use infra::plan::{Blocker, Plan, ResourceComparison, is_machine_of, with_manager_tag};
-use infra::provider::Cloud;
+use infra::plan::{ResourceComparison, is_machine_of};
 use infra::provider::aws::{StateBucket, StateBucketStatus};
-use infra::resource::DesiredResource;
-use infra::terraform::{LockInfo, MAX_LOCK_BYTES, StateBackend, TERRAFORM};
+use infra::terraform::{LockInfo, MAX_LOCK_BYTES, StateBackend};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
-use super::options::TerraformRunOptions;
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
 use super::{balancer_key, failure, validation_record};
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
-use crate::cluster::aws::change::NodeChange;
-use crate::cluster::aws::state::{self, StatePlan};
+use crate::cluster::aws::resources::observe::{self, ObservedPlan};
+use crate::cluster::aws::state::{AwsCommand, Transaction};
+use crate::cluster::options::UpOptions;
+use crate::context::AwsEngine;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, RunControl, TerraformBinary, TerraformPlanFile, TerraformWorkspace};
 use crate::session::Session;
 use crate::state::{ClusterDir, ClusterLock};
@@ -31,13 +29,39 @@ use crate::state::{ClusterDir, ClusterLock};
 /// The Terraform workspace's directory, relative to the cluster's directory.
 const WORKSPACE_DIR: &str = "terraform";
 
+/// The default timeout. Load balancers, gateways and their network interfaces take minutes.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// The options that every run of Terraform takes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TerraformSetup<'a> {
+    /// The path of the Terraform binary, if one was given.
+    pub(crate) terraform: Option<&'a Path>,
+    pub(crate) kvnode: BinaryUse<'a>,
+    pub(crate) timeout: Option<Duration>,
+}
+
+/// Whether a run deploys kvnode.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum BinaryUse<'a> {
+    #[default]
+    None,
+    /// Holds its path, if one was given.
+    Required(Option<&'a Path>),
+}
+
+impl<'a> TerraformSetup<'a> {
+    pub(super) fn of_up(options: &'a UpOptions) -> Self {
+        let kvnode = BinaryUse::Required(options.kvnode.as_deref());
+        Self { terraform: options.tools.terraform.as_deref(), kvnode, timeout: options.timeout }
+    }
+}
+
 /// Runs Terraform for one cluster. The cluster's lock excludes other kvctl processes on this machine.
 pub(crate) struct TerraformDriver<'a> {
     pub(super) session: &'a Session,
     pub(super) target: &'a AwsTarget,
     pub(super) connected: AwsConnection,
-    /// The desired resources, tagged as managed by Terraform.
-    pub(super) desired: Vec<DesiredResource>,
     pub(super) workspace: TerraformWorkspace,
     pub(super) backend: StateBackend,
     pub(super) bucket: StateBucket,
@@ -47,61 +71,47 @@ pub(crate) struct TerraformDriver<'a> {
     _lock: Option<ClusterLock>,
 }
 
-/// The observed resources, and their differences from those that Terraform should have created.
-pub(super) struct TerraformObservation {
-    pub(super) observed: ObservedCluster,
-    pub(super) plan: Plan,
-    /// Nodes whose instances the next plan replaces.
-    pub(super) outdated: Vec<NodeName>,
-    pub(super) state: StatePlan,
-}
-
 impl<'a> TerraformDriver<'a> {
-    /// Finds Terraform, connects to AWS and prepares the workspace. `needs_binary` is true if the kvnode binary is
-    /// required.
+    /// Finds Terraform, connects to AWS and prepares the workspace.
     ///
     /// # Errors
     /// No usable Terraform or credentials were found, or another kvctl holds the lock. Nothing was changed.
     pub(crate) async fn begin(
         session: &'a Session,
         target: &'a AwsTarget,
-        options: &TerraformRunOptions<'_>,
-        needs_binary: bool,
+        setup: TerraformSetup<'_>,
     ) -> Result<Self, CommandError> {
-        Self::open(session, target, options, needs_binary, true).await
+        Self::open(session, target, setup, true).await
     }
 
     /// Like [`TerraformDriver::begin`], but for one stage of a running command, with its own network and deadline.
-    pub(super) async fn for_stage(
-        session: &'a Session,
-        target: &'a AwsTarget,
-        options: &TerraformRunOptions<'_>,
-    ) -> Result<Self, CommandError> {
-        Self::open(session, target, options, true, false).await
+    pub(super) async fn for_stage(command: AwsCommand<'a>, setup: TerraformSetup<'_>) -> Result<Self, CommandError> {
+        Self::open(command.session, command.target, setup, false).await
     }
 
     async fn open(
         session: &'a Session,
         target: &'a AwsTarget,
-        options: &TerraformRunOptions<'_>,
-        needs_binary: bool,
+        setup: TerraformSetup<'_>,
         locks: bool,
     ) -> Result<Self, CommandError> {
         let began = clock::monotonic_now();
         enforce_loopback_only(session)?;
         let settings = &session.settings;
-        let named = options.terraform.or(settings.terraform.as_deref());
+        let named = setup.terraform.or(settings.terraform.as_deref());
         let profile = target.network.draft().profile.as_deref();
         let binary = TerraformBinary::find(named, &settings.search_path, profile).await;
         let binary = binary.map_err(|error| failure::from_terraform(&error, "version"))?;
         let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
-        let connected = if needs_binary {
-            target.connect(session, options.kvnode).await?
-        } else {
-            target.connect_without_binary(session).await?
+
+        let mut connected = match setup.kvnode {
+            BinaryUse::Required(path) => target.connect(session, path).await?,
+            BinaryUse::None => target.connect_without_binary(session).await?,
         };
+        connected.engine = AwsEngine::Terraform;
         ClusterDir::ensure_dir(target.dir.root())?;
         let lock = locks.then(|| target.dir.lock()).transpose()?;
+
         let backend = StateBackend::of(&target.network, &connected.caller.account);
         let endpoint = settings.aws.endpoint.as_deref();
         let plain = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
@@ -112,12 +122,12 @@ impl<'a> TerraformDriver<'a> {
             policy: (!plain).then(|| backend.policy()),
         };
         Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
+
         let dir = target.dir.root().join(WORKSPACE_DIR);
         let workspace = TerraformWorkspace::prepare(&dir, binary, &backend, endpoint.is_some());
         let workspace = workspace.map_err(|error| failure::from_terraform(&error, "prepare"))?;
-        let desired = with_manager_tag(TERRAFORM, &connected.desired);
-        let deadline = began + options.timeout;
-        Ok(Self { session, target, connected, desired, workspace, backend, bucket, began, deadline, _lock: lock })
+        let deadline = began + setup.timeout.unwrap_or(DEFAULT_TIMEOUT);
+        Ok(Self { session, target, connected, workspace, backend, bucket, began, deadline, _lock: lock })
     }
 
     pub(crate) fn account(&self) -> &str {
@@ -135,41 +145,8 @@ impl<'a> TerraformDriver<'a> {
     }
 
     /// Observes the cluster and compares it with the desired resources.
-    pub(super) async fn observe(&self, stage: CommandStage) -> Result<TerraformObservation, CommandError> {
-        let observed = self.connected.cloud.observe(self.target.name.as_str(), &self.desired).await;
-        let observed = observed.map_err(|failure| aws_failure::from_call(&failure, &self.target.network, stage))?;
-        let plan = Plan::between_as(TERRAFORM, &self.desired, &observed);
-        Ok(TerraformObservation { observed, plan, outdated: Vec::new(), state: StatePlan::default() })
-    }
-
-    /// Observes the cluster and checks that Terraform may change it.
-    ///
-    /// # Errors
-    /// Another engine manages it or a resource name is taken (exit 13), or a read was denied (exit 11).
-    pub(super) async fn observe_as_manager(&self) -> Result<TerraformObservation, CommandError> {
-        let seen = self.observe(CommandStage::Untouched).await?;
-        refuse_blocked(self.target.name.as_str(), &seen.plan)?;
-        Ok(seen)
-    }
-
-    /// Like [`TerraformDriver::observe_as_manager`], but also determines the node change.
-    pub(super) async fn observe_with_nodes(&self) -> Result<(TerraformObservation, NodeChange<'a>), CommandError> {
-        let mut seen = self.observe_as_manager().await?;
-        if let Some(risk) = self.target.network.gateway_risk() {
-            self.session.ui.warn(risk);
-        }
-        let change = NodeChange::detect(self.session, self.target, &self.connected, &seen.observed).await?;
-        seen.outdated = change.outdated().to_vec();
-        seen.plan.steps = Plan::replacing(&self.desired, &seen.observed, &seen.outdated).steps;
-        seen.state = StatePlan::detect(self.session, self.target, &self.connected, &seen.observed)?;
-        Ok((seen, change))
-    }
-
-    /// Prints the blocked network access that the plan would reopen.
-    pub(super) fn print_openings(&self, seen: &TerraformObservation) {
-        for opening in seen.plan.openings(&seen.plan) {
-            self.session.ui.note(format!("opens    {opening}"));
-        }
+    pub(super) async fn observe(&self, stage: CommandStage) -> Result<ObservedPlan, CommandError> {
+        observe::plan(self.target, &self.connected, stage).await
     }
 
     /// Returns whether the state bucket exists and which settings it lacks.
@@ -240,24 +217,26 @@ impl<'a> TerraformDriver<'a> {
         self.with_progress("plan", 0, async |watch| self.workspace.plan(mode, watch).await).await
     }
 
-    /// Plans the desired resources, importing those that exist but are not in the state.
+    /// Plans the desired resources, importing those that exist but are not in the state. The instances of `outdated`
+    /// are replaced.
     ///
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
     pub(super) async fn plan_desired(
         &self,
-        seen: &TerraformObservation,
+        observed: &ObservedCluster,
+        outdated: &[NodeName],
         remote: bool,
     ) -> Result<TerraformPlanFile, CommandError> {
+        let desired = self.connected.managed_resources();
         let state = if remote { self.state_list().await? } else { Vec::new() };
         self.workspace.keep_backup_bucket(&state).map_err(|error| failure::from_terraform(&error, "plan"))?;
-        let removals =
-            validation_record::forget_others(&state, validation_record::desired_key(&self.desired).as_deref());
+        let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
         self.workspace.write_removals(&removals).map_err(|error| failure::from_terraform(&error, "plan"))?;
-        let compared = ResourceComparison::of(&self.desired, &seen.observed);
+        let compared = ResourceComparison::of(&desired, observed);
         let orphans = infra::terraform::find_orphans(&compared, &state);
         self.workspace.write_imports(&orphans).map_err(|error| failure::from_terraform(&error, "plan"))?;
-        let replaced = infra::terraform::instances_to_replace(&compared, &state, &seen.outdated);
+        let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
         self.with_progress("plan", 0, async |watch| {
             self.workspace.plan_replacing(PlanMode::Everything, &replaced, watch).await
         })
@@ -273,22 +252,18 @@ impl<'a> TerraformDriver<'a> {
     }
 
     /// Applies a plan. After the first Ctrl-C, running operations still finish. `operation` is `apply` or `destroy`,
-    /// and selects the command that a failure advises.
+    /// and selects the command that a failure advises. `inspect` sees Terraform's own error.
     ///
     /// # Errors
     /// See [`TerraformWorkspace::apply`].
-    pub(super) async fn apply(&self, operation: &'static str, planned: &TerraformPlanFile) -> Result<(), CommandError> {
-        self.apply_inspecting_failure(operation, planned, |_| ()).await
-    }
-
-    /// Like [`TerraformDriver::apply`], and shows Terraform's own error to `inspect`.
-    pub(super) async fn apply_inspecting_failure(
+    pub(super) async fn apply(
         &self,
+        transaction: &Transaction,
         operation: &'static str,
         planned: &TerraformPlanFile,
         inspect: impl FnOnce(&crate::provider::terraform::Error),
     ) -> Result<(), CommandError> {
-        state::checkpoint().await?;
+        transaction.checkpoint().await?;
         self.session.interruption.end_orderly();
         let total = planned.changes.steps();
         self.with_progress(operation, total, async |watch| {
@@ -302,24 +277,28 @@ impl<'a> TerraformDriver<'a> {
     ///
     /// # Errors
     /// The state or the workspace cannot be changed.
-    pub(super) async fn release_nodes(&mut self, nodes: &[NodeName]) -> Result<(), CommandError> {
+    pub(super) async fn release_nodes(
+        &mut self,
+        transaction: &Transaction,
+        nodes: &[NodeName],
+    ) -> Result<(), CommandError> {
         if nodes.is_empty() {
             return Ok(());
         }
-        self.desired.retain(|resource| !is_machine_of(&resource.key, nodes));
+        self.connected.desired.retain(|resource| !is_machine_of(&resource.key, nodes));
         let written = self.workspace.write_stage_variables(&serde_json::json!({ "unmanaged_nodes": nodes }));
         written.map_err(|error| failure::from_terraform(&error, "prepare"))?;
         let mut addresses = self.state_list().await?;
         addresses.retain(|address| nodes.iter().any(|node| infra::terraform::is_machine_address(address, node)));
-        if addresses.is_empty() { Ok(()) } else { self.state_rm(&addresses).await }
+        if addresses.is_empty() { Ok(()) } else { self.state_rm(transaction, &addresses).await }
     }
 
     /// Removes addresses from the state.
     ///
     /// # Errors
     /// See [`TerraformWorkspace::state_rm`].
-    pub(super) async fn state_rm(&self, addresses: &[String]) -> Result<(), CommandError> {
-        state::checkpoint().await?;
+    pub(super) async fn state_rm(&self, transaction: &Transaction, addresses: &[String]) -> Result<(), CommandError> {
+        transaction.checkpoint().await?;
         self.with_progress("state rm", 0, async |watch| self.workspace.state_rm(addresses, watch).await).await
     }
 
@@ -349,24 +328,6 @@ fn enforce_loopback_only(session: &Session) -> Result<(), CommandError> {
             .hint("nothing was changed"));
     }
     Ok(())
-}
-
-/// Fails if the plan has blockers, for example because another engine manages the cluster.
-pub(super) fn refuse_blocked(cluster: &str, plan: &Plan) -> Result<(), CommandError> {
-    let unseen = plan.blockers.iter().find(|one| matches!(one, Blocker::Unseen(_)));
-    if let Some(unseen) = unseen {
-        return Err(CommandError::new(Exit::Undetermined, unseen.to_string()).hint("nothing was changed"));
-    }
-    if let Some(other) = aws_failure::describe_other_manager(&plan.blockers) {
-        return Err(CommandError::new(Exit::Refused, format!("cluster {cluster}: {other}"))
-            .hint("nothing was changed; to keep using kvctl's own engine, add --engine sdk")
-            .hint("to hand the cluster over to Terraform: kvctl cluster adopt --engine terraform"));
-    }
-    if plan.blockers.is_empty() {
-        return Ok(());
-    }
-    let lines: Vec<String> = plan.blockers.iter().map(ToString::to_string).collect();
-    Err(CommandError::new(Exit::Refused, lines.join("\n")).hint("nothing was changed"))
 }
 
 /// Copies a plan to `path`. Like every plan file, the copy is readable only by its owner.

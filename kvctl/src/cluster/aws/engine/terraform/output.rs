@@ -1,20 +1,22 @@
-//! Renders Terraform plans and results as text and JSON.
+//! Renders Terraform plans as text and JSON.
 //!
 //! The verdict comes first, then the changes by address.
 
-use infra::pricing::CostEstimate;
+use infra::plan::{Plan, PlanStep};
+use infra::pricing::{self, CostEstimate};
 use infra::provider::aws::StateBucketStatus;
-use infra::terraform::{ChangeAction, ChangeCounts, TerraformChanges, TerraformResourceChange};
+use infra::terraform::{ChangeAction, ChangeCounts, TerraformResourceChange};
 use serde::Serialize;
 
+use super::apply::TerraformPlan;
 use super::driver::TerraformDriver;
 use crate::cluster::aws::change::NodeChangePreview;
-use crate::cluster::aws::observation;
-use crate::cluster::aws::resources::overview;
-use crate::cluster::aws::safeguards::report::SafeguardReport;
+use crate::cluster::aws::observation::PendingChange;
+use crate::cluster::aws::resources::overview::{self, print_result};
 use crate::cluster::aws::state::StatePlan;
 use crate::error::CommandError;
-use crate::ui::{OutputMode, Tone};
+use crate::session::Session;
+use crate::ui::Tone;
 
 /// The JSON output of a Terraform plan.
 #[derive(Serialize)]
@@ -29,25 +31,10 @@ struct TerraformPlanReport<'a> {
     state_bucket_lacks: Vec<&'static str>,
     cost: CostEstimate,
     changes: &'a [TerraformResourceChange],
+    /// The steps that kvctl takes itself.
+    repairs: &'a [PlanStep],
     nodes: Option<&'a NodeChangePreview>,
     state: StatePlan,
-}
-
-/// The JSON output of a Terraform apply.
-#[derive(Serialize)]
-pub(super) struct TerraformApplyReport<'a> {
-    pub(super) cluster: &'a str,
-    pub(super) account: &'a str,
-    pub(super) region: &'a str,
-    pub(super) engine: &'static str,
-    pub(super) changed: bool,
-    pub(super) counts: ChangeCounts,
-    pub(super) seconds: f64,
-    pub(super) endpoint: Option<String>,
-    /// Resources that are unexpected or differ from the specification.
-    pub(super) odd: Vec<String>,
-    #[serde(flatten)]
-    pub(super) safeguards: SafeguardReport,
 }
 
 /// Returns the settings that the state bucket lacks, or `bucket` if it does not exist.
@@ -59,25 +46,33 @@ pub(super) fn missing_bucket_settings(bucket_status: &StateBucketStatus) -> Vec<
     }
 }
 
+pub(super) fn is_unchanged(plan: &TerraformPlan, bucket: &StateBucketStatus, pending: &PendingChange<'_>) -> bool {
+    plan.is_empty() && pending.is_settled() && *bucket == StateBucketStatus::Complete
+}
+
+/// Prints what Terraform's plan does not show: the preflight's warnings, and blocked access that it reopens.
+pub(super) fn print_cautions(session: &Session, pending: &PendingChange<'_>) {
+    let plan = &pending.resources.plan;
+    pending.preflight.iter().flat_map(|report| &report.warnings).for_each(|warning| session.ui.warn(warning));
+    plan.openings(plan).iter().for_each(|opening| session.ui.note(format!("opens    {opening}")));
+}
+
 /// Renders a plan as text.
 pub(super) fn render_plan(
     driver: &TerraformDriver<'_>,
-    changes: &TerraformChanges,
+    plan: &TerraformPlan,
     bucket_status: &StateBucketStatus,
-    nodes: Option<&NodeChangePreview>,
-    state: StatePlan,
+    pending: &PendingChange<'_>,
 ) -> String {
-    let (word, tone) = match (
-        changes.is_empty() && nodes.is_none() && state.is_empty(),
-        missing_bucket_settings(bucket_status).is_empty(),
-    ) {
-        (true, true) => ("NO CHANGES", Tone::Good),
-        _ => ("CHANGES", Tone::Warning),
+    let word = match is_unchanged(plan, bucket_status, pending) {
+        true => driver.session.ui.paint(Tone::Good, "NO CHANGES"),
+        false => driver.session.ui.paint(Tone::Warning, "CHANGES"),
     };
+    let changes = &plan.file.changes;
     let name = &driver.backend.bucket;
     let version = driver.workspace().program().version();
-    let word = driver.session.ui.paint(tone, word);
     let mut text = format!("{word}  {}: {}      (Terraform {version})\n", driver.target.name, changes.verdict());
+
     let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
     text.push_str(&overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone()));
     match bucket_status {
@@ -87,11 +82,13 @@ pub(super) fn render_plan(
             text.push_str(&format!("  update   state bucket  {name}  (gets {})\n", lacks.join(", ")));
         }
     }
+    text.extend(plan.repairs.as_ref().map(Plan::listing));
     text.push_str(&changes.listing());
-    text.extend(nodes.map(NodeChangePreview::to_string));
-    text.push_str(&state.render());
+
+    text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
+    text.push_str(&pending.state.render());
     if !changes.is_empty() {
-        text.push_str(&overview::render_cost(&driver.target.network, &driver.desired));
+        text.push_str(&overview::render_cost(&driver.target.network, &driver.connected.desired));
     }
     text.trim_end().to_owned()
 }
@@ -99,33 +96,23 @@ pub(super) fn render_plan(
 /// Writes a plan to standard output.
 pub(super) fn print_plan(
     driver: &TerraformDriver<'_>,
-    changes: &TerraformChanges,
+    plan: &TerraformPlan,
     bucket_status: &StateBucketStatus,
-    nodes: Option<&NodeChangePreview>,
-    state: StatePlan,
+    pending: &PendingChange<'_>,
 ) -> Result<(), CommandError> {
-    let lacks = missing_bucket_settings(bucket_status);
     let document = TerraformPlanReport {
         cluster: driver.target.name.as_str(),
         account: driver.account(),
         region: driver.target.network.region(),
         engine: "terraform",
-        verdict: if changes.is_empty() && lacks.is_empty() && nodes.is_none() && state.is_empty() {
-            "no_changes"
-        } else {
-            "changes"
-        },
-        counts: changes.counts(),
-        state_bucket_lacks: lacks,
-        cost: observation::estimate_cost(driver.target, &driver.connected),
-        changes: &changes.changes,
-        nodes,
-        state,
+        verdict: if is_unchanged(plan, bucket_status, pending) { "no_changes" } else { "changes" },
+        counts: plan.file.changes.counts(),
+        state_bucket_lacks: missing_bucket_settings(bucket_status),
+        cost: pricing::estimate(driver.target.network.region(), driver.connected.desired.iter()),
+        changes: &plan.file.changes.changes,
+        repairs: plan.repairs.as_ref().map_or(&[], |repairs| &repairs.steps),
+        nodes: pending.nodes.preview(),
+        state: pending.state,
     };
-    let ui = &driver.session.ui;
-    match driver.session.settings.output {
-        OutputMode::Table => ui.line(render_plan(driver, changes, bucket_status, nodes, state)),
-        OutputMode::Json => ui.json(&document),
-        OutputMode::Jsonl => ui.json_line(&document),
-    }
+    print_result(driver.session, &document, |ui| ui.line(render_plan(driver, plan, bucket_status, pending)))
 }

@@ -2,23 +2,16 @@
 //!
 //! This is never automatic: kvctl cannot know whether the holder still runs, and two writers corrupt a state.
 
-use super::driver::TerraformDriver;
+use super::driver::{TerraformDriver, TerraformSetup};
 use super::failure;
-use super::options::TerraformRunOptions;
-use crate::cluster::aws::account::connection::AwsTarget;
-use crate::cluster::aws::state;
+use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::session::Session;
 
 /// Shows the lock's holder, prompts, and releases the lock.
-pub(crate) async fn run(
-    session: &Session,
-    target: &AwsTarget,
-    options: &TerraformRunOptions<'_>,
-    id: &str,
-) -> Result<Exit, CommandError> {
-    let driver = TerraformDriver::begin(session, target, options, false).await?;
+pub(crate) async fn run(command: AwsCommand<'_>, setup: TerraformSetup<'_>, id: &str) -> Result<Exit, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let driver = TerraformDriver::begin(session, target, setup).await?;
     let Some(lock) = driver.state_lock().await? else {
         session.ui.line(format!("The state of cluster {} is not locked; nothing to do.", target.name))?;
         return Ok(Exit::Ok);
@@ -32,7 +25,7 @@ pub(crate) async fn run(
         "This releases the lock; a Terraform run that is still active could corrupt the state",
         target.name.as_str(),
     )?;
-    state::lock().await?;
+    transaction.lock().await?;
     driver.write_variables_to_destroy()?;
     driver.init(true).await?;
     let unlocked =

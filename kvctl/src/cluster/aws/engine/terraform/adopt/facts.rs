@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use infra::observed::ObservedCluster;
-use infra::provider::Cloud;
 use infra::provider::aws::StateBucketStatus;
 use infra::resource::Kind;
 use infra::terraform::{AclAssociationIds, AdoptionInputs, AdoptionRefusal, LockInfo};
@@ -13,7 +12,8 @@ use infra::terraform::{AclAssociationIds, AdoptionInputs, AdoptionRefusal, LockI
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
 use crate::cluster::aws::engine::terraform::failure;
-use crate::cluster::aws::state;
+use crate::cluster::aws::resources::observe;
+use crate::cluster::aws::state::Transaction;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -39,7 +39,7 @@ impl AdoptionFacts {
             driver.init(true).await?;
             state_addresses.extend(driver.state_list().await?);
         }
-        let observed = observe(driver, stage).await?;
+        let observed = observe::read_resources(driver.target, &driver.connected, stage).await?;
         let subnets: Vec<String> = observed.of(Kind::Subnet).map(|subnet| subnet.id.clone()).collect();
         let lists = driver.connected.cloud.list_associations(&subnets).await;
         let lists = lists.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, stage))?;
@@ -55,14 +55,6 @@ impl AdoptionFacts {
             lock: self.lock.as_ref(),
         }
     }
-}
-
-pub(super) async fn observe(
-    driver: &TerraformDriver<'_>,
-    stage: CommandStage,
-) -> Result<ObservedCluster, CommandError> {
-    let observed = driver.connected.cloud.observe(driver.target.name.as_str(), &driver.connected.desired).await;
-    observed.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, stage))
 }
 
 /// Converts a refusal to switch engines into an error with the next command.
@@ -88,16 +80,14 @@ pub(super) fn refusal_error(refusal: &AdoptionRefusal, stage: CommandStage) -> C
 
 /// Records the new engine, together with the existing load balancer's endpoint.
 pub(super) async fn save_engine(
+    transaction: &Transaction,
     driver: &TerraformDriver<'_>,
     engine: AwsEngine,
     stage: CommandStage,
 ) -> Result<(), CommandError> {
-    let target = driver.target;
-    let host = driver.connected.cloud.balancer_host(&target.network.name("alb")).await;
-    let host = host.map_err(|failure| aws_failure::from_call(&failure, &target.network, stage))?;
-    let endpoint = host.map(|host| target.endpoint(&host));
-    target.save_state(driver.session, &driver.connected.caller, engine, endpoint)?;
-    state::publish().await
+    let endpoint = driver.connected.endpoint(driver.target, stage).await?;
+    driver.target.save_state(driver.session, &driver.connected.caller, engine, endpoint)?;
+    transaction.publish().await
 }
 
 #[cfg(test)]

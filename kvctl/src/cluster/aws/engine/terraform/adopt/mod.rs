@@ -8,25 +8,23 @@ mod output;
 mod to_kvctl;
 mod to_terraform;
 
-use super::driver::TerraformDriver;
-use super::options::TerraformRunOptions;
-use crate::cluster::aws::account::connection::AwsTarget;
+use super::driver::{BinaryUse, TerraformDriver, TerraformSetup};
+use crate::cluster::aws::state::AwsCommand;
+use crate::cluster::options::AdoptOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::session::Session;
 
-/// Makes `engine` the cluster's manager.
-pub(crate) async fn run(
-    session: &Session,
-    target: &AwsTarget,
-    engine: AwsEngine,
-    options: &TerraformRunOptions<'_>,
-) -> Result<Exit, CommandError> {
-    // Switching to the SDK engine uploads nothing, so it does not need the kvnode binary.
-    let driver = TerraformDriver::begin(session, target, options, engine == AwsEngine::Terraform).await?;
-    match engine {
-        AwsEngine::Terraform => to_terraform::run(&driver, options.dry_run).await,
-        AwsEngine::Sdk => to_kvctl::run(&driver, options.dry_run).await,
+/// Makes the requested engine the cluster's manager.
+pub(crate) async fn run(command: AwsCommand<'_>, options: &AdoptOptions) -> Result<Exit, CommandError> {
+    let kvnode = match options.engine {
+        AwsEngine::Terraform => BinaryUse::Required(options.kvnode.as_deref()),
+        AwsEngine::Sdk => BinaryUse::None,
+    };
+    let setup = TerraformSetup { terraform: options.terraform.as_deref(), kvnode, timeout: options.timeout };
+    let driver = TerraformDriver::begin(command.session, command.target, setup).await?;
+    match options.engine {
+        AwsEngine::Terraform => to_terraform::run(command, &driver, options.dry_run).await,
+        AwsEngine::Sdk => to_kvctl::run(command, &driver, options.dry_run).await,
     }
 }

@@ -1,23 +1,17 @@
-//! Reports a change of engine before and after it is made, and sets the waits for eventual consistency.
+//! Reports a change of engine before and after it is made.
 //!
 //! Each report starts with the verdict.
 
-use std::time::Duration;
-
-use infra::apply::ApplyClock as _;
 use infra::provider::aws::StateBucketStatus;
 use infra::terraform::{AdoptionStep, NOT_IMPORTED, Takeover};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
 use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::resources::overview::print_result;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
-use crate::provider::aws::clock::RunClock;
-use crate::ui::{OutputMode, Tone};
-
-/// Delays between repeated observations, because AWS is eventually consistent.
-const CONSISTENCY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+use crate::ui::Tone;
 
 /// The JSON output of a dry run.
 #[derive(Serialize)]
@@ -46,14 +40,6 @@ impl AdoptionCounts {
     pub(super) const fn new(engine: AwsEngine) -> Self {
         Self { engine, imported: 0, changed: 0, made: 0, forgotten: 0 }
     }
-}
-
-pub(super) const fn consistency_delays() -> [Duration; 3] {
-    CONSISTENCY_DELAYS
-}
-
-pub(super) async fn pause(driver: &TerraformDriver<'_>, wait: Duration) {
-    RunClock::start(driver.session.settings.aws.haste).sleep(wait).await;
 }
 
 /// Renders a takeover by Terraform as text.
@@ -139,12 +125,7 @@ fn empty_preview<'a>(driver: &'a TerraformDriver<'_>, engine: AwsEngine) -> Adop
 }
 
 fn show(driver: &TerraformDriver<'_>, text: String, document: &impl Serialize) -> Result<(), CommandError> {
-    let ui = &driver.session.ui;
-    match driver.session.settings.output {
-        OutputMode::Table => ui.advise(text),
-        OutputMode::Json => ui.json(document),
-        OutputMode::Jsonl => ui.json_line(document),
-    }
+    print_result(driver.session, document, |ui| ui.advise(text))
 }
 
 /// Prints the result of the change of engine.

@@ -3,15 +3,17 @@
 //! The network's tag changes last. The state is emptied so that it cannot be used to destroy the cluster; its old
 //! versions stay in the bucket.
 
-use infra::plan::Plan;
+use std::time::Duration;
+
 use infra::terraform::{AdoptionStep, plan_move_to_kvctl};
+use kvnode_runtime::clock;
 
 use super::facts::{AdoptionFacts, refusal_error, save_engine};
 use super::output::{self, AdoptionCounts};
-use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
+use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
 use crate::cluster::aws::resources::apply::apply_plan;
-use crate::cluster::aws::state;
+use crate::cluster::aws::state::AwsCommand;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -21,9 +23,15 @@ const COMMAND: &str = "kvctl cluster adopt --engine sdk";
 /// The stage for errors that occur after the first change.
 const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
 /// Maximum number of tagging rounds per run. Later rounds tag resources that became visible in the meantime.
-const MAX_ROUNDS: usize = 3;
+const MAX_ROUNDS: u32 = 3;
+/// How much longer each further round waits for its tags to become visible.
+const ROUND_DELAY: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
+pub(super) async fn run(
+    command: AwsCommand<'_>,
+    driver: &TerraformDriver<'_>,
+    dry_run: bool,
+) -> Result<Exit, CommandError> {
     let mut steps = remaining_steps(driver, CommandStage::Untouched).await?;
     if dry_run {
         output::show_steps(driver, &steps)?;
@@ -32,11 +40,10 @@ pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<E
     let mut done = AdoptionCounts::new(AwsEngine::Sdk);
     if !steps.is_empty() {
         driver.session.ui.note(output::steps_text(driver, &steps));
-        let what = format!("This makes kvctl the manager of the cluster in account {}", driver.account());
-        driver.session.ui.confirm(&what, driver.target.name.as_str())?;
-        state::checkpoint().await?;
+        driver.session.ui.confirm("This makes kvctl the manager of the cluster", driver.target.name.as_str())?;
+        command.transaction.checkpoint().await?;
     }
-    let mut waits = output::consistency_delays().into_iter();
+
     let mut rounds = 0;
     while let Some(AdoptionStep::Tag { plan }) = steps.first() {
         rounds += 1;
@@ -45,11 +52,8 @@ pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<E
                 format!("the new ManagedBy tag is still missing on {}", pluralize(plan.steps.len(), "resource"));
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
         }
-        done.changed +=
-            apply_tags(driver, plan, if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES }).await?;
-        if let Some(wait) = waits.next().filter(|_| rounds > 1) {
-            output::pause(driver, wait).await;
-        }
+        done.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?;
+        clock::sleep((ROUND_DELAY * (rounds - 1)).div_f64(driver.session.settings.aws.haste)).await;
         steps = remaining_steps(driver, AFTER_CHANGES).await?;
     }
     if let Some(AdoptionStep::Forget { addresses }) = steps.first() {
@@ -58,7 +62,7 @@ pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<E
         forget.await?;
         done.forgotten = addresses.len();
     }
-    save_engine(driver, AwsEngine::Sdk, AFTER_CHANGES).await?;
+    save_engine(command.transaction, driver, AwsEngine::Sdk, AFTER_CHANGES).await?;
     output::print_report(driver, &done)?;
     Ok(Exit::Ok)
 }
@@ -66,16 +70,4 @@ pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<E
 async fn remaining_steps(driver: &TerraformDriver<'_>, stage: CommandStage) -> Result<Vec<AdoptionStep>, CommandError> {
     let facts = AdoptionFacts::gather(driver, stage).await?;
     plan_move_to_kvctl(&facts.as_input(driver)).map_err(|refusal| refusal_error(&refusal, stage))
-}
-
-/// Writes the tags and returns the number of tagged resources.
-async fn apply_tags(driver: &TerraformDriver<'_>, plan: &Plan, stage: CommandStage) -> Result<usize, CommandError> {
-    let left = driver.time_left();
-    // The lineage needs the CA, which only the machine that created the cluster has. Tags need no lineage.
-    let lineage = driver.target.lineage().unwrap_or_default();
-    let outcome = apply_plan(driver.session, &driver.connected.cloud, plan, left, lineage, stage).await?;
-    match aws_failure::from_outcome(&outcome, COMMAND, &driver.target.network) {
-        Some(error) => Err(error),
-        None => Ok(outcome.done.len()),
-    }
 }

@@ -3,16 +3,16 @@
 //! A plan that does more than take over is refused before any change, with all its offending steps. The import blocks
 //! are always removed at the end.
 
-use infra::plan::Plan;
 use infra::provider::aws::StateBucketStatus;
 use infra::terraform::{TERRAFORM, Takeover, plan_move_to_terraform};
 
-use super::facts::{AdoptionFacts, observe, refusal_error, save_engine};
+use super::facts::{AdoptionFacts, refusal_error, save_engine};
 use super::output::{self, AdoptionCounts};
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
 use crate::cluster::aws::engine::terraform::failure;
-use crate::cluster::aws::state;
+use crate::cluster::aws::resources::observe;
+use crate::cluster::aws::state::AwsCommand;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,8 +30,12 @@ struct CheckedTakeover {
     takeover: Takeover,
 }
 
-pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
-    let done = hand_over(driver, dry_run).await;
+pub(super) async fn run(
+    command: AwsCommand<'_>,
+    driver: &TerraformDriver<'_>,
+    dry_run: bool,
+) -> Result<Exit, CommandError> {
+    let done = hand_over(command, driver, dry_run).await;
     // The imports are now either in the state or abandoned. Remove them, so that a manual plan does not see them.
     let cleared = driver.workspace().write_imports(&[]).map_err(|error| failure::from_terraform(&error, "prepare"));
     let exit = done?;
@@ -39,7 +43,7 @@ pub(super) async fn run(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<E
     Ok(exit)
 }
 
-async fn hand_over(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
+async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, CommandError> {
     let facts = AdoptionFacts::gather(driver, CommandStage::Untouched).await?;
     let first = plan(driver, &facts, facts.bucket_status != StateBucketStatus::Absent).await?;
     if dry_run {
@@ -56,9 +60,8 @@ async fn hand_over(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, 
     };
     if !first.takeover.is_empty() {
         driver.session.ui.note(output::takeover_text(driver, &first.takeover, &facts.bucket_status));
-        let what = format!("This makes Terraform the manager of the cluster in account {}", driver.account());
-        driver.session.ui.confirm(&what, driver.target.name.as_str())?;
-        state::checkpoint().await?;
+        driver.session.ui.confirm("This makes Terraform the manager of the cluster", driver.target.name.as_str())?;
+        command.transaction.checkpoint().await?;
         let checked = match facts.bucket_status {
             StateBucketStatus::Complete => first,
             _ => create_bucket_and_replan(driver, &first).await?,
@@ -69,9 +72,9 @@ async fn hand_over(driver: &TerraformDriver<'_>, dry_run: bool) -> Result<Exit, 
             driver.workspace().apply(&checked.planned.file, watch).await
         });
         apply.await?;
-        verify_takeover(driver).await?;
+        verify_takeover(command, driver).await?;
     }
-    save_engine(driver, AwsEngine::Terraform, AFTER_CHANGES).await?;
+    save_engine(command.transaction, driver, AwsEngine::Terraform, AFTER_CHANGES).await?;
     output::print_report(driver, &done)?;
     Ok(Exit::Ok)
 }
@@ -131,16 +134,9 @@ fn violations_error(takeover: &Takeover) -> CommandError {
 }
 
 /// Verifies, with retries, that the cluster matches its specification and that Terraform manages it.
-async fn verify_takeover(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
-    let mut plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER_CHANGES).await?);
-    for wait in output::consistency_delays() {
-        if plan.is_empty() && plan.blockers.is_empty() {
-            return Ok(());
-        }
-        output::pause(driver, wait).await;
-        plan = Plan::between_as(TERRAFORM, &driver.desired, &observe(driver, AFTER_CHANGES).await?);
-    }
-    if plan.is_empty() && plan.blockers.is_empty() {
+async fn verify_takeover(command: AwsCommand<'_>, driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
+    let plan = observe::until_settled(command, &driver.connected, AFTER_CHANGES).await?;
+    if plan.is_empty() {
         return Ok(());
     }
     let message = format!("Terraform has applied its plan, and {}", plan.verdict());

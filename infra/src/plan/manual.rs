@@ -1,0 +1,61 @@
+//! Tells an operator how to carry out a step by hand.
+//!
+//! Terraform leaves alone what is not in its configuration, so its `up` prints this for each difference that remains.
+
+use super::{PlanStep, StepAction};
+use crate::network::Network;
+use crate::observed::ObservedResource;
+use crate::resource::{Direction, NetworkAclEntry, Reference, Route, SecurityGroupRule, Spec};
+
+impl PlanStep {
+    /// Returns the advice. For a rule, an ACL entry or a route, it ends with a command of the AWS CLI.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn manual_fix(&self, network: &Network) -> String {
+        let found = match &self.action {
+            StepAction::Delete { found } => found,
+            StepAction::Update { id, changes, .. } => {
+                let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
+                return format!(
+                    "Terraform did not revert this; in AWS, undo the change to {id} ({})",
+                    fields.join(", ")
+                );
+            }
+            StepAction::Create { .. } | StepAction::Await { .. } => return "to create it: kvctl cluster up".to_owned(),
+        };
+        let Some(command) = removal_command(found) else {
+            return format!("Terraform did not remove this; if nothing needs it, delete {} in AWS", found.id);
+        };
+
+        let profile =
+            network.draft().profile.as_ref().map(|name| format!(" --profile '{}'", name.replace('\'', r"'\''")));
+        format!("to remove it: aws ec2 {command} --region {}{}", network.region(), profile.unwrap_or_default())
+    }
+}
+
+fn removal_command(found: &ObservedResource) -> Option<String> {
+    let side = |direction: &Direction| if *direction == Direction::In { "ingress" } else { "egress" };
+    Some(match &found.spec {
+        Spec::SecurityGroupRule(SecurityGroupRule { group: Reference::Id(group), direction, .. }) => {
+            format!(
+                "revoke-security-group-{} --group-id {group} --security-group-rule-ids {}",
+                side(direction),
+                found.id
+            )
+        }
+        Spec::NetworkAclEntry(NetworkAclEntry { acl: Reference::Id(acl), direction, number, .. }) => {
+            format!("delete-network-acl-entry --network-acl-id {acl} --rule-number {number} --{}", side(direction))
+        }
+        Spec::Route(Route { table: Reference::Id(table), destination, .. }) => {
+            let option = if destination.starts_with("pl-") {
+                "prefix-list-id"
+            } else if destination.contains(':') {
+                "ipv6-cidr-block"
+            } else {
+                "cidr-block"
+            };
+            format!("delete-route --route-table-id {table} --destination-{option} {destination}")
+        }
+        _ => return None,
+    })
+}

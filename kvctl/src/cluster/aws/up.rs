@@ -1,0 +1,142 @@
+//! `cluster up` in AWS, for both engines.
+//!
+//! [`bring_up`] holds the order of operations: check, ask, lock, record, change. A second call resumes after any failure.
+
+use std::time::Instant;
+
+use kvnode_runtime::clock;
+
+use super::account::binaries;
+use super::account::failure::{CommandStage, DURING_UP};
+use super::change::StagesOutcome;
+use super::engine::interface::{Engine, UpSummary};
+use super::engine::sdk::up::SdkEngine;
+use super::engine::terraform::up::TerraformEngine;
+use super::nodes::boot::BootMonitor;
+use super::nodes::{credentials, jobs};
+use super::observation::PendingChange;
+use super::resources::remains;
+use super::safeguards::lost_data;
+use super::safeguards::report::SafeguardReport;
+use super::state::AwsCommand;
+use crate::cluster::lifecycle::save_context;
+use crate::cluster::options::UpOptions;
+use crate::context::AwsEngine;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+
+pub(super) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
+    save_context::check_writable(command.session, &command.target.state_entry.label)?;
+    match engine {
+        AwsEngine::Sdk => {
+            Box::pin(bring_up(command, &Box::pin(SdkEngine::open(command, options)).await?, options)).await
+        }
+        AwsEngine::Terraform => {
+            Box::pin(bring_up(command, &Box::pin(TerraformEngine::open(command, options)).await?, options)).await
+        }
+    }
+}
+
+async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOptions) -> Result<Exit, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let began = clock::monotonic_now();
+    let connected = engine.connection();
+
+    // A renewal would make a saved plan stale.
+    if options.plan.is_none() {
+        Box::pin(credentials::renew_due(command, connected)).await?;
+    }
+    let mut pending = Box::pin(observe_and_check(command, engine, options)).await?;
+    let before = &pending.resources.observed;
+    let job_change = jobs::record_change(target, before)?;
+    let boots = BootMonitor::new(session, target, connected, before);
+    pending.failed_boots = boots.find_failed(before, &pending.resources.plan).await;
+
+    // The lock is not taken while a prompt is open.
+    let Some(plan) = Box::pin(engine.propose(&pending)).await? else {
+        pending.nodes.end()?;
+        let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
+        return engine.report(&summary, None, &pending.resources.plan);
+    };
+
+    // Record the intent before the first change, so that another machine can resume.
+    transaction.lock().await?;
+    lost_data::mark_if_new(target, before)?;
+    pending.nodes.begin()?;
+    target.save_state_before_change(session, &connected.caller, connected.engine)?;
+    transaction.record_up(connected, pending.state.shares_secrets).await?;
+
+    let change = async {
+        job_change.stop_disabled(command, connected).await;
+        boots.retry_failed(before, &pending.failed_boots).await?;
+        let stages = Box::pin(pending.nodes.apply_stages(command, engine, &boots)).await?;
+        let remaining = Box::pin(engine.apply(&plan, stages, &boots)).await?;
+        if stages != StagesOutcome::DeletionsPending {
+            pending.nodes.end()?;
+        }
+
+        let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
+        engine.report(&summary, Some(&plan), &remaining)
+    };
+    let result = change.await;
+    if result.is_err() {
+        Box::pin(remains::warn_of_running_cost(command, connected)).await;
+    }
+    result
+}
+
+/// Finds what must change, and refuses a change that is unsafe or that AWS would reject.
+async fn observe_and_check<'a>(
+    command: AwsCommand<'a>,
+    engine: &impl Engine,
+    options: &UpOptions,
+) -> Result<PendingChange<'a>, CommandError> {
+    let AwsCommand { session, target, .. } = command;
+    let connected = engine.connection();
+    let mut pending = PendingChange::observe(session, target, connected, options).await?;
+    lost_data::require_consent(session, target, connected, &pending.resources.observed).await?;
+    if let Some(saved) = engine.saved_steps(&pending.resources)? {
+        pending.resources.plan = saved;
+    }
+
+    // The preflight sends the most requests, so the other refusals come first.
+    pending.refuse_blocked(connected.engine)?;
+    pending.nodes.choose_strategy(&pending.resources.plan, options.plan.is_some(), options.accept_outage).await?;
+    pending.run_preflight(target, connected, options).await;
+    pending.refuse_blocked(connected.engine)?;
+    Ok(pending)
+}
+
+/// Records the cluster, waits for its nodes, and gives them their credentials and jobs.
+async fn finish<'a>(
+    command: AwsCommand<'a>,
+    engine: &'a impl Engine,
+    boots: &BootMonitor<'_>,
+    began: Instant,
+    stage: CommandStage,
+) -> Result<UpSummary<'a>, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let connected = engine.connection();
+
+    // The nodes may begin to serve even if the wait fails, so the record comes first.
+    binaries::record_first_start(target, false)?;
+    let endpoint = connected.endpoint(target, stage).await?;
+    target.save_state(session, &connected.caller, connected.engine, endpoint.clone())?;
+    transaction.record_up(connected, false).await?;
+
+    if let Some(timeout) = engine.node_timeout() {
+        boots.await_nodes(timeout).await?;
+    }
+    credentials::resume_pending(command, connected).await?;
+    Box::pin(jobs::install(command, connected)).await?;
+
+    Ok(UpSummary {
+        cluster: target.name.as_str(),
+        account: &connected.caller.account,
+        region: target.network.region(),
+        changed: stage != CommandStage::Untouched,
+        seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
+        endpoint,
+        safeguards: Box::pin(SafeguardReport::collect(&target.network, connected)).await,
+    })
+}
