@@ -1,6 +1,6 @@
 //! One file per command, with its flags (whose doc comments are the help text) and its `run` function.
 //!
-//! Commands print only through `ui` and never exit the process.
+//! Commands print only through `ui` and never exit the process. `properties` declares what each one needs and changes.
 
 pub mod aws;
 pub mod bench;
@@ -24,6 +24,7 @@ pub mod logs;
 pub mod man;
 pub mod monitoring;
 pub mod node;
+pub(crate) mod properties;
 pub mod repair;
 pub mod ring;
 pub mod rolling_restart;
@@ -33,6 +34,7 @@ pub mod tfstate;
 pub mod token;
 pub mod verify;
 
+use self::properties::{CommandProperties, Effect, Preparation};
 use crate::cli::{Command, Detach};
 use crate::cluster::dispatch;
 use crate::cluster::options::ApiAccess;
@@ -44,18 +46,15 @@ use crate::session::Session;
 
 /// Opens the tunnels that a command needs, and runs it.
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    // In AWS the benchmark measures the load balancer, so it opens tunnels only through ssh.
-    if matches!(command, Command::Bench(_)) {
-        dispatch::open_ssh_tunnels(session, ApiAccess::EachNode).await;
-    }
-    if matches!(command, Command::Token(_) | Command::Certs(_)) {
-        dispatch::refresh_credentials(session).await;
-    }
     // Keeps the tunnels open until the command finishes.
-    let _tunnels = match required_access(command) {
-        Some(access) => dispatch::open_tunnels(session, access).await?,
-        None => None,
-    };
+    let mut _tunnels = None;
+    match CommandProperties::of(command).preparation {
+        Preparation::None => {}
+        Preparation::Tunnels(access) => _tunnels = dispatch::open_tunnels(session, access).await?,
+        Preparation::SshTunnels(access) => dispatch::open_ssh_tunnels(session, access).await,
+        Preparation::RefreshCredentials => dispatch::refresh_credentials(session).await,
+    }
+
     match command {
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Kv(command) => kv::run(session, command).await,
@@ -107,65 +106,10 @@ pub(crate) async fn run_guard() -> Result<Exit, CommandError> {
     Ok(Exit::Ok)
 }
 
-/// The part of the API that a command calls through its context.
-fn required_access(command: &Command) -> Option<ApiAccess<'_>> {
-    match command {
-        Command::Top(_) => Some(ApiAccess::Nodes(None)),
-        Command::Dashboard(dashboard) if !dashboard.prometheus => Some(ApiAccess::Nodes(dashboard.name.as_deref())),
-        Command::Repair(_) | Command::Compact(_) => Some(ApiAccess::EachNode),
-        Command::Node(node::Command::Shell(_)) => None,
-        Command::Node(_) | Command::Ring(_) => Some(ApiAccess::AnyNode),
-        Command::Backup(backup) if backup.schedule.is_some() || backup.list => None,
-        Command::Kv(_) | Command::Lock(_) | Command::Tfstate(_) | Command::Backup(_) | Command::Restore(_) => {
-            Some(ApiAccess::Keys)
-        }
-        _ => None,
-    }
-}
-
 /// Whether a command is read-only, so that an interruption needs no message.
 #[must_use]
 pub fn is_read_only_command(command: &Command) -> bool {
-    match command {
-        Command::Cluster(command) => {
-            matches!(command, cluster::Command::Plan(_) | cluster::Command::Status(_) | cluster::Command::List(_))
-        }
-        Command::Kv(command) => matches!(
-            command,
-            kv::Command::Get(_) | kv::Command::List(_) | kv::Command::Count(_) | kv::Command::Watch(_)
-        ),
-        Command::Token(command) => matches!(command, token::Command::List),
-        Command::Certs(command) => matches!(command, certs::Command::Show),
-        Command::Context(command) => matches!(command, context::Command::Show(_) | context::Command::List),
-        Command::Backup(backup) => backup.list,
-        Command::Verify(verify) => !verify.fix && verify.undo.is_none(),
-        Command::Top(_)
-        | Command::Dashboard(_)
-        | Command::Logs(_)
-        | Command::Tfstate(_)
-        | Command::Inventory(_)
-        | Command::Compare(_)
-        | Command::Explain(_)
-        | Command::Doctor(_)
-        | Command::Completions(_)
-        | Command::Man(_)
-        | Command::Complete(_) => true,
-        // Read-only `node` and `ring` commands are not listed, because they finish within seconds.
-        _ => false,
-    }
-}
-
-/// Whether silence is normal for a command, because it runs until it is stopped or hands the terminal to another
-/// program.
-pub(crate) fn may_be_silent(command: &Command) -> bool {
-    match command {
-        Command::Kv(command) => matches!(command, kv::Command::Watch(_)),
-        Command::Logs(logs) => logs.follow,
-        Command::Verify(verify) => verify.watch,
-        Command::Node(command) => matches!(command, node::Command::Shell(_)),
-        Command::Top(_) | Command::Dashboard(_) | Command::Terraform(_) | Command::Complete(_) => true,
-        _ => false,
-    }
+    CommandProperties::of(command).effect == Effect::Reads
 }
 
 /// Replaces this process with the daemon. Returns only on failure.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, ClusterArguments};
 use crate::cluster::layout::LayoutOptions;
 use crate::cluster::options::{TerraformOptions, TerraformStep};
 use crate::error::CommandError;
@@ -47,6 +47,13 @@ pub struct TerraformCommonArgs {
     /// Path to the terraform binary [env: KVCTL_TERRAFORM] [default: in PATH]
     #[arg(long, value_name = "PATH")]
     pub terraform: Option<PathBuf>,
+}
+
+impl TerraformCommonArgs {
+    /// Returns the arguments that select the cluster.
+    pub(super) fn select<'a>(&'a self, name: Option<&'a str>) -> ClusterArguments<'a> {
+        ClusterArguments::in_aws(name, self.file.as_deref())
+    }
 }
 
 /// Write the cluster's variables.

@@ -1,18 +1,16 @@
 //! What happens around every command: its settings, its signals, the wait for its cluster's lock, and its error.
 //!
-//! `target` finds the cluster that a command line manages, `lock_wait` implements `--lock-timeout`, and `signals`
-//! stops the command. The commands themselves know none of this.
+//! `lock_wait` implements `--lock-timeout`, and `signals` stops the command. The commands themselves know none of this.
 
 mod lock_wait;
 mod signals;
-mod target;
 
 use std::process::ExitCode;
 
-use self::target::ManagedCluster;
 use crate::cli::{self, Cli, Command};
 use crate::cluster::dispatch::{self, ClusterHandle};
 use crate::commands;
+use crate::commands::properties::{CommandProperties, ConnectionFlags, Effect};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -57,7 +55,8 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
 
 fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     let interruption = &session.interruption;
-    let shows_waits = session.settings.terminal && !session.settings.quiet && !commands::may_be_silent(command);
+    let properties = CommandProperties::of(command);
+    let shows_waits = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     let mut cleanup = None;
     let result = start_runtime()?.block_on(async {
         let aborted = async {
@@ -68,7 +67,7 @@ fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, Comma
         tokio::select! {
             biased;
             () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
-            done = Box::pin(run_checked(session, command)) => done,
+            done = Box::pin(run_checked(session, command, &properties)) => done,
             never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
         }
     });
@@ -76,14 +75,32 @@ fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, Comma
     result
 }
 
-async fn run_checked(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    let managed = ManagedCluster::of(command);
-    if let Some(managed) = &managed {
-        dispatch::check_selection(session, &managed.arguments, managed.may_create)?;
+async fn run_checked(
+    session: &Session,
+    command: &Command,
+    properties: &CommandProperties<'_>,
+) -> Result<Exit, CommandError> {
+    let managed = if properties.effect == Effect::Manages { properties.cluster.as_ref() } else { None };
+    if let Some(arguments) = managed {
+        dispatch::check_selection(session, arguments)?;
     }
-    target::warn_of_unused_connection_flags(session, command, managed.as_ref());
-    let arguments = managed.as_ref().map(|managed| &managed.arguments);
-    lock_wait::run(session, arguments, async || commands::run(session, command).await).await
+    warn_of_unused_connection_flags(session, properties.connection_flags);
+    lock_wait::run(session, managed, async || commands::run(session, command).await).await
+}
+
+/// Warns if connection flags were typed for a command that uses the credentials in the state directory.
+fn warn_of_unused_connection_flags(session: &Session, usage: ConnectionFlags) {
+    let are_unused = match usage {
+        ConnectionFlags::Accepted => false,
+        ConnectionFlags::Ignored => true,
+        ConnectionFlags::NeedEndpoint => session.settings.reach.endpoints.is_empty(),
+    };
+    let typed = session.settings.repeated.iter().filter(|(flag, _)| *flag != "state-dir");
+    let flags: Vec<String> = typed.map(|(flag, _)| format!("--{flag}")).collect();
+    if are_unused && !flags.is_empty() {
+        let flags = flags.join(" and ");
+        session.ui.warn(format!("warning: this command uses the credentials in the state directory, not {flags}"));
+    }
 }
 
 fn start_runtime() -> Result<tokio::runtime::Runtime, CommandError> {

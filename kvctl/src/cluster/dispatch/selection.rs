@@ -27,11 +27,21 @@ const LEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct ClusterArguments<'a> {
     name: Option<&'a str>,
     layout: LayoutOptions,
+    may_create: bool,
 }
 
 impl<'a> ClusterArguments<'a> {
     pub(crate) fn new(name: Option<&'a str>, file: Option<&Path>, provider: Option<Provider>) -> Self {
-        Self { name, layout: LayoutOptions::new(file, provider) }
+        Self { name, layout: LayoutOptions::new(file, provider), may_create: false }
+    }
+
+    pub(crate) fn named(name: Option<&'a str>) -> Self {
+        Self::new(name, None, None)
+    }
+
+    /// Allows a cluster that does not exist yet.
+    pub(crate) fn or_new(self) -> Self {
+        Self { may_create: true, ..self }
     }
 
     /// The arguments of a command that exists only for AWS.
@@ -78,11 +88,7 @@ pub(super) fn resolve(
 ///
 /// # Errors
 /// The command would do so (exit 2). With `may_create`, a default cluster that does not exist yet is allowed.
-pub(crate) fn check_selection(
-    session: &Session,
-    arguments: &ClusterArguments<'_>,
-    may_create: bool,
-) -> Result<(), CommandError> {
+pub(crate) fn check_selection(session: &Session, arguments: &ClusterArguments<'_>) -> Result<(), CommandError> {
     let settings = &session.settings;
     if arguments.name.is_some() || arguments.layout.file.is_some() {
         warn_of_overridden_context(session, arguments);
@@ -102,7 +108,7 @@ pub(crate) fn check_selection(
     };
     let (default, exists) = default_cluster(session, &contexts, is_aws)?;
     match missing {
-        Some(missing) if *missing != default && (exists || !may_create) => {
+        Some(missing) if *missing != default && (exists || !arguments.may_create) => {
             Err(CommandError::usage(format!("no cluster is selected, because the context {missing} no longer exists"))
                 .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
                 .hint("to see the clusters: kvctl cluster list"))

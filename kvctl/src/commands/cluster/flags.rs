@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 use infra::network;
 use infra::topology::LocalSpec;
 
+use crate::cluster::dispatch::ClusterArguments;
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::options::ToolOptions;
 use crate::context::AwsEngine;
@@ -75,6 +76,11 @@ pub struct LayoutArgs {
 }
 
 impl LayoutArgs {
+    /// Returns the arguments that select the cluster to which these flags apply.
+    pub(crate) fn select<'a>(&'a self, name: Option<&'a str>) -> ClusterArguments<'a> {
+        ClusterArguments::new(name, self.file.as_deref(), self.provider).or_new()
+    }
+
     pub(super) fn layout(&self) -> LayoutOptions {
         LayoutOptions {
             file: self.file.clone(),

@@ -118,8 +118,8 @@ const KVCTL: ImportRules = &[
     ("lib", &["*"]),
 ];
 
-/// No command imports another. Only `commands/mod.rs` knows them all.
-const COMMANDS: ImportRules = &[("mod", &["*"]), ("*", &[])];
+/// No command imports another. Only `mod.rs` and `properties.rs` know them all.
+const COMMANDS: ImportRules = &[("mod", &["*"]), ("properties", &["*"]), ("*", &[])];
 
 /// The modules of `cluster` below the providers' directories.
 const SHARED: &[&str] = &["aws_target", "health", "layout", "lifecycle", "logs", "options", "ring"];

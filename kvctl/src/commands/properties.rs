@@ -1,0 +1,274 @@
+//! What kvctl must know about a command before it runs: its cluster, its effect and its connections.
+//!
+//! No match here has a default arm, so a new command does not compile until it has declared its properties.
+
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
+use super::{
+    aws, certs, cluster, compare, context, dashboard, drill, kv, node, ring, terraform, tfstate, token, verify,
+};
+use crate::cli::Command;
+use crate::cluster::dispatch::ClusterArguments;
+use crate::cluster::options::ApiAccess;
+
+/// The properties of one command line.
+pub(crate) struct CommandProperties<'a> {
+    /// The arguments that select its cluster; `None` if it works on no single cluster.
+    pub(crate) cluster: Option<ClusterArguments<'a>>,
+    pub(crate) effect: Effect,
+    pub(crate) preparation: Preparation<'a>,
+    pub(crate) connection_flags: ConnectionFlags,
+    /// Whether silence is normal, because it runs until it is stopped or hands the terminal to another program.
+    pub(crate) may_be_silent: bool,
+}
+
+/// What a command changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Nothing, so an interruption needs no message.
+    Reads,
+    /// Keys, files or anything else for which it does not wait for the cluster's lock.
+    Writes,
+    /// The cluster itself, under its lock.
+    Manages,
+}
+
+/// What must be done before a command can reach its cluster.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Preparation<'a> {
+    None,
+    /// Open ssh or SSM tunnels, if this part of the API is not reachable without them.
+    Tunnels(ApiAccess<'a>),
+    /// Open only ssh tunnels.
+    SshTunnels(ApiAccess<'a>),
+    /// Fetch the current tokens and certificates, if AWS holds them.
+    RefreshCredentials,
+}
+
+/// What a command does with `--endpoint`, `--ca-file` and `--token-file`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ConnectionFlags {
+    /// It uses them, or needs no credentials.
+    Accepted,
+    /// It uses the credentials in the state directory instead.
+    Ignored,
+    /// It uses them only if they include an endpoint.
+    NeedEndpoint,
+}
+
+impl<'a> CommandProperties<'a> {
+    pub(crate) fn of(command: &'a Command) -> Self {
+        match command {
+            Command::Cluster(command) => Self::of_cluster(command),
+            Command::Kv(command) => Self::of_kv(command),
+            Command::Node(command) => Self::of_node(command),
+            Command::Ring(command) => Self::of_ring(command),
+            Command::Token(command) => Self::of_token(command),
+            Command::Certs(command) => Self::of_certs(command),
+            Command::Context(command) => Self::of_context(command),
+            Command::Terraform(command) => Self::of_terraform(command),
+            Command::Verify(args) => Self::of_verify(args),
+            Command::Dashboard(args) => Self::of_dashboard(args),
+
+            Command::Tfstate(
+                tfstate::Command::List { .. } | tfstate::Command::Versions { .. } | tfstate::Command::Show { .. },
+            ) => Self::through_api(Effect::Reads, ApiAccess::Keys),
+            Command::Backup(args) if args.list => Self::without_cluster(Effect::Reads),
+            Command::Backup(args) if args.schedule.is_some() => {
+                Self::through_api(Effect::Writes, ApiAccess::Keys).after(Preparation::None)
+            }
+            Command::Lock(_) | Command::Backup(_) | Command::Restore(_) => {
+                Self::through_api(Effect::Writes, ApiAccess::Keys)
+            }
+            Command::Repair(_) | Command::Compact(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode),
+            Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).silent_if(true),
+            // In AWS the benchmark measures the load balancer.
+            Command::Bench(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode)
+                .after(Preparation::SshTunnels(ApiAccess::EachNode)),
+
+            Command::RollingRestart(_)
+            | Command::Drill(
+                drill::Command::ZoneLoss(_)
+                | drill::Command::NodeLoss(_)
+                | drill::Command::Partition(_)
+                | drill::Command::Pause(_),
+            ) => Self::from_state(Effect::Manages, ClusterArguments::default()),
+            Command::Monitoring(_) => Self::from_state(Effect::Writes, ClusterArguments::default()),
+            Command::Logs(args) => {
+                Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())).silent_if(args.follow)
+            }
+            Command::Inventory(args) => Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())),
+            Command::Aws(aws::Command::Policy(args)) => {
+                Self::from_state(Effect::Reads, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
+            }
+            Command::Compare(compare::Command::Engines(args)) => {
+                Self::from_state(Effect::Reads, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
+            }
+
+            Command::Doctor(_) => {
+                Self { connection_flags: ConnectionFlags::NeedEndpoint, ..Self::without_cluster(Effect::Reads) }
+            }
+            Command::Explain(_) | Command::Completions(_) | Command::Man(_) => Self::without_cluster(Effect::Reads),
+            Command::Complete(_) => Self::without_cluster(Effect::Reads).silent_if(true),
+            Command::Detach(_) | Command::Guard | Command::HelmHook(_) => Self::without_cluster(Effect::Writes),
+        }
+    }
+
+    fn of_cluster(command: &'a cluster::Command) -> Self {
+        match command {
+            cluster::Command::Init(_) => Self::without_cluster(Effect::Writes),
+            cluster::Command::List(_) => Self::without_cluster(Effect::Reads),
+            cluster::Command::Plan(args) => Self::from_state(Effect::Reads, args.layout.select(args.name.as_deref())),
+            cluster::Command::Up(args) => Self::from_state(Effect::Manages, args.layout.select(args.name.as_deref())),
+            cluster::Command::Status(args) => {
+                let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
+                Self { connection_flags: ConnectionFlags::Accepted, ..Self::from_state(Effect::Reads, cluster) }
+            }
+            cluster::Command::Down(args) => {
+                let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
+                Self::from_state(Effect::Manages, cluster)
+            }
+            cluster::Command::Adopt(args) => {
+                let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
+                Self::from_state(Effect::Manages, cluster)
+            }
+            cluster::Command::Unprotect(cluster::unprotect::UnprotectArgs { name, file })
+            | cluster::Command::Share(cluster::share::ShareArgs { name, file, .. }) => {
+                Self::from_state(Effect::Manages, ClusterArguments::new(name.as_deref(), file.as_deref(), None))
+            }
+        }
+    }
+
+    fn of_kv(command: &kv::Command) -> Self {
+        match command {
+            kv::Command::Get(_) | kv::Command::List(_) | kv::Command::Count(_) => {
+                Self::through_api(Effect::Reads, ApiAccess::Keys)
+            }
+            kv::Command::Watch(_) => Self::through_api(Effect::Reads, ApiAccess::Keys).silent_if(true),
+            kv::Command::Put(_)
+            | kv::Command::Increment(_)
+            | kv::Command::Renew(_)
+            | kv::Command::Delete(_)
+            | kv::Command::Export(_)
+            | kv::Command::Import(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+        }
+    }
+
+    fn of_node(command: &node::Command) -> Self {
+        match command {
+            node::Command::List => Self::through_api(Effect::Reads, ApiAccess::AnyNode),
+            node::Command::Add(_)
+            | node::Command::Drain(_)
+            | node::Command::Undrain(_)
+            | node::Command::Decommission(_)
+            | node::Command::Replace(_) => Self::through_api(Effect::Manages, ApiAccess::AnyNode),
+            node::Command::Shell(_) => Self::from_state(Effect::Writes, ClusterArguments::default()).silent_if(true),
+        }
+    }
+
+    fn of_ring(command: &ring::Command) -> Self {
+        let effect = match command {
+            ring::Command::Show(_) | ring::Command::History(_) => Effect::Reads,
+            // The holder of the lock may be waiting for the very rebalance that these end.
+            ring::Command::Abort(_) | ring::Command::ForceRecover(_) => Effect::Writes,
+            ring::Command::Resume(_) => Effect::Manages,
+        };
+        Self::through_api(effect, ApiAccess::AnyNode)
+    }
+
+    fn of_token(command: &token::Command) -> Self {
+        let effect = match command {
+            token::Command::List => Effect::Reads,
+            token::Command::Create(_) | token::Command::Rotate(_) | token::Command::Revoke(_) => Effect::Manages,
+        };
+        Self::from_state(effect, ClusterArguments::default()).after(Preparation::RefreshCredentials)
+    }
+
+    fn of_certs(command: &certs::Command) -> Self {
+        let effect = match command {
+            certs::Command::Show => Effect::Reads,
+            certs::Command::Renew(_)
+            | certs::Command::RotateCa { .. }
+            | certs::Command::RotateKeyring { .. }
+            | certs::Command::Sync { .. } => Effect::Manages,
+        };
+        Self::from_state(effect, ClusterArguments::default()).after(Preparation::RefreshCredentials)
+    }
+
+    fn of_context(command: &context::Command) -> Self {
+        Self::without_cluster(match command {
+            context::Command::Show(_) | context::Command::List => Effect::Reads,
+            context::Command::Use(_) | context::Command::Add(_) | context::Command::Delete(_) => Effect::Writes,
+        })
+    }
+
+    fn of_terraform(command: &'a terraform::Command) -> Self {
+        let properties = match command {
+            terraform::Command::Vars(args) => Self::from_state(Effect::Writes, args.which.select(args.name.as_deref())),
+            terraform::Command::Bootstrap(args) => {
+                Self::from_state(Effect::Writes, args.which.select(args.name.as_deref()))
+            }
+            terraform::Command::Plan(args) => Self::from_state(Effect::Writes, args.which.select(args.name.as_deref())),
+            terraform::Command::Apply(args) => {
+                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()).or_new())
+            }
+            terraform::Command::Destroy(args) => {
+                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()))
+            }
+            terraform::Command::Unlock(args) => {
+                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()))
+            }
+        };
+        properties.silent_if(true)
+    }
+
+    fn of_verify(args: &'a verify::VerifyArgs) -> Self {
+        let effect = if args.fix || args.undo.is_some() { Effect::Manages } else { Effect::Reads };
+        let properties = if args.all_groups || args.changes {
+            Self::without_cluster(effect)
+        } else {
+            Self::from_state(effect, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
+        };
+        properties.silent_if(args.watch)
+    }
+
+    fn of_dashboard(args: &'a dashboard::DashboardArgs) -> Self {
+        let name = args.name.as_deref();
+        let cluster = ClusterArguments::named(name);
+        let properties = if args.prometheus {
+            Self::from_state(Effect::Reads, cluster)
+        } else {
+            Self { cluster: Some(cluster), ..Self::through_api(Effect::Reads, ApiAccess::Nodes(name)) }
+        };
+        properties.silent_if(true)
+    }
+
+    fn without_cluster(effect: Effect) -> Self {
+        Self {
+            cluster: None,
+            effect,
+            preparation: Preparation::None,
+            connection_flags: ConnectionFlags::Accepted,
+            may_be_silent: false,
+        }
+    }
+
+    /// A command that calls the API of its context.
+    fn through_api(effect: Effect, access: ApiAccess<'a>) -> Self {
+        Self { cluster: Some(ClusterArguments::default()), ..Self::without_cluster(effect) }
+            .after(Preparation::Tunnels(access))
+    }
+
+    /// A command that works from the cluster's state directory.
+    fn from_state(effect: Effect, cluster: ClusterArguments<'a>) -> Self {
+        Self { cluster: Some(cluster), connection_flags: ConnectionFlags::Ignored, ..Self::without_cluster(effect) }
+    }
+
+    fn after(self, preparation: Preparation<'a>) -> Self {
+        Self { preparation, ..self }
+    }
+
+    fn silent_if(self, may_be_silent: bool) -> Self {
+        Self { may_be_silent, ..self }
+    }
+}
