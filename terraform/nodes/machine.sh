@@ -17,8 +17,11 @@ RELOAD=
 install_exporter() {
     local name=prometheus-node-exporter
     if systemctl --quiet is-active $name; then return 0; fi
-    # Without NAT the image may bring it. Otherwise Amazon Linux's repositories are in S3, which has an endpoint.
-    if [ -n "$OFFLINE" ] && systemctl --quiet enable --now $name 2>/dev/null; then return 0; fi
+    if [ -n "$OFFLINE" ]; then
+        if systemctl --quiet enable --now $name 2>/dev/null; then return 0; fi
+        # Only Amazon Linux has its repositories in S3, which has an endpoint.
+        if is_debian; then die "the image lacks $name"; fi
+    fi
     if is_debian; then packages $name; else packages spal-release && { packages golang-github-$name || packages node-exporter; }; fi &&
         systemctl --quiet enable --now $name
 }

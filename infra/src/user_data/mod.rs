@@ -7,6 +7,8 @@
 
 pub mod boot;
 mod configuration;
+#[cfg(test)]
+mod exporter_tests;
 #[doc(hidden)]
 pub mod scripts;
 mod shell;
