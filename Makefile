@@ -3,8 +3,6 @@ CARGO ?= cargo
 KVCTL := target/release/kvctl
 # Records that kvctl was built with its AWS commands, so that a later `make up` keeps them.
 WITH_AWS := target/release/with-aws
-# As C23, the default since GCC 15, mimalloc needs glibc 2.38, and Amazon Linux 2023 has 2.34.
-PORTABLE_C := CFLAGS="-std=gnu17 $$CFLAGS"
 # Runs a test script, stops any process that it left behind, and prints how many tests passed, failed or were skipped.
 SUMMARY := bash .ci/summary.sh
 
@@ -24,10 +22,10 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1|/p' $(firstword $(MAKEFILE_LIST)) | awk -F '|' '{ printf "%-15s%s\n", $$1, $$2 }'
 
 build: ## build kvnode and kvctl, without the AWS SDK unless `make aws` has run before
-	$(PORTABLE_C) $(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
+	$(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
 
 aws: ## build kvnode and kvctl with the AWS SDK, which needs 7 GB of memory
-	$(PORTABLE_C) $(CARGO) build --release --locked --bins
+	$(CARGO) build --release --locked --bins
 	@mkdir -p $(dir $(WITH_AWS)) && touch $(WITH_AWS)
 
 try-aws: $(if $(PROGRAMS),,aws) ## open a shell in which kvctl talks to an emulated AWS; PROGRAMS=DIR skips the build

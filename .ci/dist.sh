@@ -34,8 +34,6 @@ version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 if [ -z "$programs" ]; then
     # The flags of .cargo/config.toml trade speed for build time.
     export RUSTFLAGS=
-    # As C23, the default since GCC 15, mimalloc needs glibc 2.38.
-    export CFLAGS="-std=gnu17 ${CFLAGS:-}"
     programs=target/dist-build/dist
     if newer "$(getconf GNU_LIBC_VERSION | cut -d ' ' -f 2)" "$harmless" && install_zig; then
         programs=target/dist-build/$native-unknown-linux-gnu/dist
