@@ -5,7 +5,7 @@
 name: kvstore
 
 x-container: &container
-  image: ${KVSTORE_IMAGE:-kvnode:0.5.0}
+  image: ${KVSTORE_IMAGE:-kvnode:0.6.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -251,7 +251,7 @@ fn renders_sarif_log() {
                   }
                 }
               ],
-              "semanticVersion": "0.5.0"
+              "semanticVersion": "0.6.0"
             }
           }
         }

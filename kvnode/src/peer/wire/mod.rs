@@ -34,7 +34,7 @@ type Reader = protocol::reader::Reader<Bytes, Malformed>;
 
 /// The newest wire version that this release supports.
 pub const WIRE_VERSION: u16 = 5;
-/// The oldest supported version: that of the previous release, 0.4.0.
+/// The oldest supported version: that of the previous release.
 pub const OLDEST_WIRE_VERSION: u16 = 5;
 
 /// Names the release whose newest wire version is `version`.
@@ -43,8 +43,8 @@ pub(crate) fn describe_release(version: u16) -> &'static str {
         0..=1 => "release 0.1.0",
         2..=3 => "release 0.2.0",
         4 => "release 0.3.0",
-        5 => "release 0.4.0 or 0.5.0",
-        _ => "a release after 0.5.0",
+        5 => "a release from 0.4.0 to 0.6.0",
+        _ => "a release after 0.6.0",
     }
 }
 
