@@ -73,7 +73,7 @@ pub struct CallerIdentity {
 }
 
 /// The SDK clients for all AWS services in use.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct AwsClients {
     pub(crate) acm: aws_sdk_acm::Client,
     pub(crate) cloudwatch: aws_sdk_cloudwatch::Client,

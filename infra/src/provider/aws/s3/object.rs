@@ -1,16 +1,15 @@
 //! S3 objects, identified by bucket and key. Their SHA-256 is stored in their metadata.
 //!
-//! A file is read twice, to hash it and to upload it, and S3 verifies the upload against the digest. Only desired
+//! A file is hashed while `upload` sends it, and becomes an object only if it has the planned digest. Only desired
 //! objects are observed.
 
 use std::path::Path;
-use std::time::Duration;
 
-use aws_sdk_s3::primitives::ByteStream;
-use aws_smithy_types::timeout::TimeoutConfig;
 use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 
+use super::objects::BucketClient;
+use super::upload::{FIRST_PART_BYTES, SHA256, Upload};
 use crate::observed::{ObservedResource, ResourceStatus};
 use crate::plan::FieldDifference;
 use crate::provider::aws::changes::any_differs;
@@ -26,12 +25,7 @@ use crate::user_data::scripts;
 
 const HEAD: &str = "s3:HeadObject";
 const PUT: &str = "s3:PutObject";
-/// The metadata key that holds an object's SHA-256 digest.
-const SHA256: &str = "sha256";
-/// Timeout for one file. Uploading 20 MiB at 1 Mbit/s takes three minutes.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
-/// Size of the read buffer for hashing, in bytes.
-const HASH_BUFFER_BYTES: usize = 128 * 1024;
+const READ_BUFFER_BYTES: usize = 128 * 1024;
 
 fn format_id(bucket: &str, path: &str) -> String {
     format!("{bucket}/{path}")
@@ -85,43 +79,54 @@ fn bucket_name<'a>(scope: &ObservationScope<'a>, object: &'a Object) -> Option<&
     }
 }
 
-/// Returns a file's SHA-256 and length.
-async fn hash_file(path: &Path) -> Result<([u8; 32], u64), MaterialError> {
-    let unreadable = |source| MaterialError::Unreadable { path: path.to_owned(), source };
-    let mut file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-    let (mut hash, mut length, mut chunk) = (Sha256::new(), 0, vec![0; HASH_BUFFER_BYTES]);
-    loop {
-        let count = file.read(&mut chunk).await.map_err(unreadable)?;
-        if count == 0 {
-            return Ok((hash.finalize().into(), length));
-        }
-        length += count as u64;
-        if length > MAX_ARTIFACT_BYTES {
-            return Err(MaterialError::TooLong { path: path.to_owned(), limit: MAX_ARTIFACT_BYTES });
-        }
-        hash.update(&chunk[..count]);
-    }
-}
-
-/// Returns an object's content with its digest and length. Scripts are embedded, and binaries are files.
-async fn open_content(
+/// Writes a file to `upload`, and fails unless it has the object's digest.
+async fn write_file(
+    upload: &mut Upload,
+    bucket: &BucketClient,
+    path: &Path,
     spec: &Object,
-    material: &dyn MaterialSource,
-) -> Result<(ByteStream, [u8; 32], u64), CloudFailure> {
-    if let Some(script) = scripts::ALL.into_iter().find(|script| script.sha256() == spec.sha256) {
-        let bytes = script.text.as_bytes();
-        return Ok((ByteStream::from_static(bytes), Sha256::digest(bytes).into(), bytes.len() as u64));
+) -> Result<(), CloudFailure> {
+    let unreadable = |source| MaterialError::Unreadable { path: path.to_owned(), source }.into_failure(PUT);
+    let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+    let length = file.metadata().await.map_err(unreadable)?.len();
+    if length > MAX_ARTIFACT_BYTES {
+        return Err(MaterialError::TooLong { path: path.to_owned(), limit: MAX_ARTIFACT_BYTES }.into_failure(PUT));
     }
-    let file = material.artifact(&spec.sha256).map_err(|error| error.into_failure(PUT))?;
-    let (digest, length) = hash_file(&file).await.map_err(|error| error.into_failure(PUT))?;
-    if hex::encode(digest) != spec.sha256 {
-        let message = format!("{} has changed since the plan was made: its SHA-256 differs", file.display());
+
+    if length > FIRST_PART_BYTES as u64 {
+        // S3 bills the parts that a killed run has left. The upload does not depend on the permission to remove them.
+        drop(bucket.abort_uploads_if(&spec.path, |key| key == spec.path).await);
+    }
+
+    let mut file = file.take(length);
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    while let count @ 1.. = file.read(&mut buffer).await.map_err(unreadable)? {
+        hash.update(&buffer[..count]);
+        upload.write(bucket, &buffer[..count]).await?;
+    }
+
+    if hex::encode(hash.finalize()) != spec.sha256 {
+        let message = format!("{} has changed since the plan was made: its SHA-256 differs", path.display());
         return Err(invalid_failure(PUT, "changed file", message));
     }
-    let body = ByteStream::from_path(&file)
-        .await
-        .map_err(|error| invalid_failure(PUT, "unreadable file", error.to_string()))?;
-    Ok((body, digest, length))
+    Ok(())
+}
+
+/// Sends an object's content. Scripts are embedded, and binaries are files.
+async fn send(
+    upload: &mut Upload,
+    bucket: &BucketClient,
+    spec: &Object,
+    material: &dyn MaterialSource,
+) -> Result<(), CloudFailure> {
+    if let Some(script) = scripts::ALL.into_iter().find(|script| script.sha256() == spec.sha256) {
+        upload.write(bucket, script.text.as_bytes()).await?;
+    } else {
+        let path = material.artifact(&spec.sha256).map_err(|error| error.into_failure(PUT))?;
+        write_file(upload, bucket, &path, spec).await?;
+    }
+    upload.finish(bucket).await
 }
 
 async fn put(
@@ -130,21 +135,14 @@ async fn put(
     spec: &Object,
     material: &dyn MaterialSource,
 ) -> Result<(), CloudFailure> {
-    let (body, digest, length) = open_content(spec, material).await?;
-    let limits = TimeoutConfig::builder().operation_timeout(UPLOAD_TIMEOUT);
-    let limits = limits.operation_attempt_timeout(UPLOAD_TIMEOUT).build();
-    let call = clients
-        .s3
-        .put_object()
-        .bucket(bucket)
-        .key(&spec.path)
-        .metadata(SHA256, &spec.sha256)
-        .checksum_sha256(aws_smithy_types::base64::encode(digest))
-        .content_length(i64::try_from(length).unwrap_or(i64::MAX))
-        .body(body)
-        .customize()
-        .config_override(aws_sdk_s3::config::Builder::new().timeout_config(limits));
-    clients.call(PUT, CallEffect::Idempotent, call.send()).await.map(drop)
+    let bucket = BucketClient { clients: clients.clone(), bucket: bucket.to_owned() };
+    let mut upload = Upload::replacing(spec.path.clone(), spec.sha256.clone());
+    let sent = Box::pin(send(&mut upload, &bucket, spec, material)).await;
+    if sent.is_err() {
+        // If this fails too, the next attempt removes the parts.
+        drop(Box::pin(upload.abort(&bucket)).await);
+    }
+    sent
 }
 
 pub(crate) async fn create(
@@ -194,8 +192,6 @@ pub(crate) async fn delete(clients: &AwsClients, id: &str) -> Result<(), CloudFa
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
     use crate::resource::DesiredResource;
     use crate::resource::ResourceKey;
@@ -230,21 +226,5 @@ mod tests {
         ] {
             assert_eq!(bucket_name(&scope, &object(bucket)), expected);
         }
-    }
-
-    #[tokio::test]
-    async fn hashes_files() {
-        let path = std::env::temp_dir().join(format!("infra-object-{}", std::process::id()));
-        for (content, expected) in [
-            (vec![], "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
-            (b"abc".to_vec(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"),
-        ] {
-            std::fs::write(&path, &content).unwrap();
-            let (digest, length) = hash_file(&path).await.unwrap();
-            assert_eq!((hex::encode(digest).as_str(), length), (expected, content.len() as u64));
-        }
-        std::fs::remove_file(&path).unwrap();
-        let missing = hash_file(&PathBuf::from("/nowhere")).await.unwrap_err();
-        assert_eq!(missing.to_string(), "cannot read /nowhere");
     }
 }

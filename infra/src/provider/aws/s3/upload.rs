@@ -1,4 +1,4 @@
-//! Writes an object of unknown length with one part in memory, and never replaces an existing object.
+//! Writes an object of unknown length with one part in memory. Each part has its own timeout and retries.
 //!
 //! A small object takes a single request and a larger one a multipart upload. S3 verifies the SHA-256 of every part.
 //! The object appears only when it is complete. An upload that was not aborted stays invisible and is billed, so
@@ -13,10 +13,12 @@ use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::{CloudFailure, FailureClass};
 
 const PUT: &str = "s3:PutObject";
-/// The metadata by which an upload recognises its own object after a lost response.
+/// The metadata key that holds an upload's random token.
 const TOKEN: &str = "kvctl-upload";
+/// The metadata key that holds an object's SHA-256 digest.
+pub(super) const SHA256: &str = "sha256";
 /// Size of the first parts, in bytes. S3 requires at least 5 MiB of every part but the last.
-const FIRST_PART_BYTES: usize = 8 * 1024 * 1024;
+pub(super) const FIRST_PART_BYTES: usize = 8 * 1024 * 1024;
 /// The part size doubles after this many parts, so that S3's limit of 10 000 parts holds 484 GiB.
 const PARTS_PER_SIZE: usize = 2000;
 const MAX_PARTS: usize = 10_000;
@@ -25,7 +27,11 @@ const MAX_PARTS: usize = 10_000;
 #[derive(Debug)]
 pub struct Upload {
     key: String,
+    /// The metadata by which the upload recognises its own object after a lost response.
+    token_name: &'static str,
     token: String,
+    /// `*` if an existing object must not be replaced.
+    if_none_match: Option<String>,
     buffer: Vec<u8>,
     /// The multipart upload id, once the first part is being sent.
     id: Option<String>,
@@ -41,10 +47,16 @@ fn checksum(bytes: &[u8]) -> String {
 }
 
 impl Upload {
-    /// Sends nothing yet. `token` is random text that no other upload has.
+    /// Sends nothing yet, and never replaces an object. `token` is random text that no other upload has.
     #[must_use]
     pub fn new(key: String, token: String) -> Self {
-        Self { key, token, buffer: Vec::new(), id: None, parts: Vec::new() }
+        let if_none_match = Some("*".to_owned());
+        Self { key, token_name: TOKEN, token, if_none_match, buffer: Vec::new(), id: None, parts: Vec::new() }
+    }
+
+    /// An upload of content with a known digest, which replaces any object at its key.
+    pub(super) fn replacing(key: String, sha256: String) -> Self {
+        Self { token_name: SHA256, if_none_match: None, ..Self::new(key, sha256) }
     }
 
     /// Changes the key. Returns false if that is too late, because a part has been sent.
@@ -83,7 +95,7 @@ impl Upload {
         }
         if self.id.is_none() {
             let create = clients.s3.create_multipart_upload().bucket(bucket).key(&self.key);
-            let create = create.metadata(TOKEN, &self.token).checksum_algorithm(ChecksumAlgorithm::Sha256);
+            let create = create.metadata(self.token_name, &self.token).checksum_algorithm(ChecksumAlgorithm::Sha256);
             // A repetition leaves at worst an upload without parts, which costs nothing.
             let created = clients.call_idempotent(PUT, || create.clone().send()).await?;
             self.id =
@@ -110,14 +122,16 @@ impl Upload {
         let done = if self.id.is_some() {
             self.send_part(objects).await?;
             let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
-            let complete = clients.s3.complete_multipart_upload().bucket(bucket).key(&self.key).if_none_match("*");
+            let complete = clients.s3.complete_multipart_upload().bucket(bucket).key(&self.key);
+            let complete = complete.set_if_none_match(self.if_none_match.clone());
             let complete = complete.set_upload_id(self.id.clone()).multipart_upload(parts);
             let send = || complete.clone().customize().config_override(transfer_config()).send();
             clients.call_idempotent(PUT, send).await.map(drop)
         } else {
             let send = || {
-                let put = clients.s3.put_object().bucket(bucket).key(&self.key).if_none_match("*");
-                let put = put.metadata(TOKEN, &self.token).checksum_sha256(checksum(&self.buffer));
+                let put =
+                    clients.s3.put_object().bucket(bucket).key(&self.key).set_if_none_match(self.if_none_match.clone());
+                let put = put.metadata(self.token_name, &self.token).checksum_sha256(checksum(&self.buffer));
                 put.body(ByteStream::from(self.buffer.clone())).customize().config_override(transfer_config()).send()
             };
             clients.call_idempotent(PUT, send).await.map(drop)
@@ -134,7 +148,7 @@ impl Upload {
     async fn check_already_uploaded(&self, objects: &BucketClient, refusal: CloudFailure) -> Result<(), CloudFailure> {
         let head = || objects.clients.s3.head_object().bucket(&objects.bucket).key(&self.key).send();
         match objects.clients.read(GET, head).await {
-            Ok(found) if found.metadata().and_then(|all| all.get(TOKEN)) == Some(&self.token) => Ok(()),
+            Ok(found) if found.metadata().and_then(|all| all.get(self.token_name)) == Some(&self.token) => Ok(()),
             Ok(_) => Err(CloudFailure { class: FailureClass::Exists, ..refusal }),
             Err(_) => Err(refusal),
         }
@@ -169,6 +183,15 @@ impl BucketClient {
         &self,
         prefix: &str,
         is_stale: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<String>, CloudFailure> {
+        self.abort_uploads_if(prefix, is_stale).await
+    }
+
+    /// Like [`BucketClient::abort_uploads`], but its future can be `Send`.
+    pub(super) async fn abort_uploads_if(
+        &self,
+        prefix: &str,
+        is_stale: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, CloudFailure> {
         let list = self.clients.s3.list_multipart_uploads().bucket(&self.bucket).prefix(prefix);
         // This listing continues at two markers, which travel here as one token. An upload id has no space.
