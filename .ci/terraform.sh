@@ -1,7 +1,7 @@
 #!/bin/sh
 # terraform/: formatting, validation, tests with a made-up provider, checkov, and the real thing on the emulated AWS in
 # a network of its own with nothing but loopback. Words name the steps to run: static, mock, modules, checkov, real,
-# options, upgrade; none: all.
+# options, example, upgrade; none: all. The word `mirror` only finds the provider, and writes target/terraform/cli.tfrc.
 #
 # The provider comes from TF_PLUGIN_MIRROR, from a folder `tf-plugins` on this machine, or from the registry, in that
 # order (TF_PLUGIN_MIRROR=registry skips the search); the lock file says which one it must be. What cannot run here is LEFT OUT, which is a failure with CI=true.
@@ -10,8 +10,8 @@ cd "$(dirname "$0")/.."
 . .ci/bounded.sh
 root=$PWD
 work=$root/target/terraform
-steps=${*:-static mock modules checkov real options upgrade}
-modules="vpc nat endpoints security_groups nacls vpc-flow alb nodes alerts"
+steps=${*:-static mock modules checkov real options example upgrade}
+modules="vpc nat endpoints security_groups nacls vpc-flow alb nodes alerts cluster"
 wants() { case " $steps " in *" $1 "*) ;; *) return 1 ;; esac; }
 step() { printf '\n-- terraform: %s\n' "$1"; }
 left_out=0
@@ -86,12 +86,12 @@ if wants static; then
     for wanted in 'use_lockfile *= true' 'encrypt *= true'; do grep -q "$wanted" terraform/backend.tf; done
 fi
 
-if wants static || wants mock || wants modules || wants real || wants options || wants upgrade; then
+if wants static || wants mock || wants modules || wants real || wants options || wants example || wants upgrade; then
     step "provider"
     if ! terraform -chdir="$copy" init -input=false -no-color -backend=false -lockfile=readonly >"$work/init.log" 2>&1; then
         cat "$work/init.log" >&2
         leave_out "validation and tests of terraform/: the provider hashicorp/aws of the lock file cannot be installed (needs registry.terraform.io, or TF_PLUGIN_MIRROR=folder made by \`terraform providers mirror\`)"
-        steps=$(echo " $steps " | sed 's/ mock / /; s/ modules / /; s/ real / /; s/ options / /; s/ upgrade / /; s/ static / /')
+        steps=$(echo " $steps " | sed 's/ mock / /; s/ modules / /; s/ real / /; s/ options / /; s/ example / /; s/ upgrade / /; s/ static / /')
     fi
 fi
 
@@ -111,8 +111,13 @@ mocked() {
 
 if wants static; then
     initialise bootstrap
+    example=examples/environments
+    sed -i 's|"git::.*//terraform/\(.*\)?ref=.*"|"../../\1"|' "$copy/$example/main.tf"
+    cp terraform/.terraform.lock.hcl "$copy/$example/"
+    : >"$copy/$example/kvnode"
+    initialise $example
     # The root calls every module, so they are validated with it.
-    for module in . bootstrap; do
+    for module in . bootstrap $example; do
         step "validate $module"
         terraform -chdir="$copy/$module" validate -no-color
     done
@@ -167,6 +172,7 @@ emulated() {
 }
 emulated real end_to_end.py
 emulated options network_options.py
+emulated example example.py
 if wants upgrade && ! git cat-file -e f35c727e68562db4631f03895b938b2764de93ca 2>/dev/null; then
     leave_out "the state of release 0.2.0, which this clone does not have (git fetch --unshallow)"
 else

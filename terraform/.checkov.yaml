@@ -7,6 +7,8 @@ compact: true
 quiet: true
 skip-path:
   - tests
+  - terraform/cluster # repeats the root module
+  - terraform/examples # their source is a placeholder
 skip-check:
   # Design decisions.
   - CKV_AWS_150 # deletion protection of the load balancer: `terraform destroy` and `kvctl cluster down` ask for the name

@@ -5,6 +5,7 @@
 
 mod book;
 mod command_reference;
+mod terraform_module;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

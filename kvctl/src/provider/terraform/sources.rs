@@ -1,6 +1,7 @@
 //! The embedded sources of `terraform/`, which `embedded` extracts into a directory.
 //!
-//! Tests and readmes are omitted. So is `bootstrap`, because kvctl creates the state bucket itself.
+//! Tests, readmes and what only other configurations call are omitted. So is `bootstrap`, because kvctl creates the
+//! state bucket itself.
 
 use std::path::Path;
 
@@ -59,7 +60,7 @@ mod tests {
             let name = entry.file_name().into_string().expect("text");
             let path = if below.is_empty() { name.clone() } else { format!("{below}/{name}") };
             if entry.path().is_dir() {
-                if !["tests", "bootstrap", ".terraform"].contains(&name.as_str()) {
+                if !["tests", "bootstrap", "cluster", "examples", ".terraform"].contains(&name.as_str()) {
                     collect_files(&entry.path(), &path, found);
                 }
             } else if [".tf", ".sh", ".service", "alarms.json", ".lock.hcl"].iter().any(|end| name.ends_with(end))
