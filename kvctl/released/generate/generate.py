@@ -1,10 +1,11 @@
-"""Adds a release's files to the compile-only test, from its documentation. Usage: generate.py DIRECTORY_WITH_RUSTDOC_JSON"""
+"""Adds the items that are new in a release to the compile-only test. Usage: generate.py DIRECTORY_WITH_RUSTDOC_JSON"""
 
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from recorded import BLOCK_END, BLOCK_START, Recorded
 from rustdoc import Item, TypePrinter, Workspace
 
 LIBRARIES = ["kvnode_api", "kvclient"]
@@ -27,14 +28,16 @@ def needs_type_arguments(item: Item) -> bool:
     return any("lifetime" not in parameter["kind"] for parameter in item.inner.get("generics", {}).get("params", []))
 
 
-def import_paths(workspace: Workspace) -> Iterator[list[str]]:
+def import_paths(workspace: Workspace, recorded: Recorded) -> Iterator[list[str]]:
     for module, exports in workspace.modules.items():
-        block = [f"use {module}::{{{', '.join(dict(exports))}}};"]
+        names = [name for name in dict(exports) if f"{module}::{name}" not in recorded.paths]
+        block = [f"use {module}::{{{', '.join(names)}}};"] if names else []
         for name, item in exports:
-            if item and workspace.public_paths[item.definition] == f"{module}::{name}":
+            path = f"{module}::{name}"
+            if item and workspace.public_paths[item.definition] == path and not needs_type_arguments(item):
                 methods = [method["name"] for _, method in item.methods() if not needs_type_arguments(method)]
-                if methods and not needs_type_arguments(item):
-                    block.append(f"methods!({name}: {' '.join(sorted(methods))});")
+                if new := sorted(method for method in methods if f"{path}::{method}" not in recorded.paths):
+                    block.append(f"methods!({path}: {' '.join(new)});")
         yield block
 
 
@@ -65,7 +68,7 @@ def pin_enum(item: Item, types: TypePrinter, generics: str) -> Iterator[str]:
         members, is_exhaustive = fields(variant)
         pattern = [f"{field['name']}: f{index}" for index, field in enumerate(members)] + [".."] * (not is_exhaustive)
         reads = " ".join(f"let _: {types.type(field.inner)} = f{index};" for index, field in enumerate(members))
-        yield f"    {item['name']}::{variant['name']} {{{', '.join(pattern)}}} => {{{reads}}}"
+        yield f"{item['name']}::{variant['name']} {{{', '.join(pattern)}}} => {{{reads}}}"
     yield "_ => {} } }" if "non_exhaustive" in item["attrs"] else "} }"
 
 
@@ -88,7 +91,10 @@ def pin_type(item: Item, workspace: Workspace) -> Iterator[str]:
     name, parameters = item["name"], [parameter["name"] for parameter in item.inner["generics"]["params"]]
     generics = f"<{', '.join(parameters)}>" if parameters else ""
     types = TypePrinter(workspace, item.crate, name + generics)
-    yield from (pin_struct if item.kind == "struct" else pin_enum)(item, types, generics)
+    if item.kind == "struct":
+        yield from pin_struct(item, types, generics)
+    else:
+        yield " ".join(pin_enum(item, types, generics))
     blocks = [block.inner for block in item.children(item.inner["impls"])]
     traits = [it["trait"] for it in blocks if it["trait"] and not it["is_negative"] and not it["blanket_impl"]]
     if not generics and (known := sorted({trait["path"].split("::")[-1] for trait in traits} & TRAITS.keys())):
@@ -117,7 +123,7 @@ def pin_libraries(workspace: Workspace) -> Iterator[list[str]]:
 
 def write(path: Path, header: str, blocks: Iterable[list[str]]) -> None:
     wrapper = textwrap.TextWrapper(120, "    ", " " * 12, break_long_words=False, break_on_hyphens=False)
-    text = "".join("const _: () = {\n" + "\n".join(map(wrapper.fill, block)) + "\n};\n" for block in blocks)
+    text = "".join(BLOCK_START + "\n".join(map(wrapper.fill, block)) + BLOCK_END for block in blocks if block)
     path.write_text(header + text)
 
 
@@ -126,12 +132,14 @@ def main() -> None:
     version = workspace.definitions["module", "kvclient"].crate["crate_version"]
     header = f"//! @generated from release {version} by generate.py. Do not edit.\n\n"
     directory = Path(__file__).parents[1] / "tests/released" / f"v{version.replace('.', '_')}"
-    # The documentation omits hidden aliases, so only the files of an earlier release still check those.
     if directory.exists():
         sys.exit(f"{directory} exists, and a release's files are never written again; document the new release")
+
+    recorded = Recorded(directory.parent)
+    pins = map(recorded.without_known_pins, pin_libraries(workspace))
     directory.mkdir()
-    write(directory / "paths.rs", header, import_paths(workspace))
-    write(directory / "libraries.rs", header + "fn any<T>() -> T { unreachable!() }\n\n", pin_libraries(workspace))
+    write(directory / "paths.rs", header, import_paths(workspace, recorded))
+    write(directory / "libraries.rs", header + "fn any<T>() -> T { unreachable!() }\n\n", pins)
 
 
 if __name__ == "__main__":

@@ -62,7 +62,9 @@ class Workspace:
                 continue
             target: Item | None = Item(item.crate, item.inner["id"])
             if target and str(target.id) not in item.crate["index"]:
-                target = self.definitions.get(target.definition)
+                # rustdoc omits some definitions, and then only the re-export is known.
+                has_path = str(target.id) in item.crate["paths"]
+                target = self.definitions.get(target.definition) if has_path else None
             if not item.inner["is_glob"]:
                 yield item.inner["name"], target
             elif target:

@@ -1,6 +1,7 @@
 """Every public name of a release still exists, and accepts every call that it accepted then.
 
-`released/` holds each release's interface. To add one: `PYTHONPATH=src python tests/test_released.py VERSION`.
+`released/` holds the names that each release added or extended. To add one:
+`PYTHONPATH=src python tests/test_released.py VERSION`.
 """
 
 import dataclasses
@@ -70,7 +71,7 @@ def breaks(released: list[str], current: list[str]) -> list[str]:
 def test_released_interface_is_intact(version: str) -> None:
     released = json.loads((RELEASED / f"{version}.json").read_text())
     current = interface()
-    assert "Client.put" in released
+    assert released
     assert released.keys() - current.keys() == set()
     assert {name: found for name, facts in released.items() if (found := breaks(facts, current[name]))} == {}
 
@@ -90,6 +91,11 @@ def test_only_incompatible_changes_are_breaks(changed: Callable[..., None], expe
 
 
 if __name__ == "__main__":
-    rows = (f"  {json.dumps(name)}: {json.dumps(facts)}" for name, facts in interface().items())
+    recorded = [row for path in RELEASED.glob("*.json") for row in json.loads(path.read_text()).items()]
+    added = [row for row in interface().items() if row not in recorded]
+    if not added:
+        print("this release added nothing, so it needs no file")
+        sys.exit()
+    rows = (f"  {json.dumps(name)}: {json.dumps(facts)}" for name, facts in added)
     with (RELEASED / f"{sys.argv[1]}.json").open("x") as file:
         file.write("{\n" + ",\n".join(rows) + "\n}\n")
