@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::topology::{NodeName, Topology, TopologyNode, ZoneName};
+use crate::topology::{NodeName, Topology, ZoneName};
 
 /// The age after which a node whose API does not respond is restarted. Recovering a large store takes seconds, so a
 /// minute without a response indicates a hang.
@@ -112,7 +112,8 @@ pub enum ProcessBlocker {
     /// A node exists that the topology does not name.
     #[error("{node} has a data directory here but is not a node of this cluster; move that directory away")]
     Unwanted { node: NodeName },
-    /// The ring was formed, but no node has any data left.
+    /// The ring was formed, but no node has any data left. The caller adds this blocker, because it depends on the
+    /// stores and on the operator's consent, and not on the processes.
     #[error("the data of {node} and of every other node is missing")]
     Lost { node: NodeName },
 }
@@ -134,10 +135,6 @@ impl ProcessPlan {
     pub fn between(desired: &Topology, observation: &LocalObservation) -> Self {
         let mut steps = Vec::new();
         let mut blockers = Vec::new();
-        // A node without data is rebuilt from the others, so only the loss of all nodes blocks the plan.
-        let is_absent =
-            |node: &TopologyNode| matches!(observation.nodes.get(&node.name), Some(ObservedProcess::Absent));
-        let is_lost = observation.formed && desired.nodes().iter().all(is_absent);
         for node in desired.nodes() {
             let decided = match observation.nodes.get(&node.name) {
                 None => Err(ProcessBlocker::NotSeen {
@@ -147,7 +144,6 @@ impl ProcessPlan {
                 Some(ObservedProcess::NotSeen { why }) => {
                     Err(ProcessBlocker::NotSeen { node: node.name.clone(), why: why.clone() })
                 }
-                Some(ObservedProcess::Absent) if is_lost => Err(ProcessBlocker::Lost { node: node.name.clone() }),
                 Some(ObservedProcess::Absent) if observation.formed => {
                     Ok((ProcessAction::Start, "it has no data directory".to_owned()))
                 }

@@ -85,15 +85,13 @@ fn unobserved_or_unwanted_node_blocks_plan() {
 }
 
 #[test]
-fn only_losing_all_data_dirs_blocks_plan() {
-    let started = |nodes| ProcessPlan::between(&desired_topology(), &observation_of(true, nodes)).steps.len();
-    assert_eq!(started([ObservedProcess::Absent, ObservedProcess::Absent, ObservedProcess::Stopped]), 3);
-    insta::assert_snapshot!(ProcessPlan::between(&desired_topology(), &observation_of(true, [ObservedProcess::Absent, ObservedProcess::Absent, ObservedProcess::Absent])), @r"
-    BLOCKED  the plan cannot be applied, for 3 reasons
-      the data of a1 and of every other node is missing
-      the data of b1 and of every other node is missing
-      the data of c1 and of every other node is missing
-    ");
+fn nodes_without_data_dirs_are_started() {
+    for third in [ObservedProcess::Stopped, ObservedProcess::Absent] {
+        let observation = observation_of(true, [ObservedProcess::Absent, ObservedProcess::Absent, third]);
+        let plan = ProcessPlan::between(&desired_topology(), &observation);
+        assert_eq!(plan.blockers, []);
+        assert_eq!(plan.changes().count(), 3);
+    }
 }
 
 fn any_observed_process() -> impl Strategy<Value = ObservedProcess> {

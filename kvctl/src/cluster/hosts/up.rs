@@ -17,6 +17,7 @@ use super::target::{HostsTarget, read, resolve};
 use super::{access, credentials, failure, observation};
 use crate::advice::quote_path;
 use crate::cluster::layout::LayoutOptions;
+use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
@@ -74,7 +75,9 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     store_binary(session, &mut target, options.binary)?;
     make_secrets(&target)?;
     certificates::renew_due(session, &target.dir, target.hosts.topology())?;
-    let run = HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, began, timeout: options.timeout };
+    let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
+    let run =
+        HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, deadline, timeout: options.timeout };
     let formed = target.state.formed;
     let changed = run.apply(&mut target).await? || !formed || !reshape.is_empty();
     drop(lock);
@@ -164,7 +167,7 @@ struct HostsUpRun<'a> {
     ansible: AnsibleBinary,
     change: &'a HostChange,
     inspections: Inspections,
-    began: Instant,
+    deadline: UpDeadline,
     timeout: Option<Duration>,
 }
 
@@ -174,9 +177,8 @@ impl HostsUpRun<'_> {
         let workspace = self.workspace(target, &target.hosts, "nothing was changed")?;
         let mut changed = self.set_up(&workspace, &self.change.queryable).await?.changed();
         let progress = self.session.ui.progress();
-        let rebalance_deadline = self.timeout.map(|limit| self.began + limit);
         let shapes = self.change.desired_ring().with_accepted_risk(self.session);
-        let reshaping = RingResizer { desired_ring: shapes, progress: &progress, deadline: rebalance_deadline };
+        let reshaping = RingResizer { desired_ring: shapes, progress: &progress, deadline: self.deadline.fixed() };
         self.bring_into_service(target, &progress, &reshaping).await?;
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, target.name().as_str(), target.context())?;
@@ -221,33 +223,33 @@ impl HostsUpRun<'_> {
         progress: &ProgressDisplay,
         reshaping: &RingResizer<'_>,
     ) -> Result<(), CommandError> {
-        let HostsTarget { dir, state: memory, hosts, desired } = target;
-        let limit = self.timeout.unwrap_or(DEFAULT_TIMEOUT);
-        let queryable = self.change.queryable.topology();
+        let HostsTarget { dir, state, hosts, desired } = target;
         access::require_apis(self.session, self.ssh, &self.change.queryable, &self.inspections).await?;
-        let clients = NodeClients::new(dir, queryable)?;
-        let serve = ClusterStartup { progress, topology: queryable, clients: &clients, began: self.began, limit };
+        let clients = NodeClients::new(dir, self.change.queryable.topology())?;
         let task = progress.task("nodes");
         for (name, client) in clients.all() {
-            serve.wait(&mut [], &task).answers(name, client).await.inspect_err(|_| task.failed(""))?;
+            self.deadline.wait(&mut [], &task).answers(name, client).await.inspect_err(|_| task.failed(""))?;
         }
         task.done("all respond");
         access::require_peers(self.session, self.ssh, desired, &clients, &self.inspections).await?;
-        let formed = memory.formed;
+
+        // Leaving nodes take part in the ring change, but only the others have to become ready.
+        let formed = state.formed;
         let staying = NodeClients::new(dir, desired.topology())?;
-        let mut startup = ClusterStartup { topology: desired.topology(), clients: &staying, ..serve };
+        let startup =
+            ClusterStartup { progress, topology: desired.topology(), clients: &staying, deadline: &self.deadline };
         if formed {
             let task = progress.task("members");
-            serve.wait(&mut [], &task).all_see_all(&clients).await.inspect_err(|_| task.failed(""))?;
+            self.deadline.wait(&mut [], &task).all_see_all(&clients).await.inspect_err(|_| task.failed(""))?;
             drop(task);
             startup.replace_lost_ring(self.session, dir, &clients).await?;
             reshaping.converge().await?;
-            // Without `--timeout` the rebalance has no deadline, so the following steps get a fresh one.
-            startup.began = self.timeout.map_or_else(clock::monotonic_now, |_| self.began);
+            self.deadline.renew(clock::monotonic_now());
         }
+
         let remember = || -> Result<(), CommandError> {
-            memory.formed = true;
-            Ok(memory.save(dir, hosts)?)
+            state.formed = true;
+            Ok(state.save(dir, hosts)?)
         };
         startup.run(&mut [], formed, remember).await?;
         self.session.ui.note("");

@@ -2,9 +2,10 @@
 //!
 //! `startup` brings started nodes into service, and `save_context` records how to reach them. `up_report`,
 //! `down_report` and `listing` are the commands' results. `certificates` renews those that are due, and `partitions`
-//! warns if there are too few. `lost_data` keeps an empty store from replacing a lost one.
+//! warns if there are too few. `lost_data` keeps an empty store from replacing a lost one. `deadline` limits the waits.
 
 pub(super) mod certificates;
+pub(super) mod deadline;
 pub(super) mod down_report;
 pub(crate) mod listing;
 pub(super) mod lost_data;

@@ -3,14 +3,14 @@
 //!
 //! The steps are in `provider::local::bootstrap`; this file orders them and shows their progress.
 
-use std::time::{Duration, Instant};
-
 use futures_util::future::join_all;
 use infra::topology::Topology;
+use kvnode_runtime::clock;
 
+use super::deadline::UpDeadline;
 use super::lost_data::LostData;
 use crate::error::CommandError;
-use crate::provider::local::bootstrap::{BootstrapWait, WaitProgress};
+use crate::provider::local::bootstrap::{ReadinessOutcome, WaitProgress};
 use crate::provider::local::launch::StartedNode;
 use crate::provider::local::observe::NodeClients;
 use crate::session::Session;
@@ -22,17 +22,10 @@ pub(crate) struct ClusterStartup<'a> {
     pub(crate) progress: &'a ProgressDisplay,
     pub(crate) topology: &'a Topology,
     pub(crate) clients: &'a NodeClients,
-    /// The instant from which the timeout `limit` is measured.
-    pub(crate) began: Instant,
-    pub(crate) limit: Duration,
+    pub(crate) deadline: &'a UpDeadline,
 }
 
 impl ClusterStartup<'_> {
-    /// Returns a wait that fails at the deadline, or when one of the `started` daemons exits.
-    pub(crate) fn wait<'b>(&self, started: &'b mut [StartedNode], task: &'b ProgressTask) -> BootstrapWait<'b> {
-        BootstrapWait { started, deadline: self.began + self.limit, limit: self.limit, task }
-    }
-
     /// Runs all steps. Unless the ring is already `formed`, forms it and then calls `on_formed`.
     pub(crate) async fn run(
         &self,
@@ -42,18 +35,31 @@ impl ClusterStartup<'_> {
     ) -> Result<(), CommandError> {
         let clients = self.clients;
         let task = self.progress.task("members");
-        self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
+        self.deadline.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("each node sees all others");
         if !formed {
             self.form_ring(started).await?;
             on_formed()?;
         }
         let task = self.progress.task("ready");
-        self.wait(started, &task).all_ready(clients).await.inspect_err(|_| task.failed(""))?;
+        self.await_ready(started, &task).await.inspect_err(|_| task.failed(""))?;
         task.done("every node");
         let task = self.progress.task("probe");
-        self.wait(started, &task).probe(clients).await.inspect_err(|_| task.failed(""))?;
+        self.deadline.wait(started, &task).probe(clients).await.inspect_err(|_| task.failed(""))?;
         task.done("a quorum write and read through each node");
+        Ok(())
+    }
+
+    /// Waits until every node is ready. A rebuild may take any time while it progresses; one that stalls ends the wait.
+    pub(crate) async fn await_ready(
+        &self,
+        started: &mut [StartedNode],
+        task: &ProgressTask,
+    ) -> Result<(), CommandError> {
+        while self.deadline.wait(started, task).ready_or_rebuilding(self.clients).await? == ReadinessOutcome::Rebuilding
+        {
+            self.deadline.renew(clock::monotonic_now());
+        }
         Ok(())
     }
 
@@ -77,7 +83,7 @@ impl ClusterStartup<'_> {
 
     async fn form_ring(&self, started: &mut [StartedNode]) -> Result<(), CommandError> {
         let task = self.progress.task("ring");
-        let formed = self.wait(started, &task).form_ring(self.topology, self.clients).await;
+        let formed = self.deadline.wait(started, &task).form_ring(self.topology, self.clients).await;
         let formed = formed.inspect_err(|_| task.failed("was not formed"))?;
         task.done(&ring_line(formed.epoch, self.topology));
         Ok(())

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use infra::processes::{LocalObservation, ProcessAction, ProcessPlan as Decided};
+use infra::processes::{LocalObservation, ProcessAction, ProcessBlocker, ProcessPlan as Decided};
 use serde::Serialize;
 
 use super::lost_data;
@@ -50,10 +50,14 @@ pub(crate) async fn run(session: &Session, plan: &PlanOptions) -> Result<Exit, C
 
 /// Prints what `up` would do.
 pub(super) async fn preview(session: &Session, target: &LocalTarget) -> Result<Exit, CommandError> {
+    let mut process_plan = make_plan(target).await;
     if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.warn(session);
+        if lost.require_consent(session).is_err() {
+            let blocked = process_plan.steps.drain(..).map(|step| ProcessBlocker::Lost { node: step.node });
+            process_plan.blockers.extend(blocked);
+        }
     }
-    let process_plan = make_plan(target).await;
     show(session, target, &process_plan, &target.preview_resize().await)
 }
 

@@ -18,6 +18,7 @@ use nix::sys::signal::Signal;
 use super::target::{self, LocalTarget};
 use super::{down, lost_data, plan, report};
 use crate::cluster::layout::LayoutOptions;
+use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
@@ -25,7 +26,6 @@ use crate::cluster::options::UpOptions;
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::bootstrap::BootstrapWait;
 use crate::provider::local::launch::{self, StartedNode};
 use crate::provider::local::observe::{NodeClients, configured_endpoint};
 use crate::provider::local::ports;
@@ -86,9 +86,8 @@ pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, Comma
     let restarts =
         process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
     let default_timeout = DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX);
-    let (limit, rebalance_deadline) = (up.timeout.unwrap_or(default_timeout), up.timeout.map(|limit| began + limit));
-    let run =
-        LocalUpRun { session, target: &target, progress: session.ui.progress(), began, limit, rebalance_deadline };
+    let deadline = UpDeadline::new(began, up.timeout, default_timeout);
+    let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
     run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
     target.topology = target.desired.clone();
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
@@ -156,10 +155,7 @@ struct LocalUpRun<'a> {
     session: &'a Session,
     target: &'a LocalTarget,
     progress: ProgressDisplay,
-    began: Instant,
-    limit: Duration,
-    /// The deadline of the rebalance, if `--timeout` was given.
-    rebalance_deadline: Option<Instant>,
+    deadline: UpDeadline,
 }
 
 /// The binary and saved settings with which nodes are started.
@@ -217,19 +213,16 @@ impl LocalUpRun<'_> {
     ) -> Result<(), CommandError> {
         let LocalTarget { dir, desired, .. } = self.target;
         let task = self.progress.task("members");
-        self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
+        self.deadline.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         drop(task);
         let staying = NodeClients::new(dir, desired)?;
         self.startup(&staying).replace_lost_ring(self.session, dir, clients).await?;
         let leaving = self.target.leaving();
         let shapes = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
-        let reshaping =
-            RingResizer { desired_ring: shapes, progress: &self.progress, deadline: self.rebalance_deadline };
+        let reshaping = RingResizer { desired_ring: shapes, progress: &self.progress, deadline: self.deadline.fixed() };
         reshaping.converge().await?;
-        // Without `--timeout` the rebalance has no deadline, so the following steps get a fresh one.
-        let began = if self.rebalance_deadline.is_some() { self.began } else { clock::monotonic_now() };
-        let rest = LocalUpRun { began, progress: self.progress.clone(), ..*self };
-        rest.bring_into_service(saved, &staying, started).await?;
+        self.deadline.renew(clock::monotonic_now());
+        self.bring_into_service(saved, &staying, started).await?;
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, dir.cluster().as_str(), save_context::local_context(dir, desired))?;
         for node in &leaving {
@@ -257,13 +250,9 @@ impl LocalUpRun<'_> {
         node.expect("invariant: a plan has steps for nodes of its topology only")
     }
 
-    fn wait<'b>(&self, started: &'b mut [StartedNode], task: &'b ProgressTask) -> BootstrapWait<'b> {
-        BootstrapWait { started, deadline: self.began + self.limit, limit: self.limit, task }
-    }
-
     fn startup<'b>(&'b self, clients: &'b NodeClients) -> ClusterStartup<'b> {
         let topology = &self.target.desired;
-        ClusterStartup { progress: &self.progress, topology, clients, began: self.began, limit: self.limit }
+        ClusterStartup { progress: &self.progress, topology, clients, deadline: &self.deadline }
     }
 
     fn task(&self, node: &TopologyNode) -> ProgressTask {
@@ -332,7 +321,7 @@ impl LocalUpRun<'_> {
         begun: Instant,
     ) -> Result<(), CommandError> {
         let client = clients.of(&node.name).expect("invariant: every node of the topology has a client");
-        let responded = self.wait(started, task).answers(&node.name, client).await;
+        let responded = self.deadline.wait(started, task).answers(&node.name, client).await;
         match &responded {
             Ok(()) => task.done(&format!("up in {:.1} s", seconds_since(begun))),
             Err(_) => task.failed("does not answer"),

@@ -7,13 +7,14 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use infra::processes::ProcessHealth;
 use infra::topology::{NodeName, Topology};
 use kvclient::Client;
-use kvnode_api::types::{BootstrapRequest, BootstrapResponse, Condition, ConditionKind, NodeState};
+use kvnode_api::types::{BootstrapRequest, BootstrapResponse, Condition, ConditionKind, HealthDocument, NodeState};
 use kvnode_runtime::clock;
 
 use super::launch::{self, StartedNode};
-use super::observe::NodeClients;
+use super::observe::{NodeClients, probe_health};
 use crate::provider::nodes::probe;
 use crate::provider::nodes::report::{is_disk_full, state_name};
 
@@ -48,16 +49,41 @@ pub enum Error {
     /// A probe read a different value than was written.
     #[error(transparent)]
     WrongRead(#[from] probe::QuorumProbeError),
+    /// Running nodes have lost their files. They are not restarted, because that would destroy their copy of the data.
+    #[error("the data files of {} are gone; such a node refuses writes, and can be read until it stops", nodes.join(", "))]
+    FilesLost { nodes: Vec<String> },
+}
+
+/// Why a wait for readiness has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadinessOutcome {
+    Ready,
+    /// A node is copying its lost data, and makes progress.
+    Rebuilding,
 }
 
 fn is_up(state: NodeState) -> bool {
     matches!(state, NodeState::Alive | NodeState::Draining)
 }
 
-/// Returns a condition that keeps a node from becoming ready and will not clear by itself. All nodes must be running.
-async fn find_readiness_blocker(clients: &NodeClients) -> Option<Condition> {
+/// Returns the cluster's health, as seen by the node with the newest ring.
+async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
     let assessed = join_all(clients.all().map(|(_, client)| client.health())).await;
-    let conditions = assessed.into_iter().flatten().max_by_key(|health| health.epoch)?.conditions;
+    assessed.into_iter().flatten().max_by_key(|health| health.epoch)
+}
+
+/// Returns what keeps a node from becoming ready and will not clear by itself. All nodes must be running.
+fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
+    // Only the summary tells lost files from the failures of a store that end by themselves.
+    let nodes: Vec<String> = conditions
+        .iter()
+        .filter(|it| it.kind == ConditionKind::StoreFailing && it.summary.starts_with("the data files of "))
+        .filter_map(|it| it.node.clone())
+        .collect();
+    if !nodes.is_empty() {
+        return Some(Error::FilesLost { nodes });
+    }
+
     let is_lost =
         |it: &Condition| conditions.iter().any(|lost| lost.kind == ConditionKind::DataLost && lost.node == it.node);
     let blocks = |condition: &&Condition| match condition.kind {
@@ -67,7 +93,7 @@ async fn find_readiness_blocker(clients: &NodeClients) -> Option<Condition> {
         ConditionKind::WrongZone => is_lost(condition),
         _ => false,
     };
-    conditions.iter().find(blocks).cloned()
+    conditions.iter().find(blocks).map(|condition| Error::Blocked { condition: Box::new(condition.clone()) })
 }
 
 /// Displays the condition that the bootstrap is waiting for.
@@ -183,35 +209,52 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     /// # Errors
     /// See [`Error`].
     pub async fn all_ready(&mut self, clients: &NodeClients) -> Result<(), Error> {
+        while self.ready_or_rebuilding(clients).await? == ReadinessOutcome::Rebuilding {}
+        Ok(())
+    }
+
+    /// Like [`Self::all_ready`], but also returns when it sees a rebuild progress, so that the caller can allow more time.
+    pub(crate) async fn ready_or_rebuilding(&mut self, clients: &NodeClients) -> Result<ReadinessOutcome, Error> {
+        // The first poll skips the health check, so each call looks at the deadline before it reports a rebuild.
         let mut checked = clock::monotonic_now();
-        let obstacle = self
+        let mut failing_store = None;
+        let outcome = self
             .until(async || {
                 if checked.elapsed() >= BLOCKER_POLL {
-                    if let Some(condition) = find_readiness_blocker(clients).await {
-                        return Ok(Some(Error::Blocked { condition: Box::new(condition) }));
+                    if let Some(health) = fetch_health(clients).await {
+                        if let Some(blocker) = find_readiness_blocker(&health.conditions) {
+                            return Ok(Err(blocker));
+                        }
+                        if health.transfers.iter().any(|it| it.rebuild && it.done.is_some() && !it.stalled) {
+                            return Ok(Ok(ReadinessOutcome::Rebuilding));
+                        }
+                        failing_store = health.conditions.into_iter().find(|it| it.kind == ConditionKind::StoreFailing);
                     }
                     checked = clock::monotonic_now();
                 }
-                let observations = clients
-                    .all()
-                    .map(|(name, client)| async move { (name, super::observe::probe_health(client).await) });
-                for (name, health) in join_all(observations).await {
+
+                let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
+                for (name, health) in join_all(probes).await {
                     match health {
-                        infra::processes::ProcessHealth::Ready => {}
-                        infra::processes::ProcessHealth::NotReady { why } if is_disk_full(&why) => {
-                            return Ok(Some(Error::DiskFull { node: name.clone() }));
+                        ProcessHealth::Ready => {}
+                        ProcessHealth::NotReady { why } if is_disk_full(&why) => {
+                            return Ok(Err(Error::DiskFull { node: name.clone() }));
                         }
-                        infra::processes::ProcessHealth::Silent => return Err(format!("{name} does not answer")),
-                        infra::processes::ProcessHealth::NotReady { why }
-                        | infra::processes::ProcessHealth::Failing { why } => {
+                        ProcessHealth::Silent => return Err(format!("{name} does not answer")),
+                        ProcessHealth::NotReady { why } | ProcessHealth::Failing { why } => {
                             return Err(format!("{name} is not ready: {why}"));
                         }
                     }
                 }
-                Ok(None)
+                Ok(Ok(ReadinessOutcome::Ready))
             })
-            .await?;
-        obstacle.map_or(Ok(()), Err)
+            .await;
+
+        // A store that has not recovered by now needs its own advice, and not another wait.
+        match (outcome, failing_store) {
+            (Err(Error::TimedOut { .. }), Some(condition)) => Err(Error::Blocked { condition: Box::new(condition) }),
+            (outcome, _) => outcome?,
+        }
     }
 
     /// Writes, reads and deletes a key with a quorum through each node.

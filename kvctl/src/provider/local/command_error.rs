@@ -40,6 +40,18 @@ impl From<bootstrap::Error> for CommandError {
             bootstrap::Error::Launch(error) => error.into(),
             bootstrap::Error::DiskFull { .. } => Self::new(Exit::Partial, error.to_string())
                 .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up"),
+            bootstrap::Error::FilesLost { ref nodes } => {
+                let repair = match nodes.as_slice() {
+                    [node] => {
+                        format!("then, with three or more replicas, rebuild it: kvctl rolling-restart --node {node}")
+                    }
+                    _ => "then restart their processes one at a time, as in docs/runbooks/node-failing.md".to_owned(),
+                };
+                Self::new(Exit::Partial, error.to_string())
+                    .hint("the nodes keep running; if the files were only moved, move them back")
+                    .hint("otherwise save the data first: kvctl backup DIRECTORY")
+                    .hint(repair)
+            }
             // Failing early only avoids the wait, so the exit code is that of a timeout.
             bootstrap::Error::Blocked { ref condition } => {
                 let advice = [&condition.advice.action].into_iter().chain(&condition.advice.commands);

@@ -101,7 +101,9 @@ pub fn state_name(state: NodeState) -> &'static str {
 #[must_use]
 pub fn failed_readiness_checks(probe: &str) -> Option<String> {
     let text = probe.trim_end();
-    let failing: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
+    let checks = text.lines().filter_map(|line| line.strip_prefix("[-]"));
+    // The check `rebuild` fails while a rebuild runs, which must not read as if the rebuild had failed.
+    let failing: Vec<&str> = checks.map(|check| check.trim_start_matches("rebuild failed: ")).collect();
     if !failing.is_empty() {
         return Some(failing.join(", "));
     }
@@ -171,6 +173,7 @@ mod tests {
             "[+]store ok\n[-]ring failed: none yet\n[-]draining failed\nreadyz check failed\n",
             Some("ring failed: none yet, draining failed"),
         );
+        check("[-]rebuild failed: 3 of 16 partitions are rebuilt\n", Some("3 of 16 partitions are rebuilt"));
         check("not ready\n", Some("not ready"));
         check("", Some("no reason is given"));
     }

@@ -84,7 +84,7 @@ fn a_lost_quorum_is_reported_by_doctor_get_and_watch() {
     let reported = local.exits(10, "doctor");
     assert!(reported.contains("UNAVAILABLE") && reported.contains("kvctl cluster up"), "{reported}");
 
-    local.succeeds("cluster up");
+    local.follow_hint(&reported, "UNAVAILABLE");
     eventually("doctor agrees with status again", || local.run("doctor").exit == 0);
     eventually("the watch reports the recovery", || watch_logged("has a quorum again"));
     local.exits(1, "kv get nothing");

@@ -1,6 +1,11 @@
-//! A local cluster that has lost every store is restored or started empty only on request.
+//! A local cluster that has lost every store is restored or started empty only on request, and `cluster up` handles
+//! the loss of one store. Its advice is run as printed.
 
-use super::local::LocalTestCluster;
+use std::process::Command;
+use std::time::Duration;
+
+use super::background::BackgroundKvctl;
+use super::local::{LocalTestCluster, eventually};
 
 fn delete_stores(local: &LocalTestCluster) {
     for node in ["a1", "b1", "c1"] {
@@ -27,7 +32,7 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
     let refusal = local.exits(13, "cluster up");
     assert!(refusal.contains("--start-empty") && refusal.contains("/saved/local-"), "{refusal}");
     assert!(local.processes().is_empty());
-    local.succeeds("cluster up --restore-from saved/");
+    local.follow_hint(&refusal, "to restore it: ");
     assert_eq!(local.succeeds("kv get greeting --token-file app"), "hello");
     local.succeeds("cluster up --start-empty");
     assert_eq!(local.succeeds("kv list"), "greeting\n", "the flag deletes nothing");
@@ -42,4 +47,80 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
     }
     local.succeeds("cluster up --start-empty");
     assert_eq!(local.succeeds("kv list --token-file app"), "");
+}
+
+#[test]
+fn advice_brings_back_a_stopped_cluster_without_data() {
+    let local = LocalTestCluster::started();
+    local.succeeds("kv put greeting hello");
+
+    delete_stores(&local);
+    let advice = local.exits(13, "cluster up");
+    for step in ["save the data first: ", "then stop the nodes: ", "then restore: "] {
+        local.follow_hint(&advice, step);
+    }
+
+    for (choice, keys) in [("to restore it: ", "greeting\n"), ("to continue without the data: ", "")] {
+        local.succeeds("cluster down");
+        delete_stores(&local);
+        assert!(local.exits(10, "cluster plan").starts_with("BLOCKED"));
+        assert!(local.exits(10, "cluster up --start-empty --dry-run").starts_with("CHANGES"));
+
+        local.follow_hint(&local.exits(13, "cluster up"), choice);
+        assert_eq!(local.succeeds("kv list"), keys);
+    }
+}
+
+#[test]
+fn up_stops_early_for_a_running_node_without_files_and_its_advice_works() {
+    let local = LocalTestCluster::started();
+    local.succeeds("kv put greeting hello");
+    let pids = local.pids();
+    std::fs::remove_dir_all(local.dir().join("a1/data")).expect("a data directory");
+    eventually("a1 is out of service", || local.run("cluster plan").exit == 10);
+
+    let advice = local.exits(14, "cluster up");
+    assert_eq!(local.pids(), pids);
+    local.follow_hint(&advice, "save the data first: ");
+    local.follow_hint(&advice, "rebuild it: ");
+    local.succeeds("cluster up");
+    assert_eq!(local.succeeds("kv get greeting --consistency all"), "hello");
+}
+
+/// A library that delays each sync while the file in `SLOW_WHILE` exists. A small store then rebuilds like a large one.
+const SLOW_SYNCS: &str = r#"
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fsync(int file) {
+    if (access(getenv("SLOW_WHILE"), F_OK) == 0) usleep(600000);
+    return syscall(SYS_fsync, file);
+}
+int fdatasync(int file) { return fsync(file); }
+"#;
+
+#[test]
+#[ignore = "deep: health"]
+fn up_waits_beyond_its_default_limit_for_a_rebuild_that_progresses() {
+    let local = LocalTestCluster::started();
+    let keys: String = (0..2000).map(|number| format!("K{number}=value\n")).collect();
+    std::fs::write(local.path("keys.env"), keys).expect("written");
+    local.succeeds("kv import keys.env");
+    local.succeeds("cluster down");
+    std::fs::remove_dir_all(local.dir().join("a1/data")).expect("a data directory");
+
+    let source = local.path("slow.c");
+    let library = local.path("slow.so");
+    std::fs::write(&source, SLOW_SYNCS).expect("written");
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
+    assert!(compiled.expect("a C compiler").success());
+
+    let mut command = local.command("cluster up");
+    command.env("LD_PRELOAD", &library).env("SLOW_WHILE", &source);
+    let mut up = BackgroundKvctl::spawn(&mut command, local.path("output"), Duration::from_secs(60));
+    kvnode_runtime::clock::pause_thread(Duration::from_secs(95));
+    assert_eq!(up.child.try_wait().expect("a child"), None, "{}", up.output());
+
+    std::fs::remove_file(source).expect("removed");
+    assert!(up.wait().success() && !up.output().contains("rebuild failed"), "{}", up.output());
 }

@@ -87,7 +87,7 @@ fn rotated_admin_token_stays_valid_until_revoked() {
     assert!(old != new && reported.contains("kvctl token revoke kvctl.previous"), "{reported}");
     assert_exit_code(&home, 0, "kv put greeting hello");
     local.exits(0, "kv get greeting");
-    local.exits(0, "token revoke kvctl.previous");
+    local.follow_hint(&reported, "until you revoke it: ");
     eventually("the old token is revoked", || home.run("kv get greeting").exit == 15);
     local.exits(0, "kv get greeting");
     local.exits(0, "token rotate --end-old");

@@ -60,8 +60,8 @@ impl LocalUpRun<'_> {
         started: &mut [StartedNode],
     ) -> Result<(), CommandError> {
         let task = self.progress.task(format!("before {}", node.name));
-        self.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
-        self.wait(started, &task).all_ready(clients).await.inspect_err(|_| task.failed(""))?;
+        self.deadline.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
+        self.startup(clients).await_ready(started, &task).await.inspect_err(|_| task.failed(""))?;
         task.done("all nodes are ready");
         Ok(())
     }
