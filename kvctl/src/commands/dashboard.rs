@@ -32,7 +32,9 @@ pub async fn run(session: &Session, dashboard: &DashboardArgs) -> Result<Exit, C
         return dispatch::open_prometheus(session, dashboard.name.as_deref(), dashboard.port.unwrap_or(0)).await;
     }
     dashboard::run(session, dashboard.name.as_deref(), dashboard.port, |cluster, link| {
-        print_link(session, cluster, link)
+        print_link(session, cluster, link)?;
+        // Nobody can open the dashboard without its link.
+        session.ui.stop_if_output_closed()
     })
     .await?;
     Ok(Exit::Ok)

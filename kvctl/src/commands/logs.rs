@@ -42,7 +42,11 @@ pub async fn run(session: &Session, logs: &LogsArgs) -> Result<Exit, CommandErro
         follow: logs.follow,
         audit: logs.audit,
     };
-    dispatch::logs(session, &options, &|line| session.ui.line(render(session, line))).await?;
+    let print = |line: &LogLine| {
+        session.ui.line(render(session, line))?;
+        session.ui.stop_if_output_closed()
+    };
+    dispatch::logs(session, &options, &print).await?;
     Ok(Exit::Ok)
 }
 

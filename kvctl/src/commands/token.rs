@@ -191,9 +191,15 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
 /// Prints a new token, which cannot be shown again.
 fn show(session: &Session, name: &str, role: Role, token: &Token) -> Result<(), CommandError> {
     if session.is_machine_readable() {
-        return session.ui.json(&CreatedTokenJson { name, role: role.name(), token: token.secret_text() });
+        session.ui.json(&CreatedTokenJson { name, role: role.name(), token: token.secret_text() })?;
+    } else {
+        session.ui.line(token.secret_text())?;
     }
-    session.ui.line(token.secret_text())
+
+    if session.ui.is_output_closed() {
+        session.ui.warn(format!("warning: the output pipe was closed, so nobody has the new token of {name}"));
+    }
+    Ok(())
 }
 
 fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {

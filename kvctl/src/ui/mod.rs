@@ -1,14 +1,15 @@
 //! Terminal output, and the only module that prints. Data goes to standard output, everything else to standard error.
 //!
 //! `table` draws rows, `progress` shows running tasks, and `json` writes documents. `idle_notice` covers waits without
-//! a progress task, `prompt` asks questions, and `keyboard` reads keys. A closed pipe (`kvctl … | head`) ends the
-//! command quietly. Commands in messages are completed here; data is printed unchanged.
+//! a progress task, `prompt` asks questions, and `keyboard` reads keys. `stdout` handles a closed pipe.
+//! Commands in messages are completed here; data is printed unchanged.
 
 pub(crate) mod idle_notice;
 pub mod json;
 pub(crate) mod keyboard;
 pub mod progress;
 mod prompt;
+mod stdout;
 pub mod table;
 
 use std::io::{self, IsTerminal, Write};
@@ -60,11 +61,9 @@ impl Ui {
     /// Writes a line of data.
     ///
     /// # Errors
-    /// Standard output is closed or cannot be written.
+    /// Standard output cannot be written. A closed pipe is no error.
     pub fn line(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
-        idle_notice::clear();
-        let mut stdout = io::stdout().lock();
-        map_write_error(writeln!(stdout, "{}", text.as_ref()).and_then(|()| stdout.flush()))
+        self.bytes(format!("{}\n", text.as_ref()).as_bytes())
     }
 
     /// Writes a line to standard output, completing the kvctl commands in it.
@@ -103,16 +102,6 @@ impl Ui {
     /// The terminal's columns, or 80 without one.
     pub(crate) fn terminal_width(&self) -> usize {
         terminal_size::terminal_size_of(io::stdout()).map_or(80, |(width, _)| usize::from(width.0))
-    }
-
-    /// Writes raw bytes, without a newline.
-    ///
-    /// # Errors
-    /// See [`Ui::line`].
-    pub fn bytes(&self, bytes: &[u8]) -> Result<(), CommandError> {
-        idle_notice::clear();
-        let mut stdout = io::stdout().lock();
-        map_write_error(stdout.write_all(bytes).and_then(|()| stdout.flush()))
     }
 
     /// Writes a stored value: escaped on a terminal, and otherwise unchanged.
@@ -229,13 +218,6 @@ pub(crate) fn print_error(error: &CommandError) {
     if !text.is_empty() {
         print_stderr(&text);
     }
-}
-
-fn map_write_error(written: io::Result<()>) -> Result<(), CommandError> {
-    written.map_err(|error| match error.kind() {
-        io::ErrorKind::BrokenPipe => CommandError::broken_pipe(),
-        _ => CommandError::failed("cannot write to standard output").because(&error),
-    })
 }
 
 /// Wraps text between words. Colour codes count toward the width, which only shortens a line.

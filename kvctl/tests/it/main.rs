@@ -11,6 +11,7 @@ mod documents;
 mod examples;
 mod executable;
 mod failures;
+mod grammar;
 mod hosts;
 mod readme;
 mod security_groups;

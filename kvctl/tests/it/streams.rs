@@ -5,6 +5,11 @@ use std::process::Stdio;
 
 use crate::command::TestHome;
 
+/// Returns a pipe whose reader has already left.
+pub(crate) fn closed_pipe() -> std::io::PipeWriter {
+    std::io::pipe().expect("a pipe").1
+}
+
 #[test]
 fn json_is_one_document_on_standard_output() {
     let home = TestHome::new();

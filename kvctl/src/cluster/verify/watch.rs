@@ -1,7 +1,7 @@
 //! `verify --watch`: verifies repeatedly and prints only the changes.
 //!
-//! A failed observation is reported as undetermined and the loop continues. Ctrl-C exits with the code of the last
-//! observation.
+//! A failed observation is reported as undetermined and the loop continues. After Ctrl-C or a closed pipe, it exits
+//! with the code of the last observation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(super) async fn run(
     let mut last = rules.evaluate(subject, &subject.observe(session).await?)?.document;
     let mut exit = acceptance::findings_exit_code(&last, verify.fail_on);
     print_initial(session, &last)?;
-    while !is_interrupted_within(session, verify.interval).await {
+    while !session.ui.is_output_closed() && !is_interrupted_within(session, verify.interval).await {
         let observation = tokio::select! {
             observation = subject.observe(session) => observation,
             () = session.interruption.wait() => break,

@@ -56,12 +56,15 @@ struct TopNodeJson<'a> {
 /// The cluster is unknown or unreachable from here, or no node responds to the first poll.
 pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError> {
     let count = top.count.or((session.settings.output == OutputMode::Json).then_some(1));
-    top::run(session, &TopOptions { interval: top.interval, count }, &|frame| match frame {
-        Ok(frame) => show(session, &frame),
-        Err((_, error)) if session.is_machine_readable() => Err(error.into()),
-        Err((cluster, error)) => session.ui.picture(&session.ui.fitted(&session.ui.caller.complete(&format!(
-            "{cluster}: no node responds: {error}\nstart the nodes: kvctl cluster up\nread their logs: kvctl logs"
-        )))),
+    top::run(session, &TopOptions { interval: top.interval, count }, &|frame| {
+        match frame {
+            Ok(frame) => show(session, &frame)?,
+            Err((_, error)) if session.is_machine_readable() => return Err(error.into()),
+            Err((cluster, error)) => session.ui.picture(&session.ui.fitted(&session.ui.caller.complete(&format!(
+                "{cluster}: no node responds: {error}\nstart the nodes: kvctl cluster up\nread their logs: kvctl logs"
+            ))))?,
+        }
+        session.ui.stop_if_output_closed()
     })
     .await?;
     Ok(Exit::Ok)

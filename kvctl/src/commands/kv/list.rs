@@ -94,7 +94,7 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
                 unprintable += usize::from(!print_key(session, encoding, &entry, is_long)?);
             }
         }
-        Ok(())
+        session.ui.stop_if_output_closed()
     };
     match list.delimiter.as_ref().map(key).transpose()? {
         Some(delimiter) => keys::list::run_delimited(&client, query, &delimiter, print).await?,

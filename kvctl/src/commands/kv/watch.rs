@@ -64,7 +64,10 @@ pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, Co
         return keys::exec::run(session, target, &WatchActions { script, file, changes_only: watch.changes_only })
             .await;
     }
-    let each = async |event: &Event| print_event(session, watch.key_encoding, event);
+    let each = async |event: &Event| {
+        print_event(session, watch.key_encoding, event)?;
+        session.ui.stop_if_output_closed()
+    };
     match keys::watch::run(session, target, !watch.changes_only, each).await? {}
 }
 

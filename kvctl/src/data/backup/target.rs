@@ -191,11 +191,14 @@ async fn open_in_bucket(
 impl BackupSink {
     pub(super) async fn write(&mut self, session: &Session, bytes: &[u8]) -> Result<(), CommandError> {
         match self {
-            // Other commands ignore a closed pipe, but here it leaves the backup incomplete.
-            Self::Stdout => session.ui.bytes(bytes).map_err(|error| match error.exit() {
-                Exit::Ok => CommandError::failed("cannot write the backup: the output pipe was closed"),
-                _ => error,
-            }),
+            Self::Stdout => {
+                session.ui.bytes(bytes)?;
+                // Other commands ignore a closed pipe, but here it leaves the backup incomplete.
+                if session.ui.is_output_closed() {
+                    return Err(CommandError::failed("cannot write the backup: the output pipe was closed"));
+                }
+                Ok(())
+            }
             Self::Device(device, path) => device.write_all(bytes).map_err(|error| write_error(path, &error)),
             Self::File(part) => part.write(bytes),
             Self::Object(upload) => upload.write(bytes).await,

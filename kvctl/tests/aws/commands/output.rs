@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{reject_rule, run_expecting_refusal};
-use crate::harness::{AwsTestBed, DOWN, UP};
+use crate::harness::{AwsTestBed, DOWN, PLAN, UP};
 use crate::sample::pick_evenly;
 
 const STATUS: &str = "cluster status kvstore-dev --provider aws";
@@ -42,6 +42,19 @@ fn json_output_is_one_document_and_jsonl_ends_with_exit_code() {
                 assert_event_stream(&bed, &format!("{line} -o jsonl"), exit);
             }
         }
+    }
+}
+
+#[test]
+fn closed_pipes_change_no_exit_code_or_effect() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let closed_pipe = || std::io::pipe().expect("a pipe").1;
+    for (line, exit, verdict) in [(PLAN, 10, "ABSENT"), (UP, 0, "HEALTHY"), (DOWN, 0, "ABSENT"), (STATUS, 10, "ABSENT")]
+    {
+        let status = bed.command(&format!("{line} -o jsonl")).stdout(closed_pipe()).stderr(closed_pipe()).status();
+        assert_eq!(status.expect("kvctl runs").code(), Some(exit), "{line}");
+        let after = bed.kvctl(STATUS);
+        assert!(after.stdout.contains(verdict), "{line}: {after}");
     }
 }
 

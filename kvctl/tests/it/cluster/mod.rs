@@ -5,6 +5,7 @@
 
 mod audit;
 mod background;
+mod closed_pipes;
 mod conditions;
 mod containers;
 mod credentials;
