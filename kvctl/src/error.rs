@@ -8,6 +8,8 @@ use std::error::Error as StdError;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use kvclient::WriteError;
+
 use crate::exit_code::Exit;
 
 /// A failed command.
@@ -40,7 +42,7 @@ impl CommandError {
         Self::new(Exit::Usage, message)
     }
 
-    /// Standard output was closed by its reader: exit 0 without a message.
+    /// Ends plain data or an endless stream whose reader has left: exit 0 without a message.
     #[must_use]
     pub(crate) fn broken_pipe() -> Self {
         Self { quiet: true, ..Self::new(Exit::Ok, "") }
@@ -175,6 +177,15 @@ impl From<kvclient::Error> for CommandError {
         match &problem.hint {
             Some(hint) => command.hint(hint.clone()),
             None => command,
+        }
+    }
+}
+
+impl From<WriteError> for CommandError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::NotApplied(error) | WriteError::Unknown(error) => error.into(),
+            other => Self::failed(other.to_string()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Updates that the key's replica computes: increments, and puts that keep the expiry time.
+//! Updates that the key's replica computes: increments, renewals, and puts that keep the expiry time.
 //!
 //! They are retried like the writes of `update`, but their idempotency key is a session and a sequence number. A key
 //! remembers one result for each session, so retries are recognised however busy it is. All replicas need release
@@ -13,7 +13,7 @@ use super::call::{ApiCall, BufferedResponse};
 use super::conditional::{parse_conditional_result, with_condition};
 use super::operations::put_call;
 use super::update::{NamedWrite, attempt_timeout_for};
-use super::{Changed, Client, Error, Options, Precondition, PutOptions, WriteError};
+use super::{Changed, Client, Error, Options, Precondition, PutOptions, Renewed, WriteError};
 use crate::clock;
 use kvnode_api::headers::{KV_OPERATION, KV_SEQUENCE};
 
@@ -58,6 +58,33 @@ impl Client {
         let call = with_parameters(put_call(key, value, put)?, "keep_ttl=true");
         let call = precondition.into_iter().fold(call, |call, precondition| with_condition(call, precondition, None));
         Ok(parse_conditional_result(self.send_in_session(key, call, put.options).await?)?)
+    }
+
+    /// Like [`Client::renew`], but retries after a lost response, and takes effect at most once.
+    pub async fn renew_with_retries(
+        &self,
+        key: &[u8],
+        ttl: Duration,
+        if_match: Option<&str>,
+        options: Options,
+    ) -> Result<Renewed, WriteError> {
+        let call = put_call(key, Bytes::new(), &PutOptions { options, ttl: Some(ttl), content_type: None })?;
+        let mut call = ApiCall { method: Method::POST, ..with_parameters(call, "op=renew") };
+        if let Some(etag) = if_match {
+            call = with_condition(call, &Precondition::Is(etag.to_owned()), None);
+        }
+
+        match self.send_in_session(key, call, options).await.and_then(parse_conditional_result) {
+            Ok(Changed::Done(receipt)) => Ok(Renewed::Done { etag: receipt.etag }),
+            Ok(Changed::NotMet { etag: None }) => Ok(Renewed::Absent),
+            Ok(Changed::NotMet { etag }) => Ok(Renewed::NotMet { etag }),
+            Err(error) => match error.problem().map(|problem| problem.status) {
+                Some(404) => Ok(Renewed::Absent),
+                // Release 0.2.0 renews only in a batch.
+                Some(405) => Ok(self.renew(key, ttl, if_match, options).await?),
+                _ => Err(error.into()),
+            },
+        }
     }
 
     async fn send_in_session(

@@ -2,7 +2,7 @@
 //!
 //! The cluster evaluates the precondition.
 
-use kvclient::{Changed, Precondition, Receipt, WriteError};
+use kvclient::{Changed, Precondition, Receipt};
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -33,15 +33,6 @@ pub(super) fn precondition_error(etag: Option<String>) -> CommandError {
         None => refused("the key does not exist; nothing was changed"),
         Some(etag) => refused("the key exists and does not meet the condition; nothing was changed")
             .hint(format!("its current ETag is {etag}; read the key again before you retry")),
-    }
-}
-
-impl From<WriteError> for CommandError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::NotApplied(error) | WriteError::Unknown(error) => error.into(),
-            other => Self::failed(other.to_string()),
-        }
     }
 }
 

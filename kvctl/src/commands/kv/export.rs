@@ -30,7 +30,9 @@ pub struct ExportArgs {
 pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, CommandError> {
     let prefix = decode(export.prefix_flag.or(&export.prefix)?.as_bytes(), export.key_encoding)?;
     let query = ListQuery { prefix, form: Some(Form::Records), ..ListQuery::default() };
-    let mut pages = PageCursor::new(bulk::client(session)?.listing_history(false), query);
+    // `kv delete --prefix` removes the saved versions of Terraform states, so moving keys must carry them along.
+    let mut pages = PageCursor::new(bulk::client(session)?.listing_history(true), query);
+
     let mut text = Vec::new();
     while let Some(items) = pages.next().await? {
         text.clear();
@@ -38,6 +40,7 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
             line.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?.write(&mut text);
         }
         session.ui.bytes(&text)?;
+        session.ui.stop_if_output_closed()?;
     }
     Ok(Exit::Ok)
 }

@@ -1,6 +1,7 @@
 //! `kvctl kv put`: stores a value given as an argument, from a file, or from standard input.
 //!
-//! It prints the durability receipt. A put with an unknown outcome is not retried automatically.
+//! It prints the durability receipt. After a lost response, a put with a condition or `--keep-ttl` is retried, and is
+//! applied at most once. A plain put is not retried.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -97,7 +98,7 @@ impl WriteReceiptJson {
 
 pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, CommandError> {
     let key = put.key.bytes()?;
-    check_for_mistyped_option(session, put)?;
+    warn_of_mistyped_option(session, put);
     let value = read_value(put)?;
     if put.dry_run {
         session.ui.line(format!("would store {} bytes under {}", value.len(), key_text::encode(&key)))?;
@@ -111,9 +112,8 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
             condition::require_receipt(changed?)?
         }
         None => client.put(&key, value, &options).await?,
-        // One attempt without an idempotency key, so that the exit code can still say that it was not applied.
         Some(precondition) => {
-            condition::require_receipt(client.put_if(&key, value, &options, &precondition, None).await?)?
+            condition::require_receipt(client.compare_and_set(&key, &precondition, Some(value), &options).await?)?
         }
     };
     let document = WriteReceiptJson::new(&key, receipt);
@@ -126,24 +126,16 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
     Ok(Exit::Ok)
 }
 
-/// Asks before a value that looks like an option is stored. Scripts may store such values, so they get a warning.
-fn check_for_mistyped_option(session: &Session, put: &PutArgs) -> Result<(), CommandError> {
+/// Warns of a value that looks like an option. It never asks, because a script that stores one may have a terminal.
+fn warn_of_mistyped_option(session: &Session, put: &PutArgs) {
     let value = put.value.as_deref().unwrap_or_default().to_string_lossy();
     if put.is_escaped || !looks_like_option(&value) {
-        return Ok(());
+        return;
     }
+
     let option = value.split(['=', ' ', '\n']).next().unwrap_or_default().escape_debug();
     let usage = "use --file FILE to read a file, - to read standard input, or -- before such a value";
-    if !session.settings.interactive || session.settings.yes || put.dry_run {
-        session.ui.warn(format!("warning: {option} is not an option, so it is taken as the value; {usage}"));
-        return Ok(());
-    }
-    let answer = session.ui.ask(&format!("{option} is not an option. Store it as the value? [y/N]"))?;
-    if matches!(answer.to_lowercase().as_str(), "y" | "yes") {
-        return Ok(());
-    }
-    Err(CommandError::new(Exit::Refused, "not confirmed: you did not type y")
-        .hint(format!("nothing was changed; {usage}")))
+    session.ui.warn(format!("warning: {option} is not an option, so it is taken as the value; {usage}"));
 }
 
 /// Whether a text starts with one or two hyphens and a letter. Negative numbers and PEM do not.

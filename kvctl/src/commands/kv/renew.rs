@@ -43,7 +43,7 @@ pub(super) async fn run(session: &Session, renew: &KeyRenewArgs) -> Result<Exit,
         _ => None,
     };
     let client = renew.carried.client(session)?;
-    match client.renew(&bytes, renew.ttl, etag.as_deref(), renew.carried.options()).await? {
+    match client.renew_with_retries(&bytes, renew.ttl, etag.as_deref(), renew.carried.options()).await? {
         Renewed::Done { etag } if session.is_machine_readable() => session.ui.json(&RenewJson { key, etag })?,
         Renewed::Done { etag } => session.ui.note(format!("renewed {key}; its new ETag is {etag}")),
         Renewed::Absent => return Err(CommandError::failed(format!("there is no key {key}"))),

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kvclient::{Changed, Client, Form, ListQuery, Options, Precondition};
+use kvclient::{Changed, Client, Form, ListQuery, Options, Precondition, PutOptions};
 use kvnode_api::key_text;
 use kvnode_api::types::{BatchOperation, times};
 use kvnode_runtime::clock;
@@ -36,7 +36,10 @@ pub(crate) async fn delete_key(
     how: DeleteMode,
 ) -> Result<(Changed, bool), CommandError> {
     let was_missing = match how {
-        DeleteMode::If(when) => return Ok((client.delete_if(key, options, &when, None).await?, false)),
+        DeleteMode::If(when) => {
+            let options = PutOptions { options, ..PutOptions::default() };
+            return Ok((client.compare_and_set(key, &when, None, &options).await?, false));
+        }
         // A read that fails says nothing about the key.
         DeleteMode::Checked => matches!(client.get(key, options).await, Ok(None)),
         DeleteMode::Blind => false,

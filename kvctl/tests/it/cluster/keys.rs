@@ -1,12 +1,14 @@
 //! `kv` commands against a real cluster: binary keys and values round-trip through every input and output.
 //!
 //! Streams and files are compared as bytes, to catch added newlines and text conversion. `renew` covers TTLs, `many`
-//! bulk operations, `backup` backups and `watch` change streams.
+//! bulk operations, `backup` backups, `retries` lost responses and `watch` change streams.
 
 mod backup;
 mod backup_files;
+mod balancer;
 mod many;
 mod renew;
+mod retries;
 mod watch;
 
 use std::ffi::OsStr;

@@ -128,7 +128,7 @@ fn each_signal_stops_each_command_without_a_held_lock_or_a_drained_node() {
 fn each_signal_ends_a_prompt_and_changes_nothing() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put shop/a 1");
-    for line in ["kv delete --prefix shop/", "cluster down --delete-data", "kv put shop/a --stdin"] {
+    for line in ["kv delete --prefix shop/", "cluster down --delete-data"] {
         for sent in SIGNALS {
             let terminal = nix::pty::openpty(None, None).expect("a pseudo-terminal");
             let mut command = local.command(line);

@@ -181,10 +181,13 @@ fn tfstate_shows_states_locks_and_versions_within_the_token_prefix() {
     assert!(local.exits(1, "tfstate show shop").contains("was deleted"));
     assert_eq!(local.succeeds("kv count terraform/").trim(), "2");
     for (command, versions) in
-        [("kv list terraform/", 0), ("kv export", 0), ("kv export terraform/shop#", 1), ("backup -", 2)]
+        [("kv list terraform/", 0), ("kv export", 2), ("kv export terraform/shop#", 1), ("backup -", 2)]
     {
         assert_eq!(local.succeeds(command).matches("version-00").count(), versions, "{command}");
     }
+    std::fs::write(local.path("moved.jsonl"), local.succeeds("kv export terraform/")).expect("written");
+    local.succeeds("kv delete --prefix terraform/ --yes");
+    local.succeeds("kv import moved.jsonl");
     assert_eq!(local.succeeds("tfstate show shop --version 1"), one);
     assert!(local.exits(1, "tfstate show shop/prod --version 3").contains("has no version 3"));
     assert!(local.exits(1, "tfstate versions notes").contains("no Terraform state notes"));

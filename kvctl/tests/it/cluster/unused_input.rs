@@ -6,7 +6,7 @@ use super::health::on_a_terminal;
 use super::local::{LocalTestCluster, eventually};
 
 #[test]
-fn a_value_that_looks_like_an_option_is_confirmed_or_reported() {
+fn a_value_that_looks_like_an_option_is_stored_with_a_warning() {
     let local = LocalTestCluster::started();
     for (arguments, warns) in
         [("--from-file=x.json", true), ("-f", true), ("-5", false), ("-----BEGIN", false), ("-- --verbose", false)]
@@ -14,10 +14,8 @@ fn a_value_that_looks_like_an_option_is_confirmed_or_reported() {
         assert_eq!(local.exits(0, &format!("-q kv put key {arguments}")).contains("warning: "), warns, "{arguments}");
         assert_eq!(local.succeeds("kv get key"), arguments.trim_start_matches("-- "));
     }
-    for (typed, exit, value) in [("\n", 13, "--verbose"), ("y\n", 0, "--stdin")] {
-        assert_eq!(on_a_terminal(&local.command("kv put key --stdin"), typed), Some(exit));
-        assert_eq!(local.succeeds("kv get key"), value);
-    }
+    assert_eq!(on_a_terminal(&local.command("kv put key -Xmx2g"), "\n"), Some(0));
+    assert_eq!(local.succeeds("kv get key"), "-Xmx2g");
 }
 
 #[test]
@@ -85,7 +83,7 @@ fn status_checks_the_given_token_and_a_lost_admin_token_is_replaced() {
         let run = local.run(line);
         assert!(run.exit != 0 && run.to_string().contains("kvctl token rotate --end-old"), "{line}: {run}");
     }
-    local.succeeds("token rotate --end-old");
+    local.follow_hint(&local.run("cluster up").stderr, "error: ");
     eventually("the new token works", || local.run("cluster status").exit == 0);
     assert!(!local.succeeds("token list").contains("previous"));
 }

@@ -1,6 +1,5 @@
 //! Directories of backups: unique names, the choice among them, encryption, retention, timers and the runbook.
 
-mod balancer;
 mod survival;
 mod typos;
 

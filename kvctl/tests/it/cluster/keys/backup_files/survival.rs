@@ -4,7 +4,8 @@ use std::fs;
 
 use age::secrecy::ExposeSecret;
 
-use super::{LocalTestCluster, balancer, file_names};
+use super::{LocalTestCluster, file_names};
+use crate::cluster::keys::balancer::{self, BalancerMode};
 
 /// Runs a backup, and returns its file.
 fn back_up(local: &LocalTestCluster, arguments: &str) -> String {
@@ -39,14 +40,14 @@ fn a_recreated_cluster_leaves_the_backups_of_its_predecessor() {
 fn behind_a_load_balancer_only_backups_with_a_cluster_id_are_replaced() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put key value");
-    let through = balancer::start(&local, false);
+    let through = balancer::start(&local, BalancerMode::Faithful);
     for target in ["dir/ --keep 1", "dir/ --keep 1", "file", "file"] {
         back_up(&local, &format!("{target} {through}"));
     }
     assert_eq!(file_names(&local, "dir").len(), 1);
     back_up(&local, "file");
 
-    let through = balancer::start(&local, true);
+    let through = balancer::start(&local, BalancerMode::HidesClusterId);
     back_up(&local, &format!("doubt/ --keep 1 {through}"));
     assert!(local.exits(0, &format!("backup doubt/ --keep 1 {through}")).contains("has no cluster id"));
     assert_eq!(file_names(&local, "doubt").len(), 2);

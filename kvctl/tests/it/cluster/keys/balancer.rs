@@ -1,4 +1,4 @@
-//! A load balancer in front of one node that forwards only listings, as the one in AWS forwards only key requests.
+//! A load balancer in front of one node that forwards only key requests, as the one in AWS does.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,15 +12,26 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, Server
 
 use super::LocalTestCluster;
 
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum BalancerMode {
+    Faithful,
+    /// Imitates a 0.3.0 node.
+    HidesClusterId,
+    /// Imitates a 0.2.0 node.
+    RefusesUpdates,
+    /// Forwards the first write, and then closes its connection.
+    LosesFirstWriteResponse,
+}
+
 struct FakeBalancer {
     front: Arc<ServerConfig>,
     back: Arc<ClientConfig>,
     node: String,
-    hides_cluster_id: bool,
+    mode: BalancerMode,
 }
 
-/// Starts a load balancer and returns the kvctl flags to reach it. `hides_cluster_id` imitates a 0.3.0 node.
-pub(super) fn start(local: &LocalTestCluster, hides_cluster_id: bool) -> String {
+/// Starts a load balancer and returns the kvctl flags to reach it.
+pub(super) fn start(local: &LocalTestCluster, mode: BalancerMode) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");
     let directory = local.path(&format!("balancer-{}", address.port()));
@@ -39,27 +50,43 @@ pub(super) fn start(local: &LocalTestCluster, hides_cluster_id: bool) -> String 
     roots.add(CertificateDer::from_pem_slice(&ca).expect("a certificate")).expect("a CA");
     let back = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().expect("TLS");
     let back = back.with_root_certificates(roots).with_no_client_auth().into();
-    let balancer = FakeBalancer { front, back, node: endpoints[0].replace("https://", ""), hides_cluster_id };
+    let mut balancer = FakeBalancer { front, back, node: endpoints[0].replace("https://", ""), mode };
     std::thread::spawn(move || listener.incoming().flatten().for_each(|socket| drop(balancer.serve(socket))));
     format!("--endpoint https://{address} --ca-file {0}/ca.pem --token-file {0}/backup-token", directory.display())
 }
 
 impl FakeBalancer {
     /// Serves one request.
-    fn serve(&self, socket: TcpStream) -> io::Result<()> {
+    fn serve(&mut self, socket: TcpStream) -> io::Result<()> {
         let mut client = StreamOwned::new(ServerConnection::new(Arc::clone(&self.front)).expect("TLS"), socket);
-        let lines = BufReader::new(&mut client).lines().map_while(Result::ok);
-        let request = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
-        if !request.starts_with("GET /v1/kv") {
+        let mut reader = BufReader::new(&mut client);
+        let lines = reader.by_ref().lines().map_while(Result::ok);
+        let mut request = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
+        let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = vec![0; length.unwrap_or(0)];
+        reader.read_exact(&mut body)?;
+
+        if !request.contains(" /v1/kv") && !request.contains(" /v1/batch") {
             return client.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         }
+        if self.mode == BalancerMode::RefusesUpdates {
+            // The node refuses a method that it does not know with its own 405.
+            request = request.replace("POST /v1/kv/", "PATCH /v1/kv/");
+        }
+
         let socket = TcpStream::connect(&self.node)?;
         let connection = ClientConnection::new(Arc::clone(&self.back), socket.peer_addr()?.ip().into()).expect("TLS");
         let (mut node, mut response) = (StreamOwned::new(connection, socket), String::new());
         write!(node, "{request}\r\nconnection: close\r\n\r\n")?;
+        node.write_all(&body)?;
         // The node may close without a TLS alert. The client notices a response that is really incomplete.
         drop(node.read_to_string(&mut response));
-        if self.hides_cluster_id {
+
+        if self.mode == BalancerMode::LosesFirstWriteResponse && !request.starts_with("GET ") {
+            self.mode = BalancerMode::Faithful;
+            return Ok(());
+        }
+        if self.mode == BalancerMode::HidesClusterId {
             response = response.replace("kv-cluster:", "hidden:");
         }
         client.write_all(response.as_bytes())
