@@ -74,7 +74,7 @@ async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
 
 /// Returns what keeps a node from becoming ready and will not clear by itself. All nodes must be running.
 fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
-    // Only the summary tells lost files from the failures of a store that end by themselves.
+    // Only the summary distinguishes lost files from the failures of a store that end by themselves.
     let nodes: Vec<String> = conditions
         .iter()
         .filter(|it| it.kind == ConditionKind::StoreFailing && it.summary.starts_with("the data files of "))

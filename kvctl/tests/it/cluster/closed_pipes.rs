@@ -129,7 +129,7 @@ const GROUPS: &str = r#"{"SecurityGroups": [{
     "IpPermissions": [{"IpProtocol": "tcp", "FromPort": 22, "ToPort": 22, "IpRanges": [{"CidrIp": "0.0.0.0/0"}]}]
 }]}"#;
 
-/// What a command did, in terms that two clusters have in common.
+/// The exit code and effects of a command, in terms that two clusters have in common.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     exit: Option<i32>,

@@ -53,6 +53,7 @@ pub(crate) async fn open(session: &Session, name: Option<&str>, port: u16) -> Re
         session.ui.line(&url)?;
         session.ui.note(format!("this link leads to the Prometheus of {}; Ctrl-C closes it", target.name));
     }
+    session.ui.stop_if_output_closed()?;
     session.interruption.wait().await;
     Ok(Exit::Ok)
 }
