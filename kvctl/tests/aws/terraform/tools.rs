@@ -19,6 +19,9 @@ pub(crate) const VERSION_VARIABLE: &str = "KVCTL_TERRAFORM_AWS_PROVIDER";
 pub(crate) fn prepare_environment(directory: &Path) -> Option<Vec<(&'static str, PathBuf)>> {
     let configuration = directory.join("cli.tfrc");
     let mut environment = vec![("KVCTL_TERRAFORM", find_terraform()?), ("TF_CLI_CONFIG_FILE", configuration.clone())];
+    // Go's garbage collector otherwise takes almost half of Terraform's CPU time, which other tests need.
+    environment.extend([("GOGC", "400".into()), ("GOMAXPROCS", "1".into())]);
+
     let mut mirrors = vec![find_mirror()?];
     if let Some(launcher_mirror) = write_launcher(&mirrors[0], directory) {
         mirrors.push(launcher_mirror);
