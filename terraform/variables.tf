@@ -493,8 +493,15 @@ variable "prometheus" {
   default     = null
 }
 
+variable "start_retired" {
+  description = "With alerts, whether the nodes' role may start a retired peer and read the age of its image. False keeps the role of release 0.5.0."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
 variable "muted_alarms" {
-  description = "Alarms that take no action, such as a1-ready. kvctl mutes new alarms until their nodes report."
+  description = "Alarms that take no action, such as a1-ready."
   type        = set(string)
   default     = []
   nullable    = false

@@ -80,7 +80,7 @@ variable "certificate_arn" {
 }
 
 variable "muted" {
-  description = "Alarms that take no action, such as a1-ready. kvctl mutes new alarms until their nodes report."
+  description = "Alarms that take no action, such as a1-ready."
   type        = set(string)
   default     = []
   nullable    = false

@@ -195,6 +195,7 @@ module "nodes" {
   kvctl                = var.kvctl
   prometheus           = var.prometheus
   metrics              = var.alerts != "off"
+  start_retired        = var.start_retired
   trusted_proxies      = local.trusted_proxies
   artifact             = var.artifact
   secrets              = var.secrets

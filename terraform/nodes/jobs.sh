@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # A node's scheduled jobs: the daily backup, the metrics that the CloudWatch alarms watch, and Prometheus.
+# The metrics job also starts peers that EC2 has stopped.
 #
 # Settings precede this text: CLUSTER, REGION, BUCKET, BACKUP_BUCKET (empty: no backups), KVCTL_SHA256 and METRICS
 # (empty: none). Without arguments, the script installs itself and its timers, or removes those that are switched off.
@@ -28,6 +29,8 @@ BACKUP_INTERVAL_SECONDS=$((86400 - 600))
 # After a failure, a node leaves the backup to the others for this long.
 BACKOFF_SECONDS=3600
 CLAIM_SECONDS=900
+# This file has the time at which the instance's image was created.
+IMAGE_CREATED=$ETC/image-created
 PROMETHEUS=/usr/local/lib/kvstore/prometheus
 PROMETHEUS_ETC=$ETC/prometheus
 # On the root disk, where systemd keeps the state of a dynamic user.
@@ -200,6 +203,46 @@ new_crashes() {
     echo $(($1 < published ? $1 : $1 - published))
 }
 
+# The next run is the retry.
+ec2() { AWS_MAX_ATTEMPTS=1 aws ec2 "$@" --output text --cli-connect-timeout 3 --cli-read-timeout 10; }
+
+# describe_instances FIELD FILTER...: prints a field of the cluster's matching instances.
+describe_instances() {
+    ec2 describe-instances --query "Reservations[].Instances[].$1" --filters "Name=tag:kvstore:cluster,Values=$CLUSTER" "${@:2}"
+}
+
+look_up_image() {
+    local image created
+    if [ -e "$IMAGE_CREATED" ] || (($(file_age "$RUN/image-attempt") < BACKOFF_SECONDS)); then return 0; fi
+    touch "$RUN/image-attempt"
+    image=$(describe_instances ImageId "Name=tag:kvstore:role,Values=$NODE" Name=instance-state-name,Values=running) &&
+        [ -n "$image" ] &&
+        created=$(ec2 describe-images --query 'Images[].CreationDate' --image-ids "$image") &&
+        [ -n "$created" ] &&
+        touch -d "$created" "$IMAGE_CREATED"
+}
+
+# An image that is deregistered, or that the role may not read, is at least as old as the instance's first boot.
+image_age_days() {
+    local file=$IMAGE_CREATED
+    [ -e "$file" ] || file=$ETC/booted
+    [ -e "$file" ] && echo $(($(file_age "$file") / 86400))
+}
+
+# A stop by a person, through the API or on the instance, has a reason that begins with Client. A lack of capacity means
+# that a start has failed. Several nodes may start the same instance, which is harmless.
+start_retired_peers() {
+    local retired instance status=0
+    [ "$(metric 'health.verdict="healthy".')" != 1 ] || return 0
+    retired=$(describe_instances InstanceId Name=instance-state-name,Values=stopped \
+        Name=state-reason-code,Values=Server.ScheduledStop,Server.InsufficientInstanceCapacity) || return 1
+    for instance in $retired; do
+        echo "starting $instance, which EC2 has stopped" >&2
+        ec2 start-instances --instance-ids "$instance" >/dev/null || status=1
+    done
+    return "$status"
+}
+
 # alarms.json in terraform/alerts names these metrics. One that cannot be measured is omitted, which raises most alarms.
 publish_metrics() {
     local data=() node="Dimensions=[{Name=Node,Value=$NODE}]" ready=0 healthy=1 value restarts
@@ -209,6 +252,8 @@ publish_metrics() {
     if mountpoint -q /var/lib/kvnode; then
         data+=("MetricName=DiskFreePercent,$node,Value=$(($(stat -f -c '100 * %a / %b' /var/lib/kvnode)))")
     fi
+    data+=("MetricName=RootDiskFreePercent,$node,Value=$(($(stat -f -c '100 * %a / %b' /)))")
+    if value=$(image_age_days); then data+=("MetricName=ImageAgeDays,Value=$value"); fi
     restarts=$(systemctl show --value --property NRestarts kvnode.service) || restarts=0
     data+=("MetricName=Crashes,$node,Value=$(new_crashes "$restarts")")
     value=$(metric 'health.verdict="unavailable".')
@@ -224,6 +269,14 @@ publish_metrics() {
     if is_prometheus_server && value=$(count_critical_alerts); then data+=("MetricName=CriticalAlerts,Value=$value"); fi
     aws cloudwatch put-metric-data --namespace "kvstore/$CLUSTER" --metric-data "${data[@]}"
     echo "$restarts" >"$RUN/restarts"
+}
+
+# The metrics come first, and need no call of EC2, which a role or a boundary from release 0.5.0 denies.
+run_metrics_job() {
+    local advice='for the permissions that nodes need, see: kvctl aws policy --role nodes'
+    publish_metrics
+    start_retired_peers || echo "cannot find or start retired instances; $advice" >&2
+    look_up_image || echo "cannot read the image's age, so it counts from the first boot; $advice" >&2
 }
 
 has_digest() { [ -f "$2" ] && echo "$1  $2" | sha256sum --check --status; }
@@ -415,7 +468,7 @@ main() {
             scrape
             take_backup
             ;;
-        metrics) publish_metrics ;;
+        metrics) run_metrics_job ;;
         limit-history) limit_prometheus_data ;;
         token-line) echo "metrics prometheus-on-nodes $(prometheus_token | sha256sum | cut -d ' ' -f 1)" ;;
         *) die "unknown job $1; use backup, backup-now, metrics, limit-history or token-line" ;;

@@ -37,6 +37,29 @@ locals {
   job_lines = local.has_jobs ? "JOBS='${replace(local.job_settings, "'", "'\\''")}'\nJOBS_SHA256='${local.digests["jobs.sh"]}'\n" : ""
   user_data = { for name, script in local.scripts : name => "#!/bin/bash\n${local.job_lines}${trimprefix(script, "#!/bin/bash\n")}" }
 
+  metrics_statements = [
+    {
+      Effect    = "Allow"
+      Action    = ["cloudwatch:PutMetricData"]
+      Resource  = ["*"]
+      Condition = { StringEquals = { "cloudwatch:namespace" = "kvstore/${var.name}" } }
+    },
+    { Effect = "Allow", Action = ["ec2:DescribeImages", "ec2:DescribeInstances"], Resource = ["*"] },
+    {
+      Effect    = "Allow"
+      Action    = ["ec2:StartInstances"]
+      Resource  = ["arn:${var.partition}:ec2:${var.region}:${var.account}:instance/*"]
+      Condition = { StringEquals = { "aws:ResourceTag/kvstore:cluster" = var.name } }
+    },
+    # To start an instance, EC2 needs a grant for the key of its volumes, which may be the account's default.
+    {
+      Effect    = "Allow"
+      Action    = ["kms:CreateGrant"]
+      Resource  = ["arn:${var.partition}:kms:${var.region}:*:key/*"]
+      Condition = { Bool = { "kms:GrantIsForAWSResource" = "true" }, StringLike = { "kms:ViaService" = "ec2.*" } }
+    },
+  ]
+
   job_policies = {
     for name, statements in {
       # Nodes cannot delete, and versioning keeps what they overwrite. They read a backup to copy it to latest/.
@@ -45,12 +68,7 @@ locals {
         { Effect = "Allow", Action = ["s3:AbortMultipartUpload", "s3:PutObject"], Resource = ["${local.backup_arn}/*"] },
         { Effect = "Allow", Action = ["s3:GetObject", "s3:GetObjectTagging"], Resource = ["${local.backup_arn}/daily/*"] },
       ]
-      publish-metrics = [{
-        Effect    = "Allow"
-        Action    = ["cloudwatch:PutMetricData"]
-        Resource  = ["*"]
-        Condition = { StringEquals = { "cloudwatch:namespace" = "kvstore/${var.name}" } }
-      }]
+      publish-metrics = [for index, statement in local.metrics_statements : statement if index == 0 || var.start_retired]
     } : name => statements if(name == "write-backups" ? var.backups : var.metrics)
   }
 }

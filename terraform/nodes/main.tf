@@ -92,10 +92,11 @@ resource "aws_instance" "node" {
     tags        = merge(var.tags, { Name = "${var.name}-node-${each.key}" })
   }
 
+  # The digest leaves out the lists of other nodes, which change with every scale-out.
   tags = merge(var.tags, {
     Name                = "${var.name}-node-${each.key}"
     "kvstore:role"      = each.key
-    "kvstore:user-data" = substr(sha256(local.scripts[each.key]), 0, 16)
+    "kvstore:user-data" = substr(sha256(replace(local.scripts[each.key], "/(?m)^(join|bootstrap) = .*\n/", "")), 0, 16)
   })
 
   lifecycle {
@@ -133,4 +134,12 @@ resource "aws_lb_target_group_attachment" "node" {
 
   # Register an instance only once its data volume is attached.
   depends_on = [aws_volume_attachment.data]
+}
+
+# A warning, because a configuration cannot tell a new cluster from an existing one. kvctl refuses new ones.
+check "name" {
+  assert {
+    condition     = !can(regex("-terraform$|-.*-(alarm|tg)(-|$)", var.name))
+    error_message = "With the name ${var.name}, the IAM policy of one cluster reaches the resources of another. For a new cluster, do not use the environment terraform, or alarm or tg after the name's second hyphen."
+  }
 }

@@ -193,6 +193,13 @@ variable "prometheus" {
   }
 }
 
+variable "start_retired" {
+  description = "With metrics, whether the nodes' role may start a retired peer and read the age of its image."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
 variable "metrics" {
   description = "Whether the nodes publish metrics to CloudWatch."
   type        = bool

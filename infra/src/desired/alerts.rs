@@ -2,7 +2,8 @@
 //!
 //! `terraform/alerts/alarms.json` defines the alarms for both engines. Missing data breaches an alarm unless it is
 //! normal for its metric: for counts of errors, for tokens that never expire, and for a new certificate. Nor does it
-//! breach those that act on an instance, where a gap in the metrics must not reboot all nodes.
+//! breach those that act on an instance, where a gap in the metrics must not reboot all nodes, or those whose
+//! metrics the jobs of release 0.5.0 do not publish.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,16 +68,15 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     }
 }
 
-/// Reduces `desired` to the alarms of release 0.4.0, if the cluster has only those. That is no drift, and the next `up`
-/// adds the rest.
+/// Reduces `desired` to the alarms of release 0.4.0 or 0.5.0, if the cluster has only those. That is no drift, and the
+/// next `up` adds the rest.
 pub fn accept_earlier_alarms<'a>(desired: &mut Vec<DesiredResource>, deployed: impl Iterator<Item = &'a Spec>) {
-    let is_added =
-        |spec: &Spec| matches!(spec, Spec::Alarm(alarm) if matches!(&*alarm.rule.metric, "Crashes" | "TokenDaysLeft"));
-    let mut alarms = deployed.filter(|spec| matches!(spec, Spec::Alarm(_))).peekable();
-    if alarms.peek().is_none() || alarms.any(is_added) {
+    let Some(release) = deployed.filter_map(first_release).max() else { return };
+    desired.retain(|resource| first_release(&resource.spec).is_none_or(|first| first <= release));
+    if release > AlarmRelease::V0_4 {
         return;
     }
-    desired.retain(|resource| !is_added(&resource.spec));
+
     for resource in desired {
         if let Spec::Alarm(Alarm { rule, watched: Some((Kind::Certificate, _)), .. }) = &mut resource.spec {
             "breaching".clone_into(&mut rule.missing_data);
@@ -84,6 +84,23 @@ pub fn accept_earlier_alarms<'a>(desired: &mut Vec<DesiredResource>, deployed: i
                 rule.description.replace(" days.", " days, or ACM has not reported on it, as in its first hours.");
         }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum AlarmRelease {
+    V0_4,
+    V0_5,
+    V0_6,
+}
+
+/// Returns the release that added an alarm, or `None` for another resource.
+fn first_release(spec: &Spec) -> Option<AlarmRelease> {
+    let Spec::Alarm(alarm) = spec else { return None };
+    Some(match alarm.rule.metric.as_str() {
+        "ImageAgeDays" | "RootDiskFreePercent" => AlarmRelease::V0_6,
+        "Crashes" | "TokenDaysLeft" => AlarmRelease::V0_5,
+        _ => AlarmRelease::V0_4,
+    })
 }
 
 /// Returns the role and specification of each alarm that one definition stands for.
@@ -153,7 +170,7 @@ mod tests {
     #[test]
     fn every_alarm_has_a_runbook_and_a_published_metric() {
         let all = alarms(NetworkSpec { prometheus: Some("prometheus".to_owned()), ..guarded_spec() });
-        assert_eq!(all.len(), 9 + 5 * 3);
+        assert_eq!(all.len(), 10 + 6 * 3);
         for (role, Alarm { rule, watched, .. }) in all {
             let runbook = rule.description.split_once("Runbook: ").expect(&role).1;
             assert!(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(runbook).is_file(), "{runbook}");
@@ -162,6 +179,7 @@ mod tests {
                 Some((Kind::LoadBalancer, _)) => "notBreaching",
                 Some((Kind::Certificate, _)) => "ignore",
                 _ if role == "tokens" || role.ends_with("-crashes") => "notBreaching",
+                _ if role == "image" || role.ends_with("-root-disk") => "ignore",
                 _ => "breaching",
             };
             assert_eq!(rule.missing_data, expected, "{role}");
@@ -178,7 +196,10 @@ mod tests {
         let mut small = NetworkSpec { backups: None, replicas: 1, accept_zone_outage: true, ..guarded_spec() };
         small.zones.truncate(1);
         let roles = alarms(small).into_keys().collect::<Vec<_>>().join(" ");
-        assert_eq!(roles, "a1-crashes a1-disk a1-ready a1-reboot a1-recover certificates degraded tokens unavailable");
+        assert_eq!(
+            roles,
+            "a1-crashes a1-disk a1-ready a1-reboot a1-recover a1-root-disk certificates degraded image tokens unavailable"
+        );
         for (kind, actions) in
             [("m7g.large", 2), ("t3.medium", 2), ("m6id.large", 1), ("i4i.large", 1), ("m5.metal", 1)]
         {
@@ -208,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_of_release_0_4_are_no_drift_but_a_deleted_one_is() {
+    fn alarms_of_earlier_releases_are_no_drift_but_a_deleted_one_is() {
         let desired = build_desired_resources(guarded_spec());
         let drift = |deployed: &[DesiredResource]| {
             let observed = CloudModel::of(deployed).observed;
@@ -217,6 +238,11 @@ mod tests {
             Plan::between(&accepted, &observed).steps.len()
         };
         let mut deployed = desired.clone();
+        deployed.retain(|one| one.key != ResourceKey::new(Kind::Alarm, "image"));
+        assert_eq!(drift(&deployed), 1);
+        deployed.retain(|one| !one.key.role.ends_with("-root-disk"));
+        assert_eq!(drift(&deployed), 0, "release 0.5.0");
+
         deployed.retain(|one| one.key != ResourceKey::new(Kind::Alarm, "tokens"));
         assert_eq!(drift(&deployed), 1);
         deployed.retain(|one| !one.key.role.ends_with("-crashes"));

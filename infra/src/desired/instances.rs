@@ -94,6 +94,33 @@ fn instance_spec(list: &ResourceList<'_>, zone: &AwsZone, node: &AwsNode) -> Spe
     })
 }
 
-fn digest(text: &str) -> String {
+/// Leaves out the lists of other nodes, which change with every scale-out and matter only until a node is in the ring.
+/// `terraform/nodes/main.tf` leaves out the same lines.
+fn digest(script: &str) -> String {
+    let lines = script.split_inclusive('\n');
+    let text: String = lines.filter(|line| !line.starts_with("join = ") && !line.starts_with("bootstrap = ")).collect();
     hex::encode(&Sha256::digest(text.as_bytes())[..DIGEST_BYTES])
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::network::NetworkSpec;
+    use crate::plan::ResourceComparison;
+    use crate::plan::tests::build_desired_resources;
+    use crate::plan::tests::cloud_model::CloudModel;
+
+    #[test]
+    fn user_data_differs_after_a_new_setting_but_not_after_a_scale_out() {
+        let world = CloudModel::of(&build_desired_resources(NetworkSpec::default()));
+        let mut larger = NetworkSpec::default();
+        larger.zones.iter_mut().for_each(|zone| zone.nodes += 1);
+        let tuned = NetworkSpec { node_settings: "worker-threads = 2".to_owned(), ..NetworkSpec::default() };
+
+        for (spec, expected) in [(larger, 0), (tuned, 3)] {
+            let desired = build_desired_resources(spec);
+            let compared = ResourceComparison::of(&desired, &world.observed);
+            let differences = compared.kept.values().flat_map(|kept| &kept.differences);
+            assert_eq!(differences.filter(|one| one.field == "user data").count(), expected);
+        }
+    }
 }

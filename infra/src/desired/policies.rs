@@ -74,14 +74,32 @@ pub(super) fn write_backups_policy(network: &Network, inputs: &DesiredInputs) ->
     ])
 }
 
-/// Allows nodes to publish metrics in the cluster's namespace.
-pub(super) fn publish_metrics_policy(network: &Network) -> String {
-    document(&[json!({
-        "Effect": "Allow",
-        "Action": ["cloudwatch:PutMetricData"],
-        "Resource": ["*"],
-        "Condition": { "StringEquals": { "cloudwatch:namespace": network.metrics_namespace() } },
-    })])
+/// Allows the metrics job to publish in the cluster's namespace, to read its image's age, and to start a retired peer.
+///
+/// The first statement is the whole policy of release 0.5.0. To start an instance, EC2 needs a grant for the key of its
+/// volumes, which may be the account's default or an earlier `kms_key`.
+pub(super) fn metrics_job_policy(network: &Network, inputs: &DesiredInputs) -> String {
+    document(&[
+        json!({
+            "Effect": "Allow",
+            "Action": ["cloudwatch:PutMetricData"],
+            "Resource": ["*"],
+            "Condition": { "StringEquals": { "cloudwatch:namespace": network.metrics_namespace() } },
+        }),
+        json!({ "Effect": "Allow", "Action": ["ec2:DescribeImages", "ec2:DescribeInstances"], "Resource": ["*"] }),
+        json!({
+            "Effect": "Allow",
+            "Action": ["ec2:StartInstances"],
+            "Resource": [arn(network, inputs, "ec2", "instance/*")],
+            "Condition": { "StringEquals": { format!("aws:ResourceTag/{CLUSTER_TAG}"): network.cluster() } },
+        }),
+        json!({
+            "Effect": "Allow",
+            "Action": ["kms:CreateGrant"],
+            "Resource": [format!("arn:{}:kms:{}:*:key/*", network.partition(), network.region())],
+            "Condition": { "Bool": { "kms:GrantIsForAWSResource": "true" }, "StringLike": { "kms:ViaService": "ec2.*" } },
+        }),
+    ])
 }
 
 /// Allows each node to read the cluster's shared secrets and its own private key, and no other parameter.

@@ -83,7 +83,7 @@ pub fn nodes_role(network: &Network, inputs: &DesiredInputs) -> Role {
     let sessions = network.draft().session_kms_key.as_deref().map(policies::decrypt_sessions_policy);
     let sessions = sessions.map(|policy| ("decrypt-sessions", policy));
     let backups = network.has_backups().then(|| ("write-backups", policies::write_backups_policy(network, inputs)));
-    let metrics = network.has_alerts().then(|| ("publish-metrics", policies::publish_metrics_policy(network)));
+    let metrics = network.has_alerts().then(|| (Role::METRICS_POLICY, policies::metrics_job_policy(network, inputs)));
     let policies: Vec<_> = policies.into_iter().chain(backups).chain(metrics).collect();
     Role {
         trust: policies::instance_trust_policy(network),

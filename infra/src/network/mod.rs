@@ -11,6 +11,7 @@ mod denied;
 mod denied_packets;
 mod existing;
 mod existing_vpc;
+mod name_overlap;
 mod options;
 pub(crate) mod placement;
 mod platform;

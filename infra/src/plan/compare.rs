@@ -3,7 +3,7 @@
 //! It compares each field of `Spec::fields`, and only the tags that kvctl sets. Each difference states whether it needs
 //! an update, a replacement or no action.
 
-use super::FieldDifference;
+use super::{FieldDifference, role_upgrade};
 use crate::observed::ObservedResource;
 use crate::resource::{DesiredResource, FieldValue, Kind, OnChange, Spec};
 
@@ -13,6 +13,9 @@ const USER_DATA_TAG: &str = "kvstore:user-data";
 
 /// Returns all differences. `spec` is that of `found`, with references to kept resources translated to keys.
 pub(super) fn differences(desired: &DesiredResource, found: &ObservedResource, spec: &Spec) -> Vec<FieldDifference> {
+    let upgraded = role_upgrade::upgraded(spec, &desired.spec);
+    let spec = upgraded.as_ref().unwrap_or(spec);
+
     let mut all: Vec<FieldDifference> = spec
         .fields()
         .into_iter()

@@ -4,7 +4,6 @@
 //! executable order, so `apply` makes none. A plan can be saved and applied later if the resources have not changed
 //! ([`Plan::basis`]). Resources that could not be read block the plan, and foreign resources are never changed.
 
-mod alarms;
 mod build;
 mod compare;
 mod comparison;
@@ -18,6 +17,7 @@ mod public_access;
 mod render;
 mod repair;
 mod risk;
+mod role_upgrade;
 mod saved;
 mod subset;
 mod summary;
@@ -35,6 +35,8 @@ pub use outage::Outage;
 pub use public_access::NewPublicAccess;
 #[doc(hidden)]
 pub use repair::ReplacementRequest;
+#[doc(hidden)]
+pub use role_upgrade::RoleUpgrade;
 pub use saved::{MAX_PLAN_BYTES, PlanLoadError, StalePlan};
 pub use summary::PlanSummary;
 #[doc(hidden)]

@@ -65,6 +65,15 @@ pub struct Alarm {
     pub actions_enabled: bool,
 }
 
+impl Alarm {
+    /// Whether the alarm would fire if it were evaluated before the nodes report.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_warm_up(&self) -> bool {
+        self.rule.missing_data == "breaching"
+    }
+}
+
 impl SpecModel for Alarm {
     fn fields(&self) -> Vec<SpecField> {
         let Self { namespace, rule, watched, dimensions, actions, ok_actions, actions_enabled } = self;

@@ -54,7 +54,8 @@ pub struct Instance {
     pub profile: Option<Reference>,
     /// The first-boot script. It is used only at launch, and is empty in observed instances.
     pub user_data: String,
-    /// First 16 hexadecimal digits of the SHA-256 of `user_data`, kept in the tag `kvstore:user-data`.
+    /// First 16 hexadecimal digits of the SHA-256 of `user_data` without its lists of other nodes, kept in the tag
+    /// `kvstore:user-data`.
     pub user_data_digest: String,
     /// The kvnode settings in `user_data` that remain in effect; `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]

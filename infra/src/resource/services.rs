@@ -41,6 +41,17 @@ pub struct Role {
 impl Role {
     /// The observed `boundary` of a role that has none.
     pub const UNBOUNDED: &str = "none";
+    /// The name of the inline policy for the nodes' metrics job.
+    pub(crate) const METRICS_POLICY: &str = "publish-metrics";
+
+    /// Returns the metrics policy of `desired` if this role has that of release 0.5.0, which is its first statement.
+    pub(crate) fn metrics_policy_upgrade<'a>(&self, desired: &'a Self) -> Option<&'a str> {
+        let current = desired.policies.get(Self::METRICS_POLICY)?;
+        let mut earlier: serde_json::Value = serde_json::from_str(current).ok()?;
+        earlier.get_mut("Statement")?.as_array_mut()?.truncate(1);
+        let own: serde_json::Value = serde_json::from_str(self.policies.get(Self::METRICS_POLICY)?).ok()?;
+        (own == earlier).then_some(current)
+    }
 }
 
 impl SpecModel for Role {

@@ -142,9 +142,10 @@ mod tests {
     use crate::network::{AwsZoneSpec, NetworkSpec, RuleSpec};
 
     /// Variables of terraform/variables.tf that are not written, and why.
-    const OMITTED_VARIABLES: [(&str, &str); 6] = [
+    const OMITTED_VARIABLES: [(&str, &str); 7] = [
         ("prometheus", "kvctl adds it"),
-        ("muted_alarms", "only `up` sets it"),
+        ("muted_alarms", "kvctl mutes no alarm"),
+        ("start_retired", "it depends on the deployed role"),
         ("kvctl", "kvctl adds it"),
         ("keep_backup_bucket", "it depends on the state"),
         ("snapshot_on_destroy", "the default is what is desired"),

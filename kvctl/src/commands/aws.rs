@@ -107,6 +107,9 @@ pub fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
 fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &PolicyArgs) -> serde_json::Value {
     let part = args.part.map(PolicyPart::from);
     let policy = target.operator_policy(part, args.shared);
+    if let Some(overlap) = target.network.name_overlap() {
+        session.ui.warn(format!("{overlap}; `cluster up` refuses this name for a new cluster"));
+    }
     if part.is_none() {
         session.ui.note("this policy covers setup and deletion too; for daily or read-only use, see --part");
     }

@@ -52,23 +52,30 @@ pub(crate) fn count_healthy_targets(client: EmulatorClient) -> usize {
     health.body.matches("<State>healthy</State>").count()
 }
 
-/// The root directory of an emulated instance.
-pub(crate) struct EmulatedInstance(PathBuf);
+pub(crate) struct EmulatedInstance {
+    root: PathBuf,
+    emulator: EmulatorClient,
+}
 
 impl EmulatedInstance {
     pub(crate) fn all(bed: &AwsTestBed) -> Vec<Self> {
         let dirs = std::fs::read_dir(bed.file("machines")).expect("machines");
-        dirs.map(|dir| Self(dir.expect("one").path())).collect()
+        dirs.map(|dir| Self { root: dir.expect("one").path(), emulator: bed.client() }).collect()
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        self.root.file_name().and_then(|name| name.to_str()).expect("an instance id")
     }
 
     pub(crate) fn read(&self, path: &str) -> String {
-        std::fs::read_to_string(self.0.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+        std::fs::read_to_string(self.root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
     }
 
     /// Runs a shell command with the stand-in's functions, and returns its output. `$ROOT` is its directory.
     pub(crate) fn run(&self, line: &str) -> String {
         let mut command = Command::new("bash");
-        command.args(["-c", line]).env("ROOT", &self.0).env("EMULATOR", std::process::id().to_string());
+        command.args(["-c", line]).env("ROOT", &self.root).env("EMULATOR", std::process::id().to_string());
+        command.env("INSTANCE", self.id()).env("AWS_URL", format!("http://{}", self.emulator.address));
         command.env("BASH_ENV", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/aws/emulator/strict/stand_in.sh"));
         let output = command.output().expect("bash runs");
         assert!(output.status.success(), "{line}: {output:?}");
@@ -77,7 +84,7 @@ impl EmulatedInstance {
 
     /// Returns the pid, binary and certificate, for comparison before and after a change.
     pub(crate) fn state(&self) -> [String; 3] {
-        let binary = std::fs::read_to_string(self.0.join("usr/local/bin/kvnode")).expect("a program");
+        let binary = std::fs::read_to_string(self.root.join("usr/local/bin/kvnode")).expect("a program");
         [self.read("pid"), binary, self.read("etc/kvstore/credentials/certificate.pem")]
     }
 }
@@ -96,7 +103,7 @@ pub(crate) fn boot(bed: &AwsTestBed) {
 pub(crate) fn instance_logs(bed: &AwsTestBed) -> String {
     let tail = |text: String| text.lines().rev().take(8).map(str::to_owned).collect::<Vec<_>>().join("\n");
     let read = |instance: &EmulatedInstance, file: &str| {
-        std::fs::read_to_string(instance.0.join(file)).map(tail).unwrap_or_default()
+        std::fs::read_to_string(instance.root.join(file)).map(tail).unwrap_or_default()
     };
     let logs = EmulatedInstance::all(bed)
         .into_iter()

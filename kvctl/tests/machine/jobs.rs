@@ -114,6 +114,7 @@ fn check_metrics(machine: &CloudInitMachine) {
         wait_until(|| largest(metric).filter(|value| *value == 1).ok_or_else(|| metric.to_owned()));
     }
     assert!(matches!(largest("DiskFreePercent --dimensions Name=Node,Value=a1"), Some(15..=99)));
+    assert!(matches!(largest("RootDiskFreePercent --dimensions Name=Node,Value=a1"), Some(0..=100)));
     assert!(matches!(largest("CertificateDaysLeft"), Some(360..=3660)));
     assert_eq!(largest("BackupAgeHours"), Some(0));
 

@@ -277,3 +277,23 @@ run "a_binary_with_another_checksum_is_refused" {
   }
   expect_failures = [aws_s3_object.artifact]
 }
+
+run "name_within_the_prefix_of_another_cluster" {
+  command = plan
+  variables {
+    name = "kvstore-dev-alarm"
+  }
+  expect_failures = [check.name]
+}
+
+run "metrics_policy_of_release_0_5" {
+  command = plan
+  variables {
+    metrics       = true
+    start_retired = false
+  }
+  assert {
+    condition     = flatten(jsondecode(aws_iam_role_policy.nodes["publish-metrics"].policy).Statement[*].Action) == ["cloudwatch:PutMetricData"]
+    error_message = "the role stays as it was"
+  }
+}

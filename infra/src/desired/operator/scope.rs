@@ -37,9 +37,14 @@ impl PolicyScope<'_> {
         self.regional_arn("ssm", &format!("parameter{}", self.network.parameter("*")))
     }
 
+    /// An unknown account is any twelve characters. `CLUSTER-state-*` would match the buckets of `CLUSTER-state`.
+    fn account_in_name(&self) -> &str {
+        if self.account == "*" { "????????????" } else { self.account }
+    }
+
     /// The ARN of one of the cluster's buckets: `artifacts`, `backups` or `state`.
     pub(super) fn bucket(&self, purpose: &str) -> String {
-        self.arn("s3", "", "", &self.network.name_in_region(&format!("{purpose}-{}", self.account)))
+        self.arn("s3", "", "", &self.network.name_in_region(&format!("{purpose}-{}", self.account_in_name())))
     }
 
     pub(super) fn own_buckets(&self) -> [String; 3] {
@@ -48,7 +53,7 @@ impl PolicyScope<'_> {
 
     /// The bucket for Terraform's states, which the project's clusters share.
     pub(super) fn terraform_bucket(&self) -> String {
-        self.arn("s3", "", "", &self.network.state_bucket(self.account))
+        self.arn("s3", "", "", &self.network.state_bucket(self.account_in_name()))
     }
 
     pub(super) fn terraform_object(&self, name: &str) -> String {

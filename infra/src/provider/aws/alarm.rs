@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aws_sdk_cloudwatch::types::{Dimension, MetricAlarm, Tag};
+use aws_sdk_cloudwatch::types::{Dimension, MetricAlarm, Tag, WarmUpConfiguration};
 use futures_util::future::try_join_all;
 
 use super::client::clients::AwsClients;
@@ -26,6 +26,8 @@ const TAG: &str = "cloudwatch:TagResource";
 const LOAD_BALANCER_MARKER: &str = ":loadbalancer/";
 /// The number of alarms whose tags are read at once.
 const CONCURRENT_READS: usize = 5;
+/// The time for new nodes to boot, join the ring and report, before their alarms are evaluated.
+const WARM_UP_MINUTES: i32 = 30;
 
 /// Returns the alarms with the cluster's name prefix, which include those of nodes that have left.
 pub(super) async fn observe(
@@ -106,8 +108,18 @@ fn to_sdk_tags(tags: &Tags) -> Vec<Tag> {
     tags.iter().map(|(key, value)| Tag::builder().key(key).value(value).build()).collect()
 }
 
-/// Creates the alarm, or overwrites all its settings.
 pub(super) async fn create(cx: ResourceContext<'_>, spec: &Alarm, _token: &str) -> Result<String, CloudFailure> {
+    // The first data must not end the warm-up: a node that waits for the ring reports that it is not ready.
+    let warm_up = WarmUpConfiguration::builder()
+        .warm_up_period_duration_in_minutes(WARM_UP_MINUTES)
+        .only_start_evaluating_after_warm_up_period_ends(true)
+        .build();
+    put(cx, spec, spec.needs_warm_up().then_some(warm_up)).await?;
+    Ok(cx.resource.name.clone())
+}
+
+/// Creates the alarm, or overwrites all its settings.
+async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfiguration>) -> Result<(), CloudFailure> {
     let mut dimensions: Vec<(&str, &str)> = spec.dimensions.iter().filter_map(|one| one.split_once('=')).collect();
     if let Some((kind, reference)) = &spec.watched {
         let id = cx.resolve(PUT, reference)?;
@@ -132,12 +144,12 @@ pub(super) async fn create(cx: ResourceContext<'_>, spec: &Alarm, _token: &str) 
         .set_period(rule.period_seconds.try_into().ok())
         .set_evaluation_periods(rule.periods.try_into().ok())
         .treat_missing_data(&rule.missing_data)
+        .set_warm_up_configuration(warm_up)
         .actions_enabled(spec.actions_enabled)
         .set_alarm_actions(Some(spec.actions.iter().cloned().collect()))
         .set_ok_actions(Some(spec.ok_actions.iter().cloned().collect()))
         .set_tags(Some(to_sdk_tags(&cx.resource.tags)));
-    cx.clients.call(PUT, CallEffect::Idempotent, call.send()).await?;
-    Ok(cx.resource.name.clone())
+    cx.clients.call(PUT, CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
 pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Alarm) -> Result<Vec<String>, CloudFailure> {
@@ -153,7 +165,7 @@ pub(super) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     if changes.unwrap_or_default().iter().any(|change| !change.field.starts_with("tag ")) {
-        create(cx, spec, "").await?;
+        put(cx, spec, None).await?;
     }
     if tags_differ(changes) {
         let alarm = find_by_name(cx.clients, id).await?.ok_or_else(|| not_found(TAG, id))?;

@@ -17,10 +17,7 @@ use crate::resource::EMAIL_TAG;
 pub struct AlarmState {
     pub name: String,
     pub description: String,
-    pub is_muted: bool,
     pub is_firing: bool,
-    /// Whether the alarm has no data yet, and should get some within minutes.
-    pub awaits_data: bool,
 }
 
 /// The reason why a topic's notifications are not delivered.
@@ -41,10 +38,7 @@ pub enum TopicProblem {
 /// The read failed.
 pub async fn read_alarm_states(clients: &AwsClients, cluster: &str) -> Result<Vec<AlarmState>, CloudFailure> {
     let to_state = |alarm: MetricAlarm| AlarmState {
-        is_muted: alarm.actions_enabled == Some(false),
         is_firing: alarm.state_value == Some(StateValue::Alarm),
-        awaits_data: alarm.state_value == Some(StateValue::InsufficientData)
-            && alarm.treat_missing_data() != Some("ignore"),
         name: alarm.alarm_name.unwrap_or_default(),
         description: alarm.alarm_description.unwrap_or_default(),
     };

@@ -40,6 +40,8 @@ pub use ec2::existing_vpc::vpc_layout;
 pub use ec2::image::{ImageSummary, describe_image};
 #[doc(hidden)]
 pub use ec2::instance_health::{InstanceHealth, lacks_device, read_instance_health};
+#[doc(hidden)]
+pub use iam::role::upgrade_role;
 pub use material::{
     CertificateMaterial, MAX_ARTIFACT_BYTES, MAX_PEM_BYTES, MAX_SECRET_BYTES, MaterialError, MaterialSource, Secret,
     read_text,

@@ -11,7 +11,7 @@ use super::account::failure::{self, CommandStage};
 use super::change::NodeChange;
 use super::nodes::boot::FailedBoots;
 use super::resources::observe::{self, ObservedPlan};
-use super::resources::preflight;
+use super::resources::{preflight, review};
 use super::state::StatePlan;
 use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
@@ -37,9 +37,7 @@ impl<'a> PendingChange<'a> {
         options: &UpOptions,
     ) -> Result<Self, CommandError> {
         let mut resources = observe::plan(target, connected, CommandStage::Untouched).await?;
-        if let Some(risk) = target.network.gateway_risk() {
-            session.ui.warn(risk);
-        }
+        review::review_cluster(session, target, connected, &resources.observed)?;
 
         let observed = &resources.observed;
         let nodes = Box::pin(NodeChange::detect(session, target, connected, observed, &options.replacements)).await?;

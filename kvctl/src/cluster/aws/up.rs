@@ -16,8 +16,8 @@ use super::nodes::boot::BootMonitor;
 use super::nodes::{credentials, jobs};
 use super::observation::PendingChange;
 use super::resources::remains;
-use super::safeguards::lost_data;
 use super::safeguards::report::SafeguardReport;
+use super::safeguards::{alerts, lost_data};
 use super::state::AwsCommand;
 use crate::cluster::lifecycle::save_context;
 use crate::cluster::options::UpOptions;
@@ -129,6 +129,7 @@ async fn finish<'a>(
     }
     credentials::resume_pending(command, connected).await?;
     Box::pin(jobs::install(command, connected)).await?;
+    Box::pin(alerts::upgrade_nodes_role(session, &target.network, connected)).await;
 
     Ok(UpSummary {
         cluster: target.name.as_str(),

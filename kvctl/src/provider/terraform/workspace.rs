@@ -18,7 +18,8 @@ use crate::state;
 const VARIABLES: &str = "terraform.tfvars.json";
 /// Variables that hold for one stage of a node change.
 const STAGE_VARIABLES: &str = "stage.auto.tfvars.json";
-const MUTED_ALARMS: &str = "alarms.auto.tfvars.json";
+/// Release 0.5.0 left its muted alarms in this file, so it must be removed before any plan.
+const ALERT_VARIABLES: &str = "alarms.auto.tfvars.json";
 const BACKEND: &str = "backend.hcl";
 /// Overrides the S3 backend while the bucket does not exist.
 const LOCAL_BACKEND: &str = "backend_override.tf";
@@ -74,7 +75,7 @@ impl TerraformWorkspace {
         remove(&dir.join(IMPORTS))?;
         remove(&dir.join(REMOVALS))?;
         remove(&dir.join(STAGE_VARIABLES))?;
-        remove(&dir.join(MUTED_ALARMS))?;
+        remove(&dir.join(ALERT_VARIABLES))?;
         Ok(Self { dir: dir.to_owned(), binary })
     }
 
@@ -99,6 +100,12 @@ impl TerraformWorkspace {
     /// Writes additional variables, which the next [`TerraformWorkspace::prepare`] removes.
     pub(crate) fn write_stage_variables(&self, variables: &Value) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(STAGE_VARIABLES), &format!("{variables:#}\n"))?)
+    }
+
+    /// Sets whether the nodes' role may start retired instances, until the next [`TerraformWorkspace::prepare`].
+    pub(crate) fn set_start_retired(&self, is_allowed: bool) -> Result<(), Error> {
+        let variables = serde_json::json!({ "start_retired": is_allowed });
+        Ok(write_if_changed(&self.dir.join(ALERT_VARIABLES), &variables.to_string())?)
     }
 
     /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.

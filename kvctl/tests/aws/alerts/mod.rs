@@ -1,19 +1,20 @@
 //! Alerts are delivered, and only when something is wrong.
 //!
-//! This file tests the topic and the muting of new alarms. `replay` evaluates the alarms on real metrics.
+//! This file tests the topic and the warm-up of new alarms. `replay` evaluates the alarms on real metrics, `retirement`
+//! runs the rest of the metrics job, and `upgrade` starts from a cluster of release 0.5.0.
 
 mod replay;
+mod retirement;
+pub(crate) mod upgrade;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use serde_json::json;
 
 use crate::client::EmulatorClient;
 use crate::commands::references::{UP_FILE, write_spec};
 use crate::commands::safeguards::{TOPIC, assert_prints, count_alerts};
 use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, KvctlRun};
-use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
-const ALARMS: usize = 22;
+const ALARMS: usize = 26;
 
 fn count_muted(client: EmulatorClient) -> usize {
     client.cloudwatch("DescribeAlarms", &[]).body.matches("<ActionsEnabled>false<").count()
@@ -24,35 +25,25 @@ fn set_state(client: EmulatorClient, state: &str) {
     client.cloudwatch("SetAlarmState", &alarm).xml();
 }
 
-/// Runs the first `up`, during which an alarm fires for lack of data and ends some polls later.
+/// Asserts that no alarm fires, although none is muted.
+#[track_caller]
+fn assert_quiet(client: EmulatorClient) {
+    let alarms = client.cloudwatch("DescribeAlarms", &[]).body;
+    assert!(alarms.contains("<StateValue>INSUFFICIENT_DATA<") && !alarms.contains("<StateValue>ALARM<"), "{alarms}");
+    assert_eq!(count_muted(client), 0);
+}
+
+/// Runs the first `up`, during which no node reports.
 pub(crate) fn check_quiet_creation(bed: &AwsTestBed, up: impl Fn() -> KvctlRun) {
     write_spec(bed, "alerts: ops@unconfirmed.example\n");
     bed.enforce_policy_parts(ALL_POLICY_PARTS, "-f cluster.yaml");
-    let muted_polls = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&muted_polls);
-    let end_later = move |client: EmulatorClient| {
-        let is_firing = client.cloudwatch("DescribeAlarms", &[]).body.contains("<StateValue>ALARM<");
-        if is_firing && count_muted(client) == ALARMS && counter.fetch_add(1, Ordering::Relaxed) == 4 {
-            set_state(client, "OK");
-        }
-    };
-    let rules = vec![
-        FaultRule {
-            actions: "SendCommand",
-            when: Trigger::First(1),
-            effect: FaultEffect::Meanwhile(Arc::new(|client| set_state(client, "ALARM"))),
-        },
-        FaultRule {
-            actions: "DescribeAlarms",
-            when: Trigger::Always,
-            effect: FaultEffect::Meanwhile(Arc::new(end_later)),
-        },
-    ];
-    bed.proxy.reset(rules, 0);
-    let run = up();
-    bed.proxy.reset(Vec::new(), 0);
-    run.exits(0);
-    assert_eq!([muted_polls.load(Ordering::Relaxed), count_muted(bed.client())], [5, 0], "{run}");
+    bed.client().configure(&json!({ "metrics_missing": true }));
+
+    up().exits(0);
+
+    assert_eq!(count_alerts(bed), (ALARMS, 1));
+    assert_quiet(bed.client());
+    bed.client().configure(&json!({ "metrics_missing": false }));
 }
 
 pub(crate) fn check_added_subscription_survives(bed: &AwsTestBed, kvctl: impl Fn(&str) -> KvctlRun) {
@@ -67,7 +58,19 @@ pub(crate) fn check_added_subscription_survives(bed: &AwsTestBed, kvctl: impl Fn
 }
 
 #[test]
-fn new_alarms_are_muted_and_undeliverable_alerts_are_reported() {
+fn failed_up_leaves_no_alarm_muted() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "alerts: ops@example.com\n");
+    bed.client().configure(&json!({ "metrics_missing": true, "full_zones": ["us-east-1c"] }));
+
+    let run = bed.kvctl(UP_FILE);
+
+    assert!(run.exit != Some(0) && run.stderr.contains("capacity"), "{run}");
+    assert_quiet(bed.client());
+}
+
+#[test]
+fn new_alarms_warm_up_and_undeliverable_alerts_are_reported() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();
     check_quiet_creation(&bed, || bed.kvctl(UP_FILE));

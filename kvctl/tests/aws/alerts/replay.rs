@@ -16,6 +16,7 @@ use crate::instances::{EmulatedInstance, bed_with_node_addresses};
 
 /// The periods that CloudWatch reads beyond an alarm's own, as in the example of its guide.
 const EXTRA_PERIODS: usize = 2;
+pub(super) const METRICS_JOB: &str = "\"$ROOT/usr/local/lib/kvstore/jobs\" metrics";
 
 /// The values of one minute, by metric name and dimensions.
 type Minute = BTreeMap<String, Vec<i64>>;
@@ -37,6 +38,7 @@ fn is_firing(alarm: &Alarm, history: &[Minute]) -> bool {
     let threshold = i64::from(rule.threshold.expect("a threshold"));
     let breaches = |value: &i64| match rule.comparison.as_str() {
         "LessThanThreshold" => *value < threshold,
+        "GreaterThanThreshold" => *value > threshold,
         "GreaterThanOrEqualToThreshold" => *value >= threshold,
         other => panic!("unknown comparison {other}"),
     };
@@ -61,7 +63,7 @@ fn fired(history: &[Minute]) -> String {
 fn publish(instances: &[EmulatedInstance]) -> Minute {
     let mut minute = Minute::new();
     for instance in instances {
-        for datum in instance.run("\"$ROOT/usr/local/lib/kvstore/jobs\" metrics").lines() {
+        for datum in instance.run(METRICS_JOB).lines() {
             let (series, value) = datum.trim_start_matches("MetricName=").rsplit_once(",Value=").expect(datum);
             minute.entry(series.to_owned()).or_default().push(value.parse().expect(datum));
         }
@@ -71,15 +73,19 @@ fn publish(instances: &[EmulatedInstance]) -> Minute {
 
 /// Waits until each of `instances` warns of exactly `count` conditions.
 fn await_warnings<'a>(instances: impl Iterator<Item = &'a EmulatedInstance>, count: usize) {
+    for instance in instances {
+        await_metrics(instance, |text| !text.is_empty() && text.matches("severity=\"warning\"").count() == count);
+    }
+}
+
+/// Polls a node's metrics with the token of its metrics job, which must have run.
+pub(super) fn await_metrics(instance: &EmulatedInstance, is_reached: impl Fn(&str) -> bool) {
     let scrape = r#"cd "$ROOT"; curl -fsk --noproxy '*' -H "Authorization: Bearer $(<run/kvstore/jobs-token)" \
         "https://$(sed -n 's/^listen-api = "\(.*\)"/\1/p' etc/kvstore/kvnode.toml)/metrics" || true"#;
     let deadline = clock::monotonic_now() + Duration::from_secs(120);
-    let is_reached = |metrics: &str| !metrics.is_empty() && metrics.matches("severity=\"warning\"").count() == count;
-    for instance in instances {
-        while !is_reached(&instance.run(scrape)) {
-            assert!(clock::monotonic_now() < deadline, "{}", instance.run(scrape));
-            clock::pause_thread(Duration::from_millis(250));
-        }
+    while !is_reached(&instance.run(scrape)) {
+        assert!(clock::monotonic_now() < deadline, "{}", instance.run(scrape));
+        clock::pause_thread(Duration::from_millis(250));
     }
 }
 
@@ -98,7 +104,8 @@ fn stop_for_five_minutes(instances: &[EmulatedInstance], stopped: usize) -> Vec<
 fn alarms_fire_for_faults_but_not_for_a_roll() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     // The stand-ins' volumes are directories on this machine's disk, however full that is.
-    let disk = "mountpoint() { :; }\nstat() { if [ \"$1\" = -f ]; then echo 50; else command stat \"$@\"; fi; }\n";
+    let disk = r#"mountpoint() { :; }
+        stat() { if [ "$1" = -f ]; then cat "$ROOT$4/free" 2>/dev/null || echo 50; else command stat "$@"; fi; }"#;
     std::fs::write(bed.file("instance-environment"), disk).expect("written");
     let cluster = RunningAwsCluster::start(&bed);
     cluster.write_spec("alerts: ops@example.com");
@@ -125,4 +132,13 @@ fn alarms_fire_for_faults_but_not_for_a_roll() {
         cluster.kvctl(&format!("token {command}"), 0);
         assert_eq!(after_healthy(vec![publish(&instances); 5]), expected);
     }
+
+    instances[2].run("echo 9 >\"$ROOT/free\"");
+    assert_eq!(after_healthy(vec![publish(&instances); 15]), "c1-root-disk");
+
+    // As on a new instance, the first run looks up the image, and the second one reports its age.
+    bed.client().configure(&serde_json::json!({ "image_age_days": 91 }));
+    instances[2].run(&format!("cd \"$ROOT\" && rm free {{etc,run}}/kvstore/image-* && {METRICS_JOB}"));
+    assert_eq!(after_healthy(vec![publish(&instances); 5]), "image");
+    bed.assert_nothing_denied();
 }

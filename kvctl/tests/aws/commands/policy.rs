@@ -3,8 +3,8 @@
 //! `terraform::policy` does the same for Terraform.
 
 use super::options::OPTIONS;
-use super::references::{UP_FILE, create_hosted_zone, domain_yaml};
-use super::{safeguards, services};
+use super::references::{UP_FILE, create_hosted_zone, domain_yaml, write_spec};
+use super::{run_expecting_refusal, safeguards, services};
 use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, DOWN, KvctlRun, OPERATOR_ACCESS_KEY, released_policy};
 
 /// Creates a cluster under the policy of release 0.3.0, then reads, repairs and deletes it with the fewest parts.
@@ -110,8 +110,35 @@ fn printed_policy_denies_other_clusters_state_and_secrets() {
     ] {
         assert_eq!(operator.s3(method, &format!("{states}{path}"), "").status, status, "{method} {path}");
     }
+    let of_longer_name = "/kvstore-dev-state-backups-123456789012-us-east-1";
+    assert_eq!(operator.s3("PUT", of_longer_name, "").status, 403);
     for name in ["/kvstore-prod/tokens", "/kvstore-dev.shared/current"] {
         let reply = operator.json("ssm", "AmazonSSM.GetParameter", &serde_json::json!({ "Name": name }));
         assert_eq!(reply.code(), "AccessDeniedException", "{name}");
     }
+}
+
+#[test]
+fn name_that_another_policy_reaches_is_refused_only_for_a_new_cluster() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    for (keys, reach) in [
+        ("environment: terraform\n", "reaches the Terraform states"),
+        ("project: shop-dev-tg\n", "shop-dev reaches the target group"),
+        ("project: shop-dev\nenvironment: alarm\n", "shop-dev reaches the alarms"),
+    ] {
+        write_spec(&bed, keys);
+        for line in ["cluster plan -f cluster.yaml", UP_FILE] {
+            run_expecting_refusal(&bed, line, Vec::new(), 13, &[reach]);
+        }
+        let policy = bed.kvctl("aws policy -f cluster.yaml");
+        assert!(policy.exits(0).stderr.contains(reach), "{policy}");
+    }
+
+    // An earlier release has begun to create the cluster.
+    let vpc = bed.client().ec2("CreateVpc", &[("CidrBlock", "10.0.0.0/16")]).value("vpcId");
+    for (key, value) in [("kvstore:cluster", "shop-dev-alarm"), ("kvstore:role", "main"), ("ManagedBy", "kvctl")] {
+        bed.client().ec2("CreateTags", &[("ResourceId.1", &vpc), ("Tag.1.Key", key), ("Tag.1.Value", value)]).xml();
+    }
+    let run = bed.kvctl(UP_FILE);
+    assert!(run.exits(0).stderr.contains("shop-dev reaches the alarms"), "{run}");
 }

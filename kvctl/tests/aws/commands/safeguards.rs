@@ -41,10 +41,10 @@ fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
     let client = bed.client();
     write_spec(&bed, &format!("{GUARDED}nat: none\n"));
     let costs =
-        ["\nsummary  1 vpc, ", "backups: add 0.99 USD a month", "alerts: 23 alarms and their metrics cost 7.81 USD"];
+        ["\nsummary  1 vpc, ", "backups: add 0.99 USD a month", "alerts: 27 alarms and their metrics cost 9.41 USD"];
     assert_prints(bed.kvctl("cluster plan -f cluster.yaml").exits(10), &costs);
     assert_prints(bed.kvctl(UP_FILE).exits(0), &[&format!("s3:/{BUCKET}/daily/")]);
-    assert_eq!(count_alerts(&bed), (23, 1));
+    assert_eq!(count_alerts(&bed), (27, 1));
     assert!(client.ec2("DescribeVpcEndpoints", &[]).body.contains("com.amazonaws.us-east-1.monitoring"));
     assert_eq!(client.s3("GET", &format!("{BUCKET}?versioning"), "").value("Status"), "Enabled");
     let instance = bed.inventory().id("kvstore-dev-node-a1").to_owned();
@@ -127,7 +127,7 @@ fn jobs_are_switched_on_and_off_on_instances_of_an_earlier_release() {
     cluster.write_spec(GUARDED);
     cluster.kvctl(UP_FILE, 0);
     cluster.assert_replaced_one_at_a_time(0);
-    assert_eq!((count_timers(&bed), count_alerts(&bed)), ([3, 3], (23, 1)));
+    assert_eq!((count_timers(&bed), count_alerts(&bed)), ([3, 3], (27, 1)));
     assert_prints(&cluster.kvctl("verify all", 0), &["KV-EC2-005"]);
     cluster.kvctl("token create app --role read", 0);
 

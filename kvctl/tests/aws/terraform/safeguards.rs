@@ -32,7 +32,7 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
-    for (keys, expected) in [(GUARDED, ([3, 3], (23, 1))), ("", ([0, 0], (0, 0)))] {
+    for (keys, expected) in [(GUARDED, ([3, 3], (27, 1))), ("", ([0, 0], (0, 0)))] {
         cluster.write_spec(keys);
         cluster.kvctl(UP_FILE, 0);
         cluster.assert_replaced_one_at_a_time(0);
@@ -44,7 +44,7 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
 
 #[test]
 #[ignore = "deep: terraform"]
-fn terraform_mutes_new_alarms_restores_groups_and_keeps_added_subscriptions() {
+fn terraform_warms_up_new_alarms_restores_groups_and_keeps_added_subscriptions() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let bed = &lab.bed;
     crate::alerts::check_quiet_creation(bed, || {
@@ -58,6 +58,7 @@ fn terraform_mutes_new_alarms_restores_groups_and_keeps_added_subscriptions() {
     bed.client().ec2("ModifyInstanceAttribute", &stray).xml();
     lab.kvctl(UP_FILE).exits(0);
     crate::alerts::check_added_subscription_survives(bed, |line| lab.kvctl(line));
+    crate::alerts::upgrade::check_upgrade(bed, |line| lab.kvctl(line));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use aws_sdk_iam::types::{Role as Answer, Tag};
 
 use super::policy_document::canonicalize;
 use crate::observed::{ObservedResource, ResourceStatus};
-use crate::plan::FieldDifference;
+use crate::plan::{FieldDifference, RoleUpgrade};
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::ec2::tags::incomplete_response;
@@ -161,8 +161,7 @@ pub(crate) async fn configure(
     }
     if needs_setting(changes, "policies") {
         for (name, document) in &spec.policies {
-            let call = cx.clients.iam.put_role_policy().role_name(id).policy_name(name).policy_document(document);
-            cx.clients.call("iam:PutRolePolicy", CallEffect::Idempotent, call.send()).await?;
+            put_inline_policy(cx.clients, id, name, document).await?;
         }
         let extra =
             list_inline_policies(cx.clients, id).await?.into_iter().filter(|name| !spec.policies.contains_key(name));
@@ -181,6 +180,19 @@ pub(crate) async fn configure(
         cx.clients.call("iam:TagRole", CallEffect::Idempotent, call.send()).await?;
     }
     Ok(())
+}
+
+/// Writes the new policy, and leaves the rest of the role alone.
+///
+/// # Errors
+/// The call failed. It is safe to retry.
+pub async fn upgrade_role(clients: &AwsClients, upgrade: &RoleUpgrade<'_>) -> Result<(), CloudFailure> {
+    put_inline_policy(clients, upgrade.role, Role::METRICS_POLICY, upgrade.document).await
+}
+
+async fn put_inline_policy(clients: &AwsClients, id: &str, name: &str, document: &str) -> Result<(), CloudFailure> {
+    let call = clients.iam.put_role_policy().role_name(id).policy_name(name).policy_document(document);
+    clients.call("iam:PutRolePolicy", CallEffect::Idempotent, call.send()).await.map(drop)
 }
 
 async fn remove_inline_policies(

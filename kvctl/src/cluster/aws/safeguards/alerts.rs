@@ -1,17 +1,37 @@
-//! Unmutes new alarms at the end of `up`, finds the notices about alerts, and decides whether `down` keeps the topic.
+//! Upgrades the nodes' role, finds the notices about alerts, and decides whether `down` keeps the topic.
 //!
-//! Both engines create alarms muted. After an interrupted `up` they are drift, which the next one repairs.
+//! The alarms themselves are resources of the plan.
 
 use infra::network::Network;
 use infra::observed::{ObservedCluster, ObservedResource};
-use infra::plan::PlanNote;
-use infra::provider::aws::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
+use infra::plan::{PlanNote, RoleUpgrade};
+use infra::provider::aws::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states, upgrade_role};
 use infra::resource::{Kind, ResourceKey, Spec, Topic};
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::nodes::maintenance::{MaintenanceReport, NoticeKind};
 use crate::error::CommandError;
+use crate::session::Session;
+
+/// Applies the [`RoleUpgrade`], if one is due. A failure is only a warning, because operators may not change roles.
+pub(crate) async fn upgrade_nodes_role(session: &Session, network: &Network, connected: &AwsConnection) {
+    if !network.has_alerts() || network.existing().instance_profile.is_some() {
+        return;
+    }
+
+    let attempt = async {
+        let observed = connected.cloud.observe_only(&[Kind::Role], network.cluster(), &connected.desired).await?;
+        let Some(upgrade) = RoleUpgrade::find(&connected.desired, &observed) else { return Ok(()) };
+        upgrade_role(connected.cloud.clients(), &upgrade).await
+    };
+    if let Err(failure) = attempt.await {
+        session.ui.warn(format!(
+            "the nodes' role was not updated, so they cannot start a retired instance: {failure}; run \
+             `kvctl cluster up` once with the policy part `setup`"
+        ));
+    }
+}
 
 /// Adds a notice for each firing alarm, and for a topic that cannot deliver. An older policy may deny the reads.
 pub(crate) async fn add_notices(report: &mut MaintenanceReport, network: &Network, connected: &AwsConnection) {

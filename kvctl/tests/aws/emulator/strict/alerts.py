@@ -14,7 +14,7 @@ from moto.core.responses import ActionResult
 from werkzeug.wrappers import Response
 from werkzeug.wsgi import get_input_stream
 
-from .core import Call, after, guard, install_service, result_of
+from .core import STATE, Call, after, guard, install_service, result_of
 
 CBOR_PATH = re.compile(r"/service/(GraniteServiceVersion20100801)/operation/(\w+)")
 # Addresses in this domain never confirm their subscription. All others do so at once.
@@ -76,6 +76,16 @@ def alarm_rules(call: Call) -> None:
     # An update ignores tags.
     if call.get("AlarmName") in call.response.cloudwatch_backend.alarms:
         call.response.params.pop("Tags", None)
+
+
+@after("cloudwatch", "PutMetricAlarm")
+def evaluate_without_data(call: Call, _result: ActionResult) -> None:
+    """Assumes the worst: that an update without a warm-up ends the alarm's earlier one."""
+    alarm = call.response.cloudwatch_backend.alarms[call.get("AlarmName")]
+    if call.get("WarmUpConfiguration"):
+        alarm.state_value = "INSUFFICIENT_DATA"
+    elif STATE.settings.metrics_missing and call.get("TreatMissingData") == "breaching":
+        alarm.state_value = "ALARM"
 
 
 @after("sns", "ListSubscriptionsByTopic")

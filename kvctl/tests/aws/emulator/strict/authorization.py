@@ -1,9 +1,9 @@
 """Enforces IAM policies on every service, before moto sees the request.
 
 An access key that is listed in the setting `policies` may do what its document allows. An access key that is the id of an
-instance may do what the inline policies of the instance's role allow. Any other key may do everything. Refused
-permissions are listed at /strict/denied, because clients such as Terraform ignore some refusals. Signatures are not
-verified.
+instance may do what the inline policies of the instance's role and its boundary both allow. Any other key may do
+everything. Refused permissions are listed at /strict/denied, because clients such as Terraform ignore some refusals.
+Signatures are not verified.
 """
 
 import io
@@ -72,25 +72,25 @@ def _denied(request: Request) -> list[str]:
     instances = ec2_backends[ACCOUNT][request.region].all_instances()
     if any(one.id == request.access_key and not reaches(one, request.service) for one in instances):
         return [f"{request.service}, to which the instance has no route"]
-    statements, caller = _instance(request) if INSTANCE.fullmatch(request.access_key) else _user(request)
+    policies, caller = _instance(request) if INSTANCE.fullmatch(request.access_key) else _user(request)
     caller = {"aws:RequestedRegion": [request.region], **caller}
     try:
-        missing = [one for one in needed(request) if not allows(statements, one, caller)]
+        missing = [one for one in needed(request) if not all(allows(policy, one, caller) for policy in policies)]
     except NotImplementedError as error:
         # A refusal fails the test at once and with the reason; clients would retry a 500 for minutes.
         return [f"a request that the emulator cannot authorize: {error}"]
     return [f"{one.action} on resource: {one.resource}" for one in missing]
 
 
-def _user(request: Request) -> tuple[list[Statement], Context]:
-    return listed(STATE.settings.policies[request.access_key]["Statement"]), {"aws:userid": [USER_ID]}
+def _user(request: Request) -> tuple[list[list[Statement]], Context]:
+    return [listed(STATE.settings.policies[request.access_key]["Statement"])], {"aws:userid": [USER_ID]}
 
 
-def _instance(request: Request) -> tuple[list[Statement], Context]:
+def _instance(request: Request) -> tuple[list[list[Statement]], Context]:
     associations = ec2_backends[ACCOUNT][request.region].iam_instance_profile_associations.values()
     association = next((one for one in associations if one.instance.id == request.access_key), None)
     if association is None:
-        return [], {}
+        return [[]], {}
     names = {role.name for role in association.iam_instance_profile.roles}
     roles = [role for role in iam_backends[ACCOUNT]["aws"].roles.values() if role.name in names]
     documents = [json.loads(text) for role in roles for text in role.policies.values()]
@@ -98,7 +98,10 @@ def _instance(request: Request) -> tuple[list[Statement], Context]:
         "aws:Ec2InstanceSourcePrivateIPv4": [str(association.instance.private_ip)],
         "ec2:SourceInstanceARN": [request.arn("ec2", f"instance/{request.access_key}")],
     }
-    return [statement for document in documents for statement in listed(document["Statement"])], caller
+    inline = [statement for document in documents for statement in listed(document["Statement"])]
+    # A boundary applies if the setting `policies` has a document for its ARN.
+    boundaries = [STATE.settings.policies.get(role.permissions_boundary_arn) for role in roles]
+    return [inline, *(listed(boundary["Statement"]) for boundary in boundaries if boundary)], caller
 
 
 def _refusal(request: Request, denied: str) -> Refusal:

@@ -75,6 +75,8 @@ DEFAULTS = {
     "failed_volumes": [],
     "dead_zones": [],
     "zones_without_endpoints": [],
+    # Whether alarms are evaluated as if no node had reported yet; see `alerts`.
+    "metrics_missing": False,
     # IAM policy documents by access key; see `authorization`.
     "policies": {},
     # What the targets' health is after `target_initial`.

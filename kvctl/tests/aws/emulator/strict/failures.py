@@ -56,6 +56,15 @@ def refuse_orderly_removal(call: Call) -> None:
         call.refuse("IncorrectState", "The resource does not respond.")
 
 
+@after("ec2", "StopInstances")
+def retire(call: Call, _result: ActionResult) -> None:
+    """Stopping a retiring instance stands for the stop that EC2 has scheduled."""
+    for instance in set(call.get("InstanceIds", [])) & set(STATE.settings.retiring_instances):
+        reason = call.ec2.get_instance(instance).state_reason
+        reason.code = "Server.ScheduledStop"
+        reason.message = "Server.ScheduledStop: Stopped due to scheduled retirement"
+
+
 @guard("ec2", "DescribeInstances")
 def halt_hung_instances(_call: Call) -> None:
     """A hung instance stays `running`, but its node and its agent are gone."""

@@ -93,12 +93,32 @@ asks() {
         --header "Authorization: AWS4-HMAC-SHA256 $scope, SignedHeaders=host, Signature=0" "$@"
 }
 
+# ask_ec2 ACTION ELEMENT CLI-ARGUMENTS...: prints the text of each such element of the response.
+ask_ec2() {
+    local form="Action=$1&Version=2016-11-15" element=$2 word values index filters=0
+    for word in "${@:3}"; do
+        case $word in
+            i-*) form+="&InstanceId.1=$word" ;;
+            ami-*) form+="&ImageId.1=$word" ;;
+            Name=*)
+                form+="&Filter.$((++filters)).${word%%,*}"
+                IFS=, read -ra values <<<"${word#*,Values=}"
+                for index in "${!values[@]}"; do form+="&Filter.$filters.Value.$((index + 1))=${values[index]}"; done
+                ;;
+        esac
+    done
+    asks ec2 --data "$form" "$AWS_URL/" | tr '<' '\n' | sed -n "s/^$element>//Ip"
+}
+
 # The calls that machines make, with their arguments in the order of the scripts.
 aws() {
     case "$1 $2" in
         "s3 cp") asks s3 --output "$6" "$AWS_URL/${5#s3://}" ;;
         "s3api list-objects-v2") asks s3 --output /dev/null "$AWS_URL/$4?list-type=2" ;;
         "cloudwatch put-metric-data") printf '%s\n' "${@:6}" ;;
+        "ec2 describe-images") ask_ec2 DescribeImages "${4##*.}" "$@" ;;
+        "ec2 describe-instances") ask_ec2 DescribeInstances "${4##*.}" "$@" ;;
+        "ec2 start-instances") ask_ec2 StartInstances InstanceId "$@" ;;
         "ssm get-parameter")
             asks ssm --header 'X-Amz-Target: AmazonSSM.GetParameter' --header 'Content-Type: application/x-amz-json-1.1' \
                 --data "{\"Name\": \"$5\", \"WithDecryption\": true}" "$AWS_URL/" |

@@ -11,6 +11,7 @@ use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformRe
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
+use super::alarms;
 use super::driver::TerraformDriver;
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
@@ -32,6 +33,8 @@ pub(crate) struct TerraformPlan {
     pub(super) file: TerraformPlanFile,
     /// See [`instance_repairs`]. A saved plan has none.
     pub(super) repairs: Option<Plan>,
+    /// See [`alarms::with_warm_up`]. A saved plan has none.
+    pub(super) alarms: Option<Plan>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
     /// A saved plan is applied exactly or not at all.
@@ -47,7 +50,14 @@ impl TerraformPlan {
         remote: bool,
     ) -> Result<Self, CommandError> {
         let file = driver.plan_desired(&seen.observed, outdated, remote).await?;
-        Ok(Self { file, repairs: instance_repairs(&seen.plan, outdated), outdated: outdated.to_vec(), is_saved: false })
+        let alarms = alarms::with_warm_up(&seen.plan, &file.changes);
+        Ok(Self {
+            file,
+            alarms,
+            repairs: instance_repairs(&seen.plan, outdated),
+            outdated: outdated.to_vec(),
+            is_saved: false,
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -64,12 +74,13 @@ pub(super) async fn run(
     continued.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
 
     // The repairs come first, because a load balancer registers only running instances.
-    let planned = match &plan.repairs {
-        Some(repairs) => {
-            apply_plan(command, &driver.connected, repairs, driver.time_left(), COMMAND).await?;
-            &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await?
-        }
-        None => &plan.file,
+    for steps in plan.repairs.iter().chain(&plan.alarms) {
+        apply_plan(command, &driver.connected, steps, driver.time_left(), COMMAND).await?;
+    }
+    let planned = if plan.repairs.is_some() || plan.alarms.is_some() {
+        &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await?
+    } else {
+        &plan.file
     };
 
     let mut is_tag_late = false;
@@ -127,7 +138,8 @@ async fn plan_again(
 
     // Terraform replaces a default group whose creation failed, which deletes nothing.
     let is_confirmed = |change: &TerraformResourceChange| {
-        let is_harmless = change.kind == DEFAULT_GROUP_TYPE || change.deed == ChangeAction::Update;
+        let is_harmless =
+            change.kind == DEFAULT_GROUP_TYPE || change.deed == ChangeAction::Update || alarms::is_import(change);
         confirmed
             .changes
             .changes

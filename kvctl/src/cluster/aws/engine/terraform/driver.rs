@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use infra::observed::ObservedCluster;
-use infra::plan::{ResourceComparison, is_machine_of};
+use infra::plan::{ResourceComparison, RoleUpgrade, is_machine_of};
 use infra::provider::aws::{StateBucket, StateBucketStatus};
 use infra::terraform::{LockInfo, MAX_LOCK_BYTES, StateBackend};
 use infra::topology::NodeName;
@@ -231,6 +231,8 @@ impl<'a> TerraformDriver<'a> {
         let desired = self.connected.managed_resources();
         let state = if remote { self.state_list().await? } else { Vec::new() };
         self.workspace.keep_backup_bucket(&state).map_err(|error| failure::from_terraform(&error, "plan"))?;
+        let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
+        self.workspace.set_start_retired(is_role_current).map_err(|error| failure::from_terraform(&error, "plan"))?;
         let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
         self.workspace.write_removals(&removals).map_err(|error| failure::from_terraform(&error, "plan"))?;
         let compared = ResourceComparison::of(&desired, observed);

@@ -4,6 +4,7 @@
 //! terraform`. They observe through the SDK first, because only one engine may manage a cluster.
 
 pub(crate) mod adopt;
+mod alarms;
 mod apply;
 mod balancer_key;
 pub(crate) mod bootstrap;

@@ -1,0 +1,28 @@
+//! Selects the alarms that kvctl creates through the SDK, because Terraform's provider cannot give them a warm-up.
+//!
+//! The next plan imports them, as it does any resource that the state lacks.
+
+use std::collections::BTreeSet;
+
+use infra::plan::{Plan, PlanStep, StepAction};
+use infra::resource::Spec;
+use infra::terraform::{ChangeAction, TerraformChanges, TerraformResourceChange};
+
+/// Returns the steps of `plan` that create an alarm with a warm-up, as far as Terraform would create it too.
+pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Option<Plan> {
+    let mut steps = Vec::new();
+    for step in &plan.steps {
+        if let StepAction::Create { resource } = &step.action
+            && matches!(&resource.spec, Spec::Alarm(alarm) if alarm.needs_warm_up())
+            && terraform.changes.iter().any(|change| change.deed == ChangeAction::Create && change.name == step.name)
+        {
+            // These alarms refer to no resource, and CloudWatch accepts a topic that does not exist yet.
+            steps.push(PlanStep { after: BTreeSet::new(), ..step.clone() });
+        }
+    }
+    if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
+}
+
+pub(super) fn is_import(change: &TerraformResourceChange) -> bool {
+    change.kind == "aws_cloudwatch_metric_alarm" && change.deed == ChangeAction::Import
+}
