@@ -42,7 +42,8 @@ impl ResourceProgress {
     fn text(&self) -> String {
         let mut text = match self.total {
             0 => String::new(),
-            total => format!("{}/{total}", self.done),
+            // An import counts as no step, but Terraform may update the imported resource.
+            total => format!("{}/{}", self.done, total.max(self.done)),
         };
         if self.failed > 0 {
             text.push_str(&format!(", {} failed", self.failed));
