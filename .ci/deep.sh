@@ -12,7 +12,7 @@
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   churn       sessions, locks and rate limits through many GC cycles   70   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   upgrade     from 0.4.0 and back; the tests and clients of 0.3.0 and 0.4.0 25  kvnode, kvctl/src/data, wire and stored formats
+#   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   35  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
@@ -22,7 +22,8 @@
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.4.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
+#   takeover    a cluster that 0.5.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
+#   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/usage/other-languages.md, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
@@ -95,14 +96,15 @@ run() {
         # First, because the previous release reuses the dependencies.
         cargo test --workspace --locked --test it --no-run
         previous=$(sh .ci/previous.sh)
-        older=$(sh .ci/previous.sh 0.3.0)
-        [ -n "$previous" ] && [ -n "$older" ] || return 0
-        for release in "$previous" "$older"; do
+        older=$(sh .ci/previous.sh 0.4.0)
+        oldest=$(sh .ci/previous.sh 0.3.0)
+        [ -n "$previous" ] && [ -n "$older" ] && [ -n "$oldest" ] || return 0
+        for release in "$previous" "$older" "$oldest"; do
             sh .ci/released-tests.sh "${release##*/}"
             KVSTORE_PREVIOUS=$release sh .ci/python.sh tests/test_upgrade.py
         done
         KVSTORE_PREVIOUS=$previous KVNODE=$previous/kvnode sh .ci/python.sh tests/test_upgrade.py
-        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older/kvctl" NEXTEST_TEST_THREADS=1
+        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older/kvctl:$oldest/kvctl" NEXTEST_TEST_THREADS=1
         ;;
     takeover)
         cargo test --workspace --locked --test machine --no-run
@@ -115,7 +117,7 @@ run() {
         export KVSTORE_DEEP=1
         tests -E 'binary(aws) - test(terraform::) - test(sweep::)'
         ;;
-    terraform) sh .ci/terraform.sh modules real options upgrade ;;
+    terraform) sh .ci/terraform.sh modules real options example upgrade ;;
     opentofu) sh .ci/terraform-versions.sh ;;
     differential)
         cargo test --workspace --locked --test it --no-run
@@ -133,6 +135,7 @@ run() {
         cargo test --workspace --locked --test it --no-run
         KVSTORE_DEEP=1 sh .ci/python.sh -s -k 'contention or service or replaced'
         ;;
+    portable) $bounded sh .ci/portable.sh ;;
     fuzz) sh .ci/fuzz.sh ;;
     arm) $bounded sh .ci/dist/arm.sh ;;
     dist)
@@ -155,7 +158,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -175,6 +178,7 @@ for part; do
     opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
     dist) needed="buildah jq micromamba" ;;
+    portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
     page) needed=chromium ;;
     terraform) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;
