@@ -74,8 +74,7 @@ def main() -> None:
     same("changes along with the dependency", list(bed.terraform.changes(f"-replace={DEPENDENCY}")), [DEPENDENCY])
 
     bed.run("destroy")
-    same("final snapshots", bed.world.drop_snapshots(), len(instances))
-    same("what is left", bed.world.inventory(), before)
+    same("what is left", bed.world.inventory(), before | {"snapshots": len(instances)})
     say("the example creates and destroys two clusters through a git URL and an assumed role")
 
 

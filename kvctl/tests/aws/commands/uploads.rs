@@ -36,7 +36,7 @@ fn a_large_program_is_uploaded_in_parts_that_are_retried_singly() {
     assert_eq!(count_unfinished_uploads(&bed), 0);
     std::fs::write(bed.file("bin/kvnode"), &program).expect("written");
 
-    // A killed kvctl has left an upload, and somebody has put another file in the program's place.
+    // A killed kvctl has left an upload, and another file is in the program's place.
     assert_eq!(bed.client().s3("POST", &format!("{object}?uploads"), "").status, 200);
     assert_eq!(bed.client().s3("PUT", &object, "something else").status, 200);
     let lost_responses = [PART, "POST object?uploadId"].map(|action| once(action, FaultEffect::DropAfter));
