@@ -350,7 +350,8 @@ mod tests {
               --refresh-image            Replace instances that lack the latest image, one at a time
 
         Layout:
-          -f, --file <CLUSTER.YAML>  Cluster specification file; options override its settings
+          -f, --file <CLUSTER.YAML>  Cluster specification file, or `-` for standard input; options override
+                                     it
               --provider <PROVIDER>  Where the nodes run: local (this machine), hosts (existing machines,
                                      over SSH) or aws [default: from the file or the context, else local]
               --zones <N|NAMES>      Number of zones, or their names separated by commas [default: a,b,c]

@@ -3,11 +3,17 @@
 //! The lower modules only export them at their old paths. kvctl itself passes the grammar in, and calls the functions
 //! with typed errors.
 
+pub(crate) mod commands;
+
 use std::path::Path;
+
+use infra::topology::ClusterName;
 
 use crate::advice::{CompletionKind, FoundCommand, HintCompleter, find_commands, infer_completion_kind};
 use crate::cli::grammar;
-use crate::session::Session;
+use crate::cluster::dispatch::{ClusterArguments, Target};
+use crate::error::CommandError;
+use crate::session::{Session, api_only_error};
 use crate::settings::Settings;
 use crate::ui::Ui;
 
@@ -47,6 +53,24 @@ impl Session {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self::with_grammar(grammar, settings)
+    }
+
+    /// Returns the target cluster's name: `named`, or else the context's cluster, or else the default.
+    ///
+    /// # Errors
+    /// The name is invalid.
+    pub fn cluster_name(&self, named: Option<&str>) -> Result<ClusterName, CommandError> {
+        let request = Target::resolve(self, &ClusterArguments::local(named).or_new())?.request;
+        self.ui.caller.set_cluster(&request.label);
+        request.cluster_name()
+    }
+
+    /// Guards a command that needs a cluster's state directory or hosts.
+    ///
+    /// # Errors
+    /// This machine knows the cluster only through its API.
+    pub fn refuse_api_only(&self, named: Option<&str>) -> Result<(), CommandError> {
+        self.api_only(named)?.map_or(Ok(()), |(name, _)| Err(api_only_error(&name)))
     }
 }
 
@@ -92,7 +116,7 @@ impl crate::provider::aws::plugin::SessionManagerPlugin {
         region: &str,
         profile: Option<&str>,
         endpoint: Option<&str>,
-    ) -> Result<Self, crate::error::CommandError> {
+    ) -> Result<Self, CommandError> {
         Ok(Self::locate(search_path, region, profile, endpoint).await?)
     }
 }

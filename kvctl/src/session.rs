@@ -11,7 +11,7 @@ use infra::topology::ClusterName;
 use kvclient::{Client, Trust};
 
 use crate::advice::Grammar;
-use crate::context::{ClusterContext, Contexts, DEFAULT_CLUSTER, REMOTE};
+use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 pub use crate::interruption::Interruption;
@@ -103,6 +103,15 @@ impl Session {
     /// # Errors
     /// The connection options are incomplete, or conflict with `named`.
     pub fn api_only(&self, named: Option<&str>) -> Result<Option<(String, ClusterContext)>, CommandError> {
+        self.api_only_among(&Contexts::load(&self.settings.state_dir)?, named)
+    }
+
+    /// Like [`Self::api_only`], with contexts that are loaded already.
+    pub(crate) fn api_only_among(
+        &self,
+        contexts: &Contexts,
+        named: Option<&str>,
+    ) -> Result<Option<(String, ClusterContext)>, CommandError> {
         let reach = &self.settings.reach;
         match named {
             Some(name) if reach.typed => {
@@ -112,7 +121,6 @@ impl Session {
             None if !reach.endpoints.is_empty() => return self.context().map(Some),
             _ => {}
         }
-        let contexts = Contexts::load(&self.settings.state_dir)?;
         let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
         let found = chosen.and_then(|name| contexts.contexts.get_key_value(name));
         let found = found.filter(|(_, context)| context.provider == REMOTE);
@@ -120,19 +128,6 @@ impl Session {
             self.ui.caller.set_cluster(name);
             (name.clone(), context.clone())
         }))
-    }
-
-    /// Guards a command that needs a cluster's state directory or hosts.
-    ///
-    /// # Errors
-    /// This machine knows the cluster only through its API.
-    pub fn refuse_api_only(&self, named: Option<&str>) -> Result<(), CommandError> {
-        let Some((name, _)) = self.api_only(named)? else { return Ok(()) };
-        Err(CommandError::usage(format!(
-            "this machine knows {name} only by its API, but this command needs its state directory or its hosts"
-        ))
-        .hint("nothing was changed; run the command on the machine that created the cluster")
-        .hint("these commands work from here: kvctl cluster status, kvctl doctor, kvctl node list, kvctl ring show, kvctl bench"))
     }
 
     /// A client of the chosen cluster.
@@ -175,26 +170,20 @@ impl Session {
         Ok(client.following_files(&context.ca_file, &context.token_file))
     }
 
-    /// Returns the target cluster's name: `named`, or else the context's cluster, or else the default.
-    ///
-    /// # Errors
-    /// The name is invalid.
-    pub fn cluster_name(&self, named: Option<&str>) -> Result<ClusterName, CommandError> {
-        let contexts = Contexts::load(&self.settings.state_dir)?;
-        let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
-        let chosen = chosen.unwrap_or(DEFAULT_CLUSTER);
-        self.ui.caller.set_cluster(chosen);
-        let of_context = contexts.contexts.get(chosen).filter(|_| named.is_none());
-        let name = of_context.map_or(chosen, |context| &context.cluster);
-        name.parse()
-            .map_err(|error| CommandError::usage(format!("{name:?} is not a valid cluster name")).because(&error))
-    }
-
     /// Returns the directory of a local cluster.
     #[must_use]
     pub fn folder(&self, cluster: &ClusterName) -> ClusterDir {
         ClusterDir::new(&self.settings.state_dir, cluster)
     }
+}
+
+/// The error of a command that needs more of a cluster than its API.
+pub(crate) fn api_only_error(name: &str) -> CommandError {
+    CommandError::usage(format!(
+        "this machine knows {name} only by its API, but this command needs its state directory or its hosts"
+    ))
+    .hint("nothing was changed; run the command on the machine that created the cluster")
+    .hint("these commands work from here: kvctl cluster status, kvctl doctor, kvctl node list, kvctl ring show, kvctl bench")
 }
 
 /// Maps an endpoint's host name to 127.0.0.1.

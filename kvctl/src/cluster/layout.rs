@@ -2,21 +2,17 @@
 //!
 //! Each provider resolves them further in its own `target`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use infra::network;
-use infra::spec::{self, Specification};
 use infra::topology::{LocalSpec, LocalZoneSpec, ValidationError};
 
 use crate::advice::quote_path;
 use crate::error::CommandError;
-use crate::state::read_bounded;
 
 /// The command-line options that describe a cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LayoutOptions {
-    /// The specification file. The other options override its values.
-    pub(crate) file: Option<PathBuf>,
     pub(crate) provider: Option<Provider>,
     /// The number of zones, or their comma-separated names.
     pub(crate) zones: Option<String>,
@@ -63,29 +59,7 @@ pub(crate) fn invalid_spec_error(problems: &[ValidationError]) -> CommandError {
     CommandError::usage(format!("the cluster specification is not valid:\n{}", lines.join("\n")))
 }
 
-/// Reads and parses a specification file.
-///
-/// # Errors
-/// The file is missing, too large or invalid. All problems are listed with their line numbers.
-pub(crate) fn read_specification(path: &Path) -> Result<Specification, CommandError> {
-    let text = read_specification_text(path)?;
-    spec::parse(&text).map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))
-}
-
-pub(crate) fn read_specification_text(path: &Path) -> Result<String, CommandError> {
-    let bytes = read_bounded(path, spec::MAX_BYTES as u64)?.ok_or_else(|| {
-        CommandError::usage(format!("there is no {}", path.display())).hint("to create one: kvctl cluster init")
-    })?;
-    text_file::decode_utf8(bytes)
-        .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))
-}
-
 impl LayoutOptions {
-    /// Returns a layout with only the file and the provider set.
-    pub(crate) fn new(file: Option<&Path>, provider: Option<Provider>) -> Self {
-        Self { file: file.map(Path::to_owned), provider, ..Self::default() }
-    }
-
     /// Overrides the values of `draft` with these options.
     ///
     /// # Errors
@@ -121,7 +95,6 @@ impl LayoutOptions {
             port("api-port", api_port),
             port("peer-port", peer_port),
             port("gossip-port", gossip_port),
-            ("file", self.file.as_deref().map(quote_path)),
             ("provider", self.provider.map(|provider| provider.name().to_owned())),
             ("zones", self.zones.as_deref().map(|zones| quote_path(Path::new(zones)))),
             ("nodes-per-zone", number(self.nodes_per_zone.map(u32::from))),

@@ -11,8 +11,6 @@ use crate::error::CommandError;
 /// Options of `kvctl logs`.
 #[derive(Debug)]
 pub(crate) struct LogOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
     /// The nodes whose logs are shown; empty means all nodes.
     pub(crate) nodes: Vec<String>,
     /// Number of lines to start with, over all nodes.

@@ -23,5 +23,7 @@ mod local;
 pub(crate) mod logs;
 pub(crate) mod monitoring;
 pub(crate) mod options;
+pub(crate) mod request;
 pub(crate) mod ring;
+pub(crate) mod spec_file;
 pub(crate) mod verify;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use infra::plan::ReplacementRequest;
 use infra::topology::NodeName;
 
-use super::layout::LayoutOptions;
 use crate::context::AwsEngine;
 use crate::context::{ClusterContext, Contexts};
 use crate::session::Session;
@@ -28,9 +27,6 @@ pub(crate) struct ToolOptions {
 /// Options of `cluster plan`.
 #[derive(Debug)]
 pub(crate) struct PlanOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     pub(crate) tools: ToolOptions,
     /// AWS only: skip the preflight check.
     pub(crate) skip_preflight: bool,
@@ -41,8 +37,6 @@ pub(crate) struct PlanOptions {
 impl PlanOptions {
     pub(crate) fn as_dry_run(&self) -> UpOptions {
         UpOptions {
-            name: self.name.clone(),
-            layout: self.layout.clone(),
             tools: self.tools.clone(),
             dry_run: true,
             skip_preflight: self.skip_preflight,
@@ -54,9 +48,6 @@ impl PlanOptions {
 /// Options of `cluster up`.
 #[derive(Debug, Default)]
 pub(crate) struct UpOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     pub(crate) tools: ToolOptions,
     /// The daemon's binary, if one was named.
     pub(crate) kvnode: Option<PathBuf>,
@@ -82,9 +73,6 @@ pub(crate) struct UpOptions {
 /// Options of `cluster down`.
 #[derive(Debug)]
 pub(crate) struct DownOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     pub(crate) tools: ToolOptions,
     pub(crate) delete_data: bool,
     pub(crate) dry_run: bool,
@@ -97,9 +85,6 @@ pub(crate) struct DownOptions {
 /// Options of `cluster adopt`.
 #[derive(Debug)]
 pub(crate) struct AdoptOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     /// The engine that takes the cluster over.
     pub(crate) engine: AwsEngine,
     pub(crate) terraform: Option<PathBuf>,
@@ -113,9 +98,6 @@ pub(crate) struct AdoptOptions {
 /// Options of `cluster share`. Without `fetch` or `stop` it publishes.
 #[derive(Debug)]
 pub(crate) struct ShareOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     pub(crate) fetch: bool,
     pub(crate) stop: bool,
     pub(crate) kms_key: Option<String>,
@@ -124,25 +106,27 @@ pub(crate) struct ShareOptions {
 /// Options of `kvctl terraform`.
 #[derive(Debug)]
 pub(crate) struct TerraformOptions {
-    /// The cluster; the default is that of the current context.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
     pub(crate) terraform: Option<PathBuf>,
     pub(crate) step: TerraformStep,
 }
 
 impl TerraformOptions {
-    /// Returns the options of `cluster up --engine terraform` for the same cluster.
+    /// Returns the options of `cluster up --engine terraform`.
     pub(crate) fn as_up(&self) -> UpOptions {
         let tools =
             ToolOptions { engine: Some(AwsEngine::Terraform), terraform: self.terraform.clone(), ansible: None };
-        UpOptions { name: self.name.clone(), layout: self.layout.clone(), tools, ..UpOptions::default() }
+        UpOptions { tools, ..UpOptions::default() }
     }
 
     /// Like [`Self::as_up`], for `cluster down`.
     pub(crate) fn as_down(&self) -> DownOptions {
-        let UpOptions { name, layout, tools, .. } = self.as_up();
-        DownOptions { name, layout, tools, delete_data: false, dry_run: false, grace: Duration::ZERO, timeout: None }
+        DownOptions {
+            tools: self.as_up().tools,
+            delete_data: false,
+            dry_run: false,
+            grace: Duration::ZERO,
+            timeout: None,
+        }
     }
 }
 

@@ -12,12 +12,12 @@ use infra::verify::snapshot::{Snapshot, UnseenQuery};
 
 use super::aws_target::AwsTarget;
 use super::health::check::{DataCheck, DoctorCheck};
-use super::layout::LayoutOptions;
 use super::lifecycle::listing::ListedCluster;
 use super::logs::{LogOptions, LogSink};
 use super::options::{
     AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, PlanOptions, ShareOptions, TerraformOptions, UpOptions,
 };
+use super::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::nodes::credentials::NodeMetrics;
@@ -31,51 +31,55 @@ pub(crate) fn unavailable() -> CommandError {
     )
 }
 
-pub(crate) async fn plan(_: &Session, _: &PlanOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn plan(_: &Session, _: &ClusterRequest, _: &PlanOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn up(_: &Session, _: &UpOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn up(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn down(_: &Session, _: &DownOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn down(_: &Session, _: &ClusterRequest, _: &DownOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn adopt(_: &Session, _: &AdoptOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn adopt(_: &Session, _: &ClusterRequest, _: &AdoptOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn share(_: &Session, _: &ShareOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn share(_: &Session, _: &ClusterRequest, _: &ShareOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn terraform(_: &Session, _: &TerraformOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn terraform(_: &Session, _: &ClusterRequest, _: &TerraformOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn rolling_restart(_: &Session, _: &RollOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn rolling_restart(_: &Session, _: &ClusterRequest, _: &RollOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn open_prometheus(_: &Session, _: Option<&str>, _: u16) -> Result<Exit, CommandError> {
+pub(crate) async fn open_prometheus(_: &Session, _: &ClusterRequest, _: u16) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn shell(_: &Session, _: &str) -> Result<Exit, CommandError> {
+pub(crate) async fn shell(_: &Session, _: &ClusterRequest, _: &str) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn status(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn status(_: &Session, _: &ClusterRequest) -> Result<Exit, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn unprotect(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn recorded_network(_: &Session, _: &ClusterRequest) -> Result<Network, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn logs(_: &Session, _: &LogOptions, _: LogSink<'_>) -> Result<(), CommandError> {
+pub(crate) async fn unprotect(_: &Session, _: &ClusterRequest) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn logs(_: &Session, _: &ClusterRequest, _: &LogOptions, _: LogSink<'_>) -> Result<(), CommandError> {
     Err(unavailable())
 }
 
@@ -99,7 +103,7 @@ pub(crate) async fn suggest_network(_: &Session, _: &Network, _: &str, _: bool) 
     Err(unavailable())
 }
 
-pub(crate) fn resolve(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<AwsTarget, CommandError> {
+pub(crate) fn resolve(_: &Session, _: &ClusterRequest) -> Result<AwsTarget, CommandError> {
     Err(unavailable())
 }
 
@@ -131,7 +135,7 @@ pub(crate) async fn with_ring_lock<T>(
     Err(unavailable())
 }
 
-pub(crate) async fn check_unlocked(_: &Session, _: Option<&str>, _: &LayoutOptions) -> Result<(), CommandError> {
+pub(crate) async fn check_unlocked(_: &Session, _: &ClusterRequest) -> Result<(), CommandError> {
     Err(unavailable())
 }
 
@@ -141,9 +145,9 @@ pub(crate) async fn discover(_: &Session, _: &[String]) -> Result<Vec<ListedClus
 
 pub(crate) async fn refresh_credentials(_: &Session, _: &AwsTarget) {}
 
-pub(crate) async fn refresh_specification(_: &Session, _: Option<&str>, _: &LayoutOptions) {}
+pub(crate) async fn refresh_specification(_: &Session, _: &ClusterRequest) {}
 
-pub(crate) fn restore_session(_: &Session, _: &UpOptions) -> Result<(String, Session), CommandError> {
+pub(crate) fn restore_session(_: &Session, _: &ClusterRequest) -> Result<(String, Session), CommandError> {
     Err(unavailable())
 }
 

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use infra::desired::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};
 
 use crate::cluster::aws_target;
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::dispatch::Target;
+pub use crate::compat::commands::run_aws as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -88,9 +89,9 @@ pub struct PolicyArgs {
 ///
 /// # Errors
 /// The cluster is not known, or the file cannot be read.
-pub fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let Command::Policy(args) = command;
-    let target = aws_target::resolve(session, args.name.as_deref(), &LayoutOptions::new(args.file.as_deref(), None))?;
+    let target = aws_target::resolve(session, &target.request)?;
     let policy = match args.role {
         Some(IamRoleArg::Nodes) => target.role_policy(aws_target::IamRole::Nodes, args.trust)?,
         Some(IamRoleArg::FlowLogs) => target.role_policy(aws_target::IamRole::FlowLogs, args.trust)?,

@@ -3,8 +3,9 @@
 //! The work is done by `cluster::health::certificates` and `cluster::credentials`.
 
 use crate::cluster::credentials::{renewal, trust};
-use crate::cluster::dispatch::ClusterHandle;
+use crate::cluster::dispatch::{ClusterHandle, Target};
 pub use crate::cluster::health::certificates::{CertificateExpiry, WARN_DAYS, read_expiries};
+pub use crate::compat::commands::run_certs as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -60,16 +61,18 @@ pub struct CertsRenewArgs {
 ///
 /// # Errors
 /// There is no such cluster or node, or a file cannot be written.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Show => {
-            let cluster = ClusterHandle::find(session)?;
+            let cluster = ClusterHandle::find(session, target)?;
             show(session, &cluster.certificates()).inspect(|_| cluster.warn_of_conditions(session))
         }
-        Command::Renew(renew) => renewal::run(session, &renew.node, renew.dry_run).await.map(|()| Exit::Ok),
-        Command::RotateCa { finish, dry_run } => trust::rotate_ca(session, *finish, *dry_run).await.map(|()| Exit::Ok),
-        Command::RotateKeyring { dry_run } => trust::rotate_keyring(session, *dry_run).await.map(|()| Exit::Ok),
-        Command::Sync { dry_run } => renewal::sync(session, *dry_run).await.map(|()| Exit::Ok),
+        Command::Renew(renew) => renewal::run(session, target, &renew.node, renew.dry_run).await.map(|()| Exit::Ok),
+        Command::RotateCa { finish, dry_run } => {
+            trust::rotate_ca(session, target, *finish, *dry_run).await.map(|()| Exit::Ok)
+        }
+        Command::RotateKeyring { dry_run } => trust::rotate_keyring(session, target, *dry_run).await.map(|()| Exit::Ok),
+        Command::Sync { dry_run } => renewal::sync(session, target, *dry_run).await.map(|()| Exit::Ok),
     }
 }
 

@@ -108,7 +108,7 @@ async fn completion_candidates(session: &Session, kind: CompletionKind) -> Resul
         }
         CompletionKind::Check => explanations().iter().map(|one| one.id.to_owned()).collect(),
         CompletionKind::Token => {
-            let cluster = ClusterHandle::find(session)?;
+            let cluster = ClusterHandle::of_session(session)?;
             secrets::read_tokens(cluster.dir())?.into_iter().map(|entry| entry.owner().to_owned()).collect()
         }
         CompletionKind::Node => list_nodes_with_zones(session).await?.into_iter().map(|(node, _)| node).collect(),
@@ -125,7 +125,7 @@ async fn list_nodes_with_zones(session: &Session) -> Result<Vec<(String, String)
         let nodes = session.client(LOOKUP_TIMEOUT)?.nodes().await?;
         return Ok(nodes.into_iter().map(|node| (node.name, node.zone)).collect());
     }
-    let nodes = ClusterHandle::recorded(session, None)?.nodes();
+    let nodes = ClusterHandle::of_session(session)?.nodes();
     Ok(nodes.iter().map(|node| (node.name.to_string(), node.zone.to_string())).collect())
 }
 

@@ -4,8 +4,9 @@
 
 use serde_json::json;
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::health::dashboard;
+pub use crate::compat::commands::run_dashboard as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -27,11 +28,16 @@ pub struct DashboardArgs {
 ///
 /// # Errors
 /// The cluster is unknown or unreachable from here, or the port is in use.
-pub async fn run(session: &Session, dashboard: &DashboardArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(
+    session: &Session,
+    target: &Target,
+    dashboard: &DashboardArgs,
+) -> Result<Exit, CommandError> {
     if dashboard.prometheus {
-        return dispatch::open_prometheus(session, dashboard.name.as_deref(), dashboard.port.unwrap_or(0)).await;
+        return dispatch::open_prometheus(session, target, dashboard.port.unwrap_or(0)).await;
     }
-    dashboard::run(session, dashboard.name.as_deref(), dashboard.port, |cluster, link| {
+    let (name, context) = target.context(session)?;
+    dashboard::run(session, name, context, dashboard.port, |cluster, link| {
         print_link(session, cluster, link)?;
         // Nobody can open the dashboard without its link.
         session.ui.stop_if_output_closed()

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
+pub use crate::compat::commands::run_drill as run;
 use crate::drill::pause::PauseReport;
 use crate::drill::phases::{DrillPhases, PhaseStats};
 use crate::drill::verdict::DrillVerdict;
@@ -64,17 +65,17 @@ pub struct DrillArgs {
 ///
 /// # Errors
 /// There is no such cluster, zone or node; keys would lose their quorum; or another operator holds the lease.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let (scenario, drill) = match command {
         Command::ZoneLoss(drill) => (DrillScenario::ZoneLoss, drill),
         Command::NodeLoss(drill) => (DrillScenario::NodeLoss, drill),
         Command::Partition(drill) => (DrillScenario::Partition, drill),
         Command::Pause(drill) => (DrillScenario::Pause, drill),
     };
-    let DrillArgs { ref target, lasts, margin, connections, timeout, accept_outage, dry_run } = *drill;
+    let DrillArgs { lasts, margin, connections, timeout, accept_outage, dry_run, .. } = *drill;
     let options = DrillOptions {
         scenario,
-        target: target.clone(),
+        target: drill.target.clone(),
         fault_duration: lasts,
         margin,
         connections,
@@ -82,7 +83,7 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         accept_outage,
         dry_run,
     };
-    let report = match dispatch::drill(session, &options).await? {
+    let report = match dispatch::drill(session, target, &options).await? {
         DrillOutcome::Safe { what } => {
             session.ui.line(format!("SAFE  the drill would simulate {what} for {} s", lasts.as_secs()))?;
             return Ok(Exit::Ok);

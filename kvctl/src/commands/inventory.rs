@@ -3,7 +3,8 @@
 //! The inventory comes from local state only, and nothing is changed. It holds the paths of secrets, never their
 //! contents. Ansible needs an executable that it can call with just `--list`, which `--script` generates.
 
-use crate::cluster::dispatch::ClusterHandle;
+use crate::cluster::dispatch::{ClusterHandle, Target};
+pub use crate::compat::commands::run_inventory as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -29,11 +30,11 @@ pub struct InventoryArgs {
 ///
 /// # Errors
 /// This machine knows no such cluster or host.
-pub fn run(session: &Session, command: &InventoryArgs) -> Result<Exit, CommandError> {
-    let found = ClusterHandle::recorded(session, command.name.as_deref())?;
+pub(crate) fn run_on(session: &Session, target: &Target, command: &InventoryArgs) -> Result<Exit, CommandError> {
+    let found = ClusterHandle::recorded(session, target)?;
     let (cluster, inventory) = (found.dir().cluster(), found.inventory());
     if command.script {
-        session.ui.bytes(render_inventory_script(session, cluster.as_str())?.as_bytes())?;
+        session.ui.bytes(render_inventory_script(session, found.label())?.as_bytes())?;
         return Ok(Exit::Ok);
     }
     let document = match &command.host {

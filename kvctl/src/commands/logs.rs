@@ -4,8 +4,9 @@
 
 use serde_json::Value;
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::logs::{LogLine, LogOptions};
+pub use crate::compat::commands::run_logs as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -34,19 +35,13 @@ pub struct LogsArgs {
 ///
 /// # Errors
 /// There is no such cluster or node.
-pub async fn run(session: &Session, logs: &LogsArgs) -> Result<Exit, CommandError> {
-    let options = LogOptions {
-        name: logs.name.clone(),
-        nodes: logs.node.clone(),
-        tail: logs.tail,
-        follow: logs.follow,
-        audit: logs.audit,
-    };
+pub(crate) async fn run_on(session: &Session, target: &Target, logs: &LogsArgs) -> Result<Exit, CommandError> {
+    let options = LogOptions { nodes: logs.node.clone(), tail: logs.tail, follow: logs.follow, audit: logs.audit };
     let print = |line: &LogLine| {
         session.ui.line(render(session, line))?;
         session.ui.stop_if_output_closed()
     };
-    dispatch::logs(session, &options, &print).await?;
+    dispatch::logs(session, target, &options, &print).await?;
     Ok(Exit::Ok)
 }
 

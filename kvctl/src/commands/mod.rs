@@ -34,9 +34,9 @@ pub mod tfstate;
 pub mod token;
 pub mod verify;
 
-use self::properties::{CommandProperties, Effect, Preparation};
+use self::properties::{CommandProperties, Preparation};
 use crate::cli::{Command, Detach};
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Effect, Target};
 use crate::cluster::options::ApiAccess;
 use crate::data::job::guard;
 use crate::error::CommandError;
@@ -44,19 +44,31 @@ use crate::exit_code::Exit;
 use crate::provider::local::process;
 use crate::session::Session;
 
-/// Opens the tunnels that a command needs, and runs it.
+/// Selects the cluster of a command, and runs it.
 pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+    let mut session = session.clone();
+    let target = CommandProperties::of(command).select_target(&mut session)?;
+    run_on(&session, target.as_ref(), command).await
+}
+
+/// Opens the tunnels that a command needs, and runs it. Commands that only call the API reach the target through the
+/// session's clients.
+pub(crate) async fn run_on(
+    session: &Session,
+    target: Option<&Target>,
+    command: &Command,
+) -> Result<Exit, CommandError> {
     // Keeps the tunnels open until the command finishes.
     let mut _tunnels = None;
     match CommandProperties::of(command).preparation {
         Preparation::None => {}
         Preparation::Tunnels(access) => _tunnels = dispatch::open_tunnels(session, access).await?,
         Preparation::SshTunnels(access) => dispatch::open_ssh_tunnels(session, access).await,
-        Preparation::RefreshCredentials => dispatch::refresh_credentials(session).await,
+        Preparation::RefreshCredentials => dispatch::refresh_credentials(session, Target::declared(target)).await,
     }
 
     match command {
-        Command::Cluster(command) => cluster::run(session, command).await,
+        Command::Cluster(command) => cluster::run_on(session, target, command).await,
         Command::Kv(command) => kv::run(session, command).await,
         Command::Lock(args) => {
             lock::run(session, args).await.map(|code| if code == 0 { Exit::Ok } else { Exit::Error })
@@ -66,25 +78,25 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Restore(restore) => kv::backup::restore::run(session, restore).await,
         Command::Repair(how) => repair::run(session, how).await,
         Command::Compact(how) => compact::run(session, how).await,
-        Command::Node(command) => node::run(session, command).await,
+        Command::Node(command) => node::run_on(session, Target::declared(target), command).await,
         Command::Ring(command) => ring::run(session, command).await,
-        Command::RollingRestart(args) => rolling_restart::run(session, args).await,
+        Command::RollingRestart(args) => rolling_restart::run_on(session, Target::declared(target), args).await,
         Command::Top(top) => cluster::top::run(session, top).await,
-        Command::Dashboard(dashboard) => dashboard::run(session, dashboard).await,
-        Command::Monitoring(args) => monitoring::run(session, args),
-        Command::Logs(logs) => logs::run(session, logs).await,
-        Command::Terraform(command) => terraform::run(session, command).await,
+        Command::Dashboard(dashboard) => dashboard::run_on(session, Target::declared(target), dashboard).await,
+        Command::Monitoring(args) => monitoring::run_on(session, Target::declared(target), args),
+        Command::Logs(logs) => logs::run_on(session, Target::declared(target), logs).await,
+        Command::Terraform(command) => terraform::run_on(session, Target::declared(target), command).await,
         Command::Tfstate(command) => tfstate::run(session, command).await,
-        Command::Token(command) => token::run(session, command).await,
-        Command::Certs(command) => certs::run(session, command).await,
-        Command::Aws(command) => aws::run(session, command),
-        Command::Inventory(inventory) => inventory::run(session, inventory),
+        Command::Token(command) => token::run_on(session, Target::declared(target), command).await,
+        Command::Certs(command) => certs::run_on(session, Target::declared(target), command).await,
+        Command::Aws(command) => aws::run_on(session, Target::declared(target), command),
+        Command::Inventory(inventory) => inventory::run_on(session, Target::declared(target), inventory),
         Command::Context(command) => context::run(session, command).await,
-        Command::Verify(verify) => verify::run(session, verify).await,
-        Command::Compare(command) => compare::run(session, command).await,
+        Command::Verify(verify) => verify::run_on(session, target, verify).await,
+        Command::Compare(command) => compare::run_on(session, Target::declared(target), command).await,
         Command::Explain(explain) => explain::run(session, explain),
         Command::Bench(bench) => bench::run(session, bench).await,
-        Command::Drill(command) => drill::run(session, command).await,
+        Command::Drill(command) => drill::run_on(session, Target::declared(target), command).await,
         Command::Doctor(doctor) => doctor::run(session, doctor).await,
         Command::Completions(completions) => completions::run(session, completions),
         Command::Man(man) => man::run(session, man),

@@ -5,7 +5,9 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use crate::cluster::dispatch::Target;
 use crate::cluster::monitoring::{self, CONFIGURATION_FILE, DASHBOARD_FILE, TOKEN_FILE};
+pub use crate::compat::commands::run_monitoring as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -23,8 +25,8 @@ pub struct MonitoringArgs {
 ///
 /// # Errors
 /// The cluster is not managed from this machine, or the directory cannot be written.
-pub fn run(session: &Session, command: &MonitoringArgs) -> Result<Exit, CommandError> {
-    let written = monitoring::write(session, &command.folder)?;
+pub(crate) fn run_on(session: &Session, target: &Target, command: &MonitoringArgs) -> Result<Exit, CommandError> {
+    let written = monitoring::write(session, target, &command.folder)?;
     if session.is_machine_readable() {
         session.ui.json(&written)?;
         return Ok(Exit::Ok);

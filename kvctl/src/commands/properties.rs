@@ -8,32 +8,28 @@ use super::{
     aws, certs, cluster, compare, context, dashboard, drill, kv, node, ring, terraform, tfstate, token, verify,
 };
 use crate::cli::Command;
-use crate::cluster::dispatch::ClusterArguments;
+use crate::cluster::dispatch::{self, ClusterArguments, Effect, Target};
 use crate::cluster::options::ApiAccess;
+use crate::cluster::verify::print_failure_event;
+use crate::error::CommandError;
+use crate::session::Session;
 
 /// The properties of one command line.
 pub(crate) struct CommandProperties<'a> {
     /// The arguments that select its cluster; `None` if it works on no single cluster.
-    pub(crate) cluster: Option<ClusterArguments<'a>>,
+    cluster: Option<ClusterArguments<'a>>,
     pub(crate) effect: Effect,
     pub(crate) preparation: Preparation<'a>,
     pub(crate) connection_flags: ConnectionFlags,
     /// Whether silence is normal, because it runs until it is stopped or hands the terminal to another program.
     pub(crate) may_be_silent: bool,
+    /// Whether a reader of `-o jsonl` may wait for an `end` event.
+    has_end_event: bool,
+    /// Whether it can do its work without the cluster, so that it runs even if that cannot be resolved.
+    may_work_offline: bool,
 }
 
-/// What a command changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
-    /// Nothing, so an interruption needs no message.
-    Reads,
-    /// Keys, files or anything else for which it does not wait for the cluster's lock.
-    Writes,
-    /// The cluster itself, under its lock.
-    Manages,
-}
-
-/// What must be done before a command can reach its cluster.
+/// The step that lets a command reach its cluster.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Preparation<'a> {
     None,
@@ -45,7 +41,7 @@ pub(crate) enum Preparation<'a> {
     RefreshCredentials,
 }
 
-/// What a command does with `--endpoint`, `--ca-file` and `--token-file`.
+/// A command's use of `--endpoint`, `--ca-file` and `--token-file`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ConnectionFlags {
     /// It uses them, or needs no credentials.
@@ -67,6 +63,8 @@ impl<'a> CommandProperties<'a> {
             Command::Certs(command) => Self::of_certs(command),
             Command::Context(command) => Self::of_context(command),
             Command::Terraform(command) => Self::of_terraform(command),
+            Command::Aws(command) => Self::of_aws(command),
+            Command::Compare(command) => Self::of_compare(command),
             Command::Verify(args) => Self::of_verify(args),
             Command::Dashboard(args) => Self::of_dashboard(args),
 
@@ -77,9 +75,10 @@ impl<'a> CommandProperties<'a> {
             Command::Backup(args) if args.schedule.is_some() => {
                 Self::through_api(Effect::Writes, ApiAccess::Keys).after(Preparation::None)
             }
-            Command::Lock(_) | Command::Backup(_) | Command::Restore(_) => {
-                Self::through_api(Effect::Writes, ApiAccess::Keys)
+            Command::Restore(_) => {
+                Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
             }
+            Command::Lock(_) | Command::Backup(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
             Command::Repair(_) | Command::Compact(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode),
             Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).silent_if(true),
             // In AWS the benchmark measures the load balancer.
@@ -98,12 +97,6 @@ impl<'a> CommandProperties<'a> {
                 Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())).silent_if(args.follow)
             }
             Command::Inventory(args) => Self::from_state(Effect::Reads, ClusterArguments::named(args.name.as_deref())),
-            Command::Aws(aws::Command::Policy(args)) => {
-                Self::from_state(Effect::Reads, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
-            }
-            Command::Compare(compare::Command::Engines(args)) => {
-                Self::from_state(Effect::Reads, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
-            }
 
             Command::Doctor(_) => {
                 Self { connection_flags: ConnectionFlags::NeedEndpoint, ..Self::without_cluster(Effect::Reads) }
@@ -114,23 +107,51 @@ impl<'a> CommandProperties<'a> {
         }
     }
 
-    fn of_cluster(command: &'a cluster::Command) -> Self {
+    /// Selects the command's cluster, if it works on one.
+    ///
+    /// # Errors
+    /// See [`dispatch::select_target`].
+    pub(crate) fn select_target(&self, session: &mut Session) -> Result<Option<Target>, CommandError> {
+        let Some(arguments) = &self.cluster else { return Ok(None) };
+        match dispatch::select_target(session, arguments, self.effect) {
+            Ok(target) => Ok(Some(target)),
+            Err(_) if self.may_work_offline => Ok(None),
+            Err(error) => {
+                if self.has_end_event {
+                    print_failure_event(session, error.exit())?;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    pub(crate) fn of_cluster(command: &'a cluster::Command) -> Self {
         match command {
             cluster::Command::Init(_) => Self::without_cluster(Effect::Writes),
             cluster::Command::List(_) => Self::without_cluster(Effect::Reads),
-            cluster::Command::Plan(args) => Self::from_state(Effect::Reads, args.layout.select(args.name.as_deref())),
-            cluster::Command::Up(args) => Self::from_state(Effect::Manages, args.layout.select(args.name.as_deref())),
+            cluster::Command::Plan(args) => {
+                Self::from_state(Effect::Reads, args.layout.select(args.name.as_deref())).with_end_event()
+            }
+            cluster::Command::Up(args) => {
+                Self::from_state(manages_or_destroys(args.replaces_data()), args.layout.select(args.name.as_deref()))
+                    .with_end_event()
+            }
             cluster::Command::Status(args) => {
                 let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
                 Self { connection_flags: ConnectionFlags::Accepted, ..Self::from_state(Effect::Reads, cluster) }
+                    .with_end_event()
             }
             cluster::Command::Down(args) => {
                 let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
-                Self::from_state(Effect::Manages, cluster)
+                Self::from_state(manages_or_destroys(args.delete_data && !args.dry_run), cluster).with_end_event()
+            }
+            cluster::Command::Spec(args) => {
+                let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
+                Self::from_state(Effect::Reads, cluster)
             }
             cluster::Command::Adopt(args) => {
                 let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
-                Self::from_state(Effect::Manages, cluster)
+                Self::from_state(Effect::Manages, cluster).with_end_event()
             }
             cluster::Command::Unprotect(cluster::unprotect::UnprotectArgs { name, file })
             | cluster::Command::Share(cluster::share::ShareArgs { name, file, .. }) => {
@@ -149,8 +170,10 @@ impl<'a> CommandProperties<'a> {
             | kv::Command::Increment(_)
             | kv::Command::Renew(_)
             | kv::Command::Delete(_)
-            | kv::Command::Export(_)
-            | kv::Command::Import(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+            | kv::Command::Export(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+            kv::Command::Import(_) => {
+                Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
+            }
         }
     }
 
@@ -202,7 +225,18 @@ impl<'a> CommandProperties<'a> {
         })
     }
 
-    fn of_terraform(command: &'a terraform::Command) -> Self {
+    pub(crate) fn of_aws(command: &'a aws::Command) -> Self {
+        let aws::Command::Policy(args) = command;
+        Self::from_state(Effect::Reads, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
+    }
+
+    pub(crate) fn of_compare(command: &'a compare::Command) -> Self {
+        let compare::Command::Engines(args) = command;
+        let cluster = ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref());
+        Self::from_state(Effect::Reads, cluster).with_end_event()
+    }
+
+    pub(crate) fn of_terraform(command: &'a terraform::Command) -> Self {
         let properties = match command {
             terraform::Command::Vars(args) => Self::from_state(Effect::Writes, args.which.select(args.name.as_deref())),
             terraform::Command::Bootstrap(args) => {
@@ -213,23 +247,24 @@ impl<'a> CommandProperties<'a> {
                 Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()).or_new())
             }
             terraform::Command::Destroy(args) => {
-                Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()))
+                let effect = manages_or_destroys(args.delete_data && !args.dry_run);
+                Self::from_state(effect, args.which.select(args.name.as_deref()))
             }
             terraform::Command::Unlock(args) => {
                 Self::from_state(Effect::Manages, args.which.select(args.name.as_deref()))
             }
         };
-        properties.silent_if(true)
+        properties.silent_if(true).with_end_event()
     }
 
-    fn of_verify(args: &'a verify::VerifyArgs) -> Self {
+    pub(crate) fn of_verify(args: &'a verify::VerifyArgs) -> Self {
         let effect = if args.fix || args.undo.is_some() { Effect::Manages } else { Effect::Reads };
         let properties = if args.all_groups || args.changes {
             Self::without_cluster(effect)
         } else {
-            Self::from_state(effect, ClusterArguments::in_aws(args.name.as_deref(), args.file.as_deref()))
+            Self::from_state(effect, args.select())
         };
-        properties.silent_if(args.watch)
+        properties.silent_if(args.watch).with_end_event()
     }
 
     fn of_dashboard(args: &'a dashboard::DashboardArgs) -> Self {
@@ -250,12 +285,14 @@ impl<'a> CommandProperties<'a> {
             preparation: Preparation::None,
             connection_flags: ConnectionFlags::Accepted,
             may_be_silent: false,
+            has_end_event: false,
+            may_work_offline: false,
         }
     }
 
     /// A command that calls the API of its context.
     fn through_api(effect: Effect, access: ApiAccess<'a>) -> Self {
-        Self { cluster: Some(ClusterArguments::default()), ..Self::without_cluster(effect) }
+        Self { cluster: Some(ClusterArguments::of_context()), ..Self::without_cluster(effect) }
             .after(Preparation::Tunnels(access))
     }
 
@@ -268,7 +305,15 @@ impl<'a> CommandProperties<'a> {
         Self { preparation, ..self }
     }
 
+    fn with_end_event(self) -> Self {
+        Self { has_end_event: true, ..self }
+    }
+
     fn silent_if(self, may_be_silent: bool) -> Self {
         Self { may_be_silent, ..self }
     }
+}
+
+fn manages_or_destroys(loses_data: bool) -> Effect {
+    if loses_data { Effect::Destroys } else { Effect::Manages }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
+pub use crate::compat::commands::run_rolling_restart as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::change::RollChange;
@@ -82,7 +83,11 @@ impl RolloutArgs {
 ///
 /// # Errors
 /// There is no such cluster, or its files cannot be used. A refused or stopped roll is an exit code, not an error.
-pub async fn run(session: &Session, args: &RollingRestartArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(
+    session: &Session,
+    target: &Target,
+    args: &RollingRestartArgs,
+) -> Result<Exit, CommandError> {
     let options = RollOptions {
         nodes: args.nodes.clone(),
         zones: args.zones.clone(),
@@ -95,7 +100,7 @@ pub async fn run(session: &Session, args: &RollingRestartArgs) -> Result<Exit, C
         accept_outage: args.accept_outage,
         change: args.desired.change(),
     };
-    dispatch::rolling_restart(session, &options).await
+    dispatch::rolling_restart(session, target, &options).await
 }
 
 // Names of release 0.3.0.

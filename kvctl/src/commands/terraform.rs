@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cluster::dispatch::{self, ClusterArguments};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::dispatch::{self, ClusterArguments, Target};
 use crate::cluster::options::{TerraformOptions, TerraformStep};
+pub use crate::compat::commands::run_terraform as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -149,13 +149,13 @@ pub struct TerraformUnlockArgs {
 }
 
 /// Runs `kvctl terraform`.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    let (Command::Vars(TerraformVarsArgs { name, which, .. })
-    | Command::Bootstrap(TerraformBootstrapArgs { name, which, .. })
-    | Command::Plan(TerraformPlanArgs { name, which, .. })
-    | Command::Apply(TerraformApplyArgs { name, which, .. })
-    | Command::Destroy(TerraformDestroyArgs { name, which, .. })
-    | Command::Unlock(TerraformUnlockArgs { name, which, .. })) = command;
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+    let (Command::Vars(TerraformVarsArgs { which, .. })
+    | Command::Bootstrap(TerraformBootstrapArgs { which, .. })
+    | Command::Plan(TerraformPlanArgs { which, .. })
+    | Command::Apply(TerraformApplyArgs { which, .. })
+    | Command::Destroy(TerraformDestroyArgs { which, .. })
+    | Command::Unlock(TerraformUnlockArgs { which, .. })) = command;
     let step = match *command {
         Command::Vars(ref vars) => TerraformStep::Variables { kvnode: vars.kvnode.clone(), out: vars.out.clone() },
         Command::Bootstrap(TerraformBootstrapArgs { dry_run, .. }) => TerraformStep::Bootstrap { dry_run },
@@ -168,9 +168,8 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         }
         Command::Unlock(ref unlock) => TerraformStep::Unlock { id: unlock.id.clone() },
     };
-    let layout = LayoutOptions::new(which.file.as_deref(), None);
-    let options = TerraformOptions { name: name.clone(), layout, terraform: which.terraform.clone(), step };
-    dispatch::terraform(session, &options).await
+    let options = TerraformOptions { terraform: which.terraform.clone(), step };
+    dispatch::terraform(session, target, &options).await
 }
 
 // Names of release 0.3.0.

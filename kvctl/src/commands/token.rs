@@ -11,6 +11,8 @@ use serde::Serialize;
 
 use crate::cluster::credentials::rotation::{self, TokenRotation};
 use crate::cluster::credentials::tokens::{self, NewToken};
+use crate::cluster::dispatch::Target;
+pub use crate::compat::commands::run_token as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -168,22 +170,22 @@ struct CreatedTokenJson<'a> {
 ///
 /// # Errors
 /// There is no such cluster or token, or the file cannot be written.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let reveal = &|name: &str, role: Role, token: &Token| show(session, name, role, token);
     match *command {
         Command::Create(TokenCreateArgs { ref name, role, ref prefix, ref expires, rate, pacing, dry_run }) => {
             let terms =
                 Terms::new(parse_expires_flag(expires.as_deref())?.flatten(), rate).with_pacing(pacing.unwrap_or(true));
             let new = NewToken { name: name.clone(), role: role.into(), prefix: prefix.clone(), terms, dry_run };
-            tokens::create(session, &new, reveal).await?;
+            tokens::create(session, target, &new, reveal).await?;
         }
-        Command::List => list(session, &tokens::list(session)?)?,
+        Command::List => list(session, &tokens::list(session, target)?)?,
         Command::Rotate(TokenRotateArgs { ref name, end_old, ref expires, rate, pacing, dry_run }) => {
             let expires_at = parse_expires_flag(expires.as_deref())?;
             let rotation = TokenRotation { name: name.clone(), revoke_old: end_old, expires_at, rate, pacing, dry_run };
-            rotation::run(session, &rotation, reveal).await?;
+            rotation::run(session, target, &rotation, reveal).await?;
         }
-        Command::Revoke(ref revoke) => tokens::revoke(session, &revoke.name, revoke.dry_run).await?,
+        Command::Revoke(ref revoke) => tokens::revoke(session, target, &revoke.name, revoke.dry_run).await?,
     }
     Ok(Exit::Ok)
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use infra::verify::check::Topic;
 use infra::verify::finding::Severity;
 
-use crate::cluster::dispatch;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::dispatch::{self, ClusterArguments, Target};
+use crate::cluster::layout::Provider;
 use crate::cluster::verify::{FailureThreshold, Input, VerifyOptions, print_failure_event};
+pub use crate::compat::commands::run_verify as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -98,6 +99,15 @@ pub struct VerifyArgs {
     /// Region for --all-groups [default: from the file, AWS_REGION or the profile]
     #[arg(long, requires = "all_groups")]
     pub region: Option<String>,
+}
+
+impl VerifyArgs {
+    /// Returns the arguments that select the cluster. A wrong `--from` is reported when the command runs.
+    pub(super) fn select(&self) -> ClusterArguments<'_> {
+        let input = parse_source(&self.from).unwrap_or(None);
+        ClusterArguments::new(self.name.as_deref(), self.file.as_deref(), self.provider)
+            .verifying(input.as_ref(), self.what.topic())
+    }
 }
 
 /// Whether `--fail-on` is on the command line. The released field looks the same for its default.
@@ -203,19 +213,27 @@ impl From<SeverityArg> for Severity {
 /// # Errors
 /// The command line or a file is invalid (exit 2), the credentials are rejected (exit 15), or the source cannot be
 /// read.
-pub async fn run(session: &Session, verify: &VerifyArgs) -> Result<Exit, CommandError> {
-    let result = observe_and_report(session, verify).await;
+pub(crate) async fn run_on(
+    session: &Session,
+    target: Option<&Target>,
+    verify: &VerifyArgs,
+) -> Result<Exit, CommandError> {
+    let result = observe_and_report(session, target, verify).await;
     if let Err(error) = &result {
         print_failure_event(session, error.exit())?;
     }
     result
 }
 
-async fn observe_and_report(session: &Session, verify: &VerifyArgs) -> Result<Exit, CommandError> {
+async fn observe_and_report(
+    session: &Session,
+    target: Option<&Target>,
+    verify: &VerifyArgs,
+) -> Result<Exit, CommandError> {
     let options = VerifyOptions {
         topic: verify.what.topic(),
-        name: verify.name.clone(),
-        layout: LayoutOptions::new(verify.file.as_deref(), verify.provider),
+        file: verify.file.clone(),
+        provider: verify.provider,
         fail_on: FailureThreshold { severity: verify.fail_on.into(), is_explicit: verify.fail_on_given.0 },
         baseline: verify.baseline.clone(),
         write_baseline: verify.write_baseline.clone(),
@@ -227,13 +245,12 @@ async fn observe_and_report(session: &Session, verify: &VerifyArgs) -> Result<Ex
         undo_file: verify.undo_file.clone(),
         undo: verify.undo.clone(),
         probe: verify.probe,
-        all_groups: verify.all_groups || verify.changes,
         changes: verify.changes,
         source_dir: verify.source_dir.clone(),
         strict: verify.strict,
         region: verify.region.clone(),
     };
-    dispatch::verify(session, &options, parse_source(&verify.from)?).await
+    dispatch::verify(session, target, &options, parse_source(&verify.from)?).await
 }
 
 /// Parses the values of `--from`.

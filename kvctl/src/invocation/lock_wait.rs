@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvnode_runtime::clock;
 
-use crate::cluster::dispatch::{self, ClusterArguments};
+use crate::cluster::dispatch::{self, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -19,7 +19,7 @@ const TIMEOUT_HINT: &str = "the lock was not free within --lock-timeout";
 /// Runs `command`. When the time is up, it runs once more and reports the lock as it does without the flag.
 pub(super) async fn run(
     session: &Session,
-    cluster: Option<&ClusterArguments<'_>>,
+    cluster: Option<&Target>,
     command: impl AsyncFn() -> Result<Exit, CommandError>,
 ) -> Result<Exit, CommandError> {
     let (Some(cluster), Some(timeout)) = (cluster, session.settings.lock_timeout) else {

@@ -1,4 +1,4 @@
-//! What happens around every command: its settings, its signals, the wait for its cluster's lock, and its error.
+//! What happens around every command: its settings, its target, its signals, the wait for the lock, and its error.
 //!
 //! `lock_wait` implements `--lock-timeout`, and `signals` stops the command. The commands themselves know none of this.
 
@@ -8,9 +8,9 @@ mod signals;
 use std::process::ExitCode;
 
 use crate::cli::{self, Cli, Command};
-use crate::cluster::dispatch::{self, ClusterHandle};
+use crate::cluster::dispatch::{ClusterHandle, Target};
 use crate::commands;
-use crate::commands::properties::{CommandProperties, ConnectionFlags, Effect};
+use crate::commands::properties::{CommandProperties, ConnectionFlags};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -35,28 +35,42 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
         _ => check_global_options(&cli)?,
     }
     let settings = Settings::resolve(&cli.global, &Environment::of_process())?;
-    let session = Session::with_grammar(cli::grammar, settings);
+    let mut session = Session::with_grammar(cli::grammar, settings);
     // `lock` passes signals on to its job instead of stopping.
     if let Command::Lock(lock) = &cli.command
         && !lock.show
     {
+        let target = select_target(&mut session, &cli.command)?;
         let runtime = start_runtime()?;
         let result = runtime.block_on(commands::run_locked(&session, lock));
-        return result.map(ExitCode::from).map_err(|error| complete_error(&session, error));
+        return result.map(ExitCode::from).map_err(|error| complete_error(&session, target.as_ref(), error));
     }
     if commands::is_read_only_command(&cli.command) {
         session.interruption.end_quietly();
     }
     let interruption = session.interruption.clone();
     signals::supervise(&start_runtime()?, &interruption, move || {
-        run_until_aborted(&session, &cli.command).unwrap_or_else(|error| report(&complete_error(&session, error)))
+        // Reading the specification from a pipe can block, so a signal must be able to end it.
+        let result = select_target(&mut session, &cli.command).and_then(|target| {
+            run_until_aborted(&session, target.as_ref(), &cli.command)
+                .map_err(|error| complete_error(&session, target.as_ref(), error))
+        });
+        result.unwrap_or_else(|error| report(&error))
     })
 }
 
-fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+fn select_target(session: &mut Session, command: &Command) -> Result<Option<Target>, CommandError> {
+    CommandProperties::of(command).select_target(session).map_err(|error| error.complete(&session.ui.caller))
+}
+
+fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     let interruption = &session.interruption;
     let properties = CommandProperties::of(command);
     let shows_waits = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
+    warn_of_unused_connection_flags(session, properties.connection_flags);
+    let locked = if properties.effect.takes_lock() { target } else { None };
+    let run = async || commands::run_on(session, target, command).await;
+
     let mut cleanup = None;
     let result = start_runtime()?.block_on(async {
         let aborted = async {
@@ -67,25 +81,12 @@ fn run_until_aborted(session: &Session, command: &Command) -> Result<Exit, Comma
         tokio::select! {
             biased;
             () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
-            done = Box::pin(run_checked(session, command, &properties)) => done,
+            done = Box::pin(lock_wait::run(session, locked, run)) => done,
             never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
         }
     });
     ui::idle_notice::clear();
     result
-}
-
-async fn run_checked(
-    session: &Session,
-    command: &Command,
-    properties: &CommandProperties<'_>,
-) -> Result<Exit, CommandError> {
-    let managed = if properties.effect == Effect::Manages { properties.cluster.as_ref() } else { None };
-    if let Some(arguments) = managed {
-        dispatch::check_selection(session, arguments)?;
-    }
-    warn_of_unused_connection_flags(session, properties.connection_flags);
-    lock_wait::run(session, managed, async || commands::run(session, command).await).await
 }
 
 /// Warns if connection flags were typed for a command that uses the credentials in the state directory.
@@ -109,8 +110,8 @@ fn start_runtime() -> Result<tokio::runtime::Runtime, CommandError> {
     runtime.map_err(|error| CommandError::failed("cannot start the runtime").because(&error))
 }
 
-fn complete_error(session: &Session, error: CommandError) -> CommandError {
-    ClusterHandle::explain_expiry(session, error.complete(&session.ui.caller))
+fn complete_error(session: &Session, target: Option<&Target>, error: CommandError) -> CommandError {
+    ClusterHandle::explain_expiry(session, target, error.complete(&session.ui.caller))
 }
 
 fn report(error: &CommandError) -> Exit {

@@ -33,6 +33,8 @@ mod rolling;
 mod sample;
 mod state;
 mod sweep;
+#[path = "../it/target_cases.rs"]
+mod target_cases;
 mod terraform;
 mod tour;
 mod verify;

@@ -16,4 +16,5 @@ mod hosts;
 mod readme;
 mod security_groups;
 mod streams;
+mod target_cases;
 mod test_runner;

@@ -1,10 +1,11 @@
-//! The commands that run an engine. Each selects the cluster and the engine, and opens a transaction if it may change
+//! The commands that run an engine. Each loads the cluster, selects the engine, and opens a transaction if it may change
 //! the cluster.
 //!
 //! Each also ends the event stream of `-o jsonl`, so that a reader can tell a failed command from a killed one.
 
 use std::path::Path;
 
+use infra::network::Network;
 use infra::provider::aws::configured_region;
 use serde::Serialize;
 
@@ -13,11 +14,12 @@ use super::account::placement::{PlacementPurpose, place_in_vpc};
 use super::engine::terraform::driver::TerraformSetup;
 use super::engine::{sdk, terraform};
 use super::state::{AwsCommand, SecretUse, in_transaction, resolve_current};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::options::{
     AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
 };
+use crate::cluster::request::ClusterRequest;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -44,16 +46,15 @@ async fn with_end_event(
     result
 }
 
-/// Selects the cluster, and warns if that is the default one in a region that the user does not work in.
-async fn select_cluster(
+/// Loads the cluster, and warns if that is the default one in a region that the user does not work in.
+async fn load_cluster(
     session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
+    request: &ClusterRequest,
     secrets: SecretUse,
 ) -> Result<AwsTarget, CommandError> {
-    let target = Box::pin(resolve_current(session, name, layout, secrets)).await?;
+    let target = Box::pin(resolve_current(session, request, secrets)).await?;
     let region = target.network.region();
-    if layout.file.is_none()
+    if request.file.is_none()
         && target.pinned.is_none()
         && let Some(configured) = configured_region().await.filter(|configured| configured != region)
     {
@@ -71,24 +72,34 @@ fn select_engine(tools: &ToolOptions, target: &AwsTarget) -> AwsEngine {
 }
 
 /// Runs `cluster plan`, which is a dry run of `up` that can save its plan.
-pub(crate) async fn plan(session: &Session, options: &PlanOptions) -> Result<Exit, CommandError> {
-    with_end_event(session, Box::pin(plan_or_apply(session, &options.as_dry_run(), options.out.as_deref()))).await
+pub(crate) async fn plan(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &PlanOptions,
+) -> Result<Exit, CommandError> {
+    with_end_event(session, Box::pin(plan_or_apply(session, request, &options.as_dry_run(), options.out.as_deref())))
+        .await
 }
 
-pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, CommandError> {
-    with_end_event(session, Box::pin(plan_or_apply(session, options, None))).await
+pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+    with_end_event(session, Box::pin(plan_or_apply(session, request, options, None))).await
 }
 
-async fn plan_or_apply(session: &Session, options: &UpOptions, out: Option<&Path>) -> Result<Exit, CommandError> {
-    let UpOptions { name, layout, tools, .. } = options;
+async fn plan_or_apply(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &UpOptions,
+    out: Option<&Path>,
+) -> Result<Exit, CommandError> {
+    let tools = &options.tools;
     terraform::check_binary(session, tools).await?;
 
     // Only Terraform needs the secrets for a plan, and the record in AWS says which engine the cluster has.
     let secrets = if options.dry_run { SecretUse::IfCached } else { SecretUse::Required };
-    let mut target = select_cluster(session, name.as_deref(), layout, secrets).await?;
+    let mut target = load_cluster(session, request, secrets).await?;
     let engine = select_engine(tools, &target);
     if options.dry_run && engine == AwsEngine::Terraform {
-        target = Box::pin(resolve_current(session, name.as_deref(), layout, SecretUse::Required)).await?;
+        target = Box::pin(resolve_current(session, request, SecretUse::Required)).await?;
     }
 
     let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
@@ -107,7 +118,11 @@ async fn plan_or_apply(session: &Session, options: &UpOptions, out: Option<&Path
     }
 }
 
-pub(crate) async fn down(session: &Session, options: &DownOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn down(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &DownOptions,
+) -> Result<Exit, CommandError> {
     let remove = async |command: AwsCommand<'_>| {
         command.transaction.refuse_protected(options.dry_run).await?;
         match select_engine(&options.tools, command.target) {
@@ -117,16 +132,20 @@ pub(crate) async fn down(session: &Session, options: &DownOptions) -> Result<Exi
     };
     let command = async {
         terraform::check_binary(session, &options.tools).await?;
-        let target = select_cluster(session, options.name.as_deref(), &options.layout, SecretUse::None).await?;
+        let target = load_cluster(session, request, SecretUse::None).await?;
         in_transaction(session, &target, SecretUse::None, remove).await
     };
     with_end_event(session, Box::pin(command)).await
 }
 
 /// Runs `cluster adopt`, which moves a cluster to the other engine.
-pub(crate) async fn adopt(session: &Session, options: &AdoptOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn adopt(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &AdoptOptions,
+) -> Result<Exit, CommandError> {
     let command = async {
-        let target = select_cluster(session, options.name.as_deref(), &options.layout, SecretUse::Required).await?;
+        let target = load_cluster(session, request, SecretUse::Required).await?;
         let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
         let adopt = async |command: AwsCommand<'_>| terraform::adopt::run(command, options).await;
         in_transaction(session, &target, SecretUse::Required, adopt).await
@@ -134,38 +153,52 @@ pub(crate) async fn adopt(session: &Session, options: &AdoptOptions) -> Result<E
     with_end_event(session, Box::pin(command)).await
 }
 
-pub(crate) async fn status(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
     let command = async {
-        let target = select_cluster(session, name, layout, SecretUse::IfCached).await?;
+        let target = load_cluster(session, request, SecretUse::IfCached).await?;
         let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
         super::status::report::run(session, &target).await
     };
     with_end_event(session, Box::pin(command)).await
 }
 
+/// Returns the network in the cluster's state, which any operator may have changed last.
+pub(crate) async fn recorded_network(session: &Session, request: &ClusterRequest) -> Result<Network, CommandError> {
+    let target = load_cluster(session, request, SecretUse::None).await?;
+    let path = saved_spec_file(&target.dir);
+    if !path.exists() {
+        let message = format!("no specification of {} is recorded in {}", target.name, target.network.region());
+        return Err(
+            CommandError::usage(message).hint("to find the cluster: kvctl cluster list --provider aws --region REGION")
+        );
+    }
+    read_network(&path)
+}
+
 /// Runs a subcommand of `kvctl terraform`. Three of them are `cluster` commands with that engine.
-pub(crate) async fn terraform_step(session: &Session, options: &TerraformOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn terraform_step(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &TerraformOptions,
+) -> Result<Exit, CommandError> {
     let base = options.as_up();
     let setup = TerraformSetup { terraform: options.terraform.as_deref(), ..TerraformSetup::default() };
     let find_cluster = async |secrets, purpose| {
-        let target = select_cluster(session, options.name.as_deref(), &options.layout, secrets).await?;
+        let target = load_cluster(session, request, secrets).await?;
         Box::pin(place_in_vpc(session, target, purpose)).await
     };
 
     match options.step.clone() {
         TerraformStep::Plan { kvnode, out } => {
             let options = UpOptions { kvnode, dry_run: true, ..base };
-            with_end_event(session, Box::pin(plan_or_apply(session, &options, out.as_deref()))).await
+            with_end_event(session, Box::pin(plan_or_apply(session, request, &options, out.as_deref()))).await
         }
         TerraformStep::Apply { kvnode, plan, timeout, accept_outage } => {
-            up(session, &UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, ..base }).await
+            up(session, request, &UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, ..base }).await
         }
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
-            down(session, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() }).await
+            down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })
+                .await
         }
         TerraformStep::Variables { kvnode, out } => {
             let target = find_cluster(SecretUse::Required, PlacementPurpose::Plan).await?;

@@ -21,7 +21,7 @@ mod verify;
 
 pub(super) use account::connection::resolve;
 pub(super) use account::placement::suggest_network;
-pub(super) use command::{adopt, down, plan, status, terraform_step as terraform, up};
+pub(super) use command::{adopt, down, plan, recorded_network, status, terraform_step as terraform, up};
 pub(crate) use engine::terraform::preview::plan as terraform_preview;
 pub(super) use infra::provider::aws::configured_region;
 pub(super) use list::{clusters, discover};

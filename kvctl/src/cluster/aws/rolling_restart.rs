@@ -11,7 +11,7 @@ use super::account::connection::{AwsTarget, resolve};
 use super::nodes::replace;
 use super::nodes::roll_driver::find_instances;
 use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
@@ -19,13 +19,17 @@ use crate::rolling::journal::RollJournal;
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
-pub(crate) async fn run(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &RollOptions,
+) -> Result<Exit, CommandError> {
     // 0.3.0 shared the specification only together with the secrets.
-    let is_bundled = state::is_in_parameter_store(&resolve(session, None, &LayoutOptions::default())?.dir);
+    let is_bundled = state::is_in_parameter_store(&resolve(session, request)?.dir);
     // Only new certificates need a secret, and a resumed roll may be issuing them.
     let uses_secrets = !options.dry_run && (options.change.certificates || options.resume || is_bundled);
     let secrets = if uses_secrets { SecretUse::Required } else { SecretUse::None };
-    let target = Box::pin(state::resolve_current(session, None, &LayoutOptions::default(), secrets)).await?;
+    let target = Box::pin(state::resolve_current(session, request, secrets)).await?;
 
     if options.dry_run {
         return Box::pin(roll(session, &target, None, options)).await;

@@ -1,4 +1,4 @@
-//! Selects an AWS cluster and its desired network. A file overrides the recorded `cluster.yaml`, which overrides the
+//! Loads an AWS cluster and its desired network. A file overrides the recorded `cluster.yaml`, which overrides the
 //! default network.
 //!
 //! AWS is not called, so a build without the feature `aws` can still check a specification.
@@ -7,12 +7,14 @@ pub(super) mod state_dirs;
 
 use infra::desired::{self, DesiredInputs, operator_policy};
 use infra::network::{Network, NetworkSpec};
+use infra::spec::Specification;
 use infra::topology::{ClusterName, NodeName};
 use serde_json::{Map, json};
 
 use self::state_dirs::{AwsClusterDir, AwsClusterDirs};
 pub(super) use self::state_dirs::{read_network, saved_spec_file};
-use super::layout::{LayoutOptions, invalid_spec_error};
+use super::layout::invalid_spec_error;
+use super::request::ClusterRequest;
 use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
 use crate::provider::hosts::inventory::{AnsibleInventory, InventoryCluster};
@@ -48,30 +50,24 @@ pub(crate) struct AwsTarget {
     pub(crate) state_entry: AwsClusterDir,
 }
 
-/// Selects the cluster and its desired network from a command's arguments.
+/// Combines a request with the cluster's saved state.
 ///
 /// # Errors
-/// The cluster is unknown, or the file is invalid or names another cluster or provider.
-pub(crate) fn resolve(
-    session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<AwsTarget, CommandError> {
+/// The cluster is unknown, or the request is invalid.
+pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<AwsTarget, CommandError> {
     let contexts = Contexts::load(&session.settings.state_dir)?;
     let aws_dirs = AwsClusterDirs::load(session, &contexts)?;
-    let (network, state_entry) = match &layout.file {
-        Some(path) => {
-            let network = read_network(path)?;
-            let state_entry = aws_dirs.for_network(&network, named)?;
-            (network, state_entry)
+    let (network, state_entry) = match request.specification() {
+        Some(Specification::Aws(network)) => {
+            ((**network).clone(), aws_dirs.for_network(network, Some(&request.label))?)
         }
-        None => load_saved(session, named, &contexts, &aws_dirs)?,
+        _ => load_saved(request, &aws_dirs)?,
     };
-    let mut draft = layout.apply_to_network(network.draft().clone())?;
+
+    let mut draft = request.layout.apply_to_network(network.draft().clone())?;
     // The path is relative to the file, and later commands read a copy of that file in another directory.
-    if let Some((file, named)) = layout.file.as_ref().zip(draft.prometheus_path()) {
-        let path = file.with_file_name("").join(named);
-        draft.prometheus = Some(std::path::absolute(&path).unwrap_or(path).display().to_string());
+    if let Some((file, named)) = request.file.as_ref().zip(draft.prometheus_path()) {
+        draft.prometheus = Some(file.resolve_path(named).display().to_string());
     }
     let mut existing = network.existing().clone();
     if let Ok(known) = read_network(&saved_spec_file(&state_entry.dir)) {
@@ -81,39 +77,26 @@ pub(crate) fn resolve(
         let settings = read_bounded(&state_entry.dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?;
         draft.node_settings = String::from_utf8_lossy(&settings.unwrap_or_default()).into_owned();
     }
+
     let network = Network::parse_with(draft, existing).map_err(|problems| invalid_spec_error(&problems))?;
     let name: ClusterName = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
-    if let Some(named) = named.filter(|named| *named != name.as_str() && *named != state_entry.label) {
-        let message = format!("the file describes cluster {name}, but the command line names {named}");
-        return Err(CommandError::usage(message).hint("omit the name"));
-    }
     session.ui.caller.set_cluster(&state_entry.label);
     Ok(AwsTarget { dir: state_entry.dir.clone(), pinned: state_entry.pinned.clone(), name, network, state_entry })
 }
 
-fn load_saved(
-    session: &Session,
-    named: Option<&str>,
-    contexts: &Contexts,
-    aws_dirs: &AwsClusterDirs,
-) -> Result<(Network, AwsClusterDir), CommandError> {
-    let of_context = || {
-        let chosen = session.settings.context.clone().or_else(|| contexts.current.clone())?;
-        contexts.contexts.get(&chosen).is_some_and(|context| context.aws.is_some()).then_some(chosen)
-    };
-    let standard = Network::parse(NetworkSpec::default()).expect("invariant: the default network can be built");
-    let default = || Ok((standard.clone(), aws_dirs.for_network(&standard, named)?));
-    let Some(name) = named.map(str::to_owned).or_else(of_context) else { return default() };
-    if let Some(state_entry) = aws_dirs.find_by_name(&name)? {
+fn load_saved(request: &ClusterRequest, aws_dirs: &AwsClusterDirs) -> Result<(Network, AwsClusterDir), CommandError> {
+    if let Some(state_entry) = aws_dirs.find_by_label(&request.label) {
         let path = saved_spec_file(&state_entry.dir);
         if path.exists() {
             return Ok((read_network(&path)?, state_entry.clone()));
         }
     }
-    name.parse::<ClusterName>()
-        .map_err(|error| CommandError::usage(format!("{name:?} is not a valid cluster name")).because(&error))?;
-    if name == standard.cluster() {
-        return default();
+
+    let name = request.cluster_name()?;
+    let default = Network::parse(NetworkSpec::default()).expect("invariant: the default network can be built");
+    if name.as_str() == default.cluster() {
+        let state_entry = aws_dirs.for_network(&default, Some(&request.label))?;
+        return Ok((default, state_entry));
     }
     Err(CommandError::usage(format!("this machine does not know the AWS cluster {name}"))
         .hint("give its specification with -f cluster.yaml, or list the known clusters: kvctl cluster list"))

@@ -12,7 +12,7 @@ use infra::spec::Specification;
 use infra::topology::ClusterName;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::layout::read_specification;
+use crate::cluster::spec_file::read_specification;
 use crate::context::{AwsEngine, AwsLocation, Contexts};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -111,12 +111,16 @@ impl AwsClusterDirs {
         }
     }
 
+    pub(crate) fn find_by_label(&self, label: &str) -> Option<&AwsClusterDir> {
+        self.known.iter().find(|entry| entry.label == label)
+    }
+
     /// Finds a directory by its label, or by its cluster's name if that is unique.
     ///
     /// # Errors
     /// Several clusters have that name.
     pub(crate) fn find_by_name(&self, named: &str) -> Result<Option<&AwsClusterDir>, CommandError> {
-        if let Some(entry) = self.known.iter().find(|entry| entry.label == named) {
+        if let Some(entry) = self.find_by_label(named) {
             return Ok(Some(entry));
         }
         let fitting: Vec<&AwsClusterDir> =

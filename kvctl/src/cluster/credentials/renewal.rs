@@ -5,15 +5,20 @@
 use kvnode_api::credentials::{CA, CERTIFICATE, KEYRING, TOKENS};
 
 use super::confirmation;
-use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::state::secrets;
 
 /// Renews the certificates of the nodes in `only`, or else all, including the load balancer's.
-pub(crate) async fn run(session: &Session, only: &[String], dry_run: bool) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+pub(crate) async fn run(
+    session: &Session,
+    target: &Target,
+    only: &[String],
+    dry_run: bool,
+) -> Result<(), CommandError> {
+    let cluster = ClusterHandle::find(session, target)?;
     cluster.with_sync(session, async |cluster| renew(session, cluster, only, dry_run).await).await
 }
 
@@ -50,8 +55,8 @@ async fn renew(
 }
 
 /// Gives every node the credentials of the state directory.
-pub(crate) async fn sync(session: &Session, dry_run: bool) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+pub(crate) async fn sync(session: &Session, target: &Target, dry_run: bool) -> Result<(), CommandError> {
+    let cluster = ClusterHandle::find(session, target)?;
     let deliver = async |cluster: &SyncedCluster<'_>| {
         let _lock = cluster.dir().lock()?;
         if dry_run {

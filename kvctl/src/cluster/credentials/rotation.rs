@@ -12,7 +12,7 @@ use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Terms, To
 use kvnode_runtime::clock;
 
 use super::tokens::{RevealToken, deliver_revocation, describe_reload, find_generations};
-use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -44,10 +44,11 @@ pub(crate) struct TokenRotation {
 
 pub(crate) async fn run(
     session: &Session,
+    target: &Target,
     rotation: &TokenRotation,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+    let cluster = ClusterHandle::find(session, target)?;
     cluster.with_sync(session, async |cluster| rotate(session, cluster, rotation, reveal).await).await
 }
 

@@ -7,7 +7,7 @@ use kvnode_api::credentials::TOKENS;
 use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Role, Terms, Token, TokenHash, is_name};
 
 use super::confirmation;
-use crate::cluster::dispatch::{ClusterHandle, SyncedCluster};
+use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -29,18 +29,23 @@ pub(crate) struct NewToken {
     pub(crate) dry_run: bool,
 }
 
-/// The tokens of the current cluster.
-pub(crate) fn list(session: &Session) -> Result<Vec<Entry>, CommandError> {
-    Ok(secrets::read_tokens(ClusterHandle::find(session)?.dir())?)
+/// The tokens of a cluster.
+pub(crate) fn list(session: &Session, target: &Target) -> Result<Vec<Entry>, CommandError> {
+    Ok(secrets::read_tokens(ClusterHandle::find(session, target)?.dir())?)
 }
 
-pub(crate) async fn create(session: &Session, new: &NewToken, reveal: RevealToken<'_>) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+pub(crate) async fn create(
+    session: &Session,
+    target: &Target,
+    new: &NewToken,
+    reveal: RevealToken<'_>,
+) -> Result<(), CommandError> {
+    let cluster = ClusterHandle::find(session, target)?;
     cluster.with_sync(session, async |cluster| add(session, cluster, new, reveal).await).await
 }
 
-pub(crate) async fn revoke(session: &Session, name: &str, dry_run: bool) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_run: bool) -> Result<(), CommandError> {
+    let cluster = ClusterHandle::find(session, target)?;
     cluster.with_sync(session, async |cluster| remove(session, cluster, name, dry_run).await).await
 }
 

@@ -6,7 +6,7 @@
 use serde_json::json;
 
 use super::confirmation;
-use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster};
+use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster, Target};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -23,16 +23,21 @@ struct Rotation<'a> {
     resume: &'static str,
 }
 
-pub(crate) async fn rotate_keyring(session: &Session, dry_run: bool) -> Result<(), CommandError> {
-    let cluster = &ClusterHandle::find(session)?;
+pub(crate) async fn rotate_keyring(session: &Session, target: &Target, dry_run: bool) -> Result<(), CommandError> {
+    let cluster = &ClusterHandle::find(session, target)?;
     let resume = "kvctl certs rotate-keyring";
     cluster
         .with_sync(session, async |cluster| Rotation { session, cluster, resume }.rotate_keyring(dry_run).await)
         .await
 }
 
-pub(crate) async fn rotate_ca(session: &Session, finish: bool, dry_run: bool) -> Result<(), CommandError> {
-    let cluster = &ClusterHandle::find(session)?;
+pub(crate) async fn rotate_ca(
+    session: &Session,
+    target: &Target,
+    finish: bool,
+    dry_run: bool,
+) -> Result<(), CommandError> {
+    let cluster = &ClusterHandle::find(session, target)?;
     let resume = if finish { FINISH } else { "kvctl certs rotate-ca" };
     cluster
         .with_sync(session, async |cluster| Rotation { session, cluster, resume }.rotate_ca(finish, dry_run).await)

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::machine_checks::{self, MachineUse};
 use crate::cluster::health::{remote, token_expiry};
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::layout::Provider;
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::cluster::lifecycle::save_context;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::{aws, hosts, local};
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
@@ -115,7 +116,7 @@ fn remote_contexts(session: &Session) -> Result<BTreeMap<String, ClusterContext>
 /// Checks a cluster on hosts, over ssh and through its API.
 async fn check_hosts(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
     let checked = async {
-        let target = hosts::resolve(session, Some(name), &LayoutOptions::default())?;
+        let target = hosts::resolve(session, &ClusterRequest::recorded(name))?;
         let checks = hosts::doctor_checks(session, &target, check_data).await?;
         Ok::<_, CommandError>([checks, token_expiry::doctor_checks(&target.dir)].concat())
     };
@@ -132,11 +133,11 @@ async fn check_hosts(session: &Session, name: &str, check_data: DataCheck) -> Ve
 pub(crate) fn rebuild_context(session: &Session, name: &str) -> Result<Option<ClusterContext>, CommandError> {
     let state = &session.settings.state_dir;
     if ClusterDir::all(state)?.iter().any(|dir| dir.cluster().as_str() == name) {
-        let (dir, _, topology) = local::load_existing(session, Some(name))?;
+        let (dir, _, topology) = local::load_existing(session, &ClusterRequest::recorded(name))?;
         return Ok(Some(save_context::local_context(&dir, &topology)));
     }
     if cluster_state::list_clusters(state)?.iter().any(|cluster| cluster.as_str() == name) {
-        return Ok(Some(hosts::resolve(session, Some(name), &LayoutOptions::default())?.context()));
+        return Ok(Some(hosts::resolve(session, &ClusterRequest::recorded(name))?.context()));
     }
     Ok(None)
 }

@@ -7,11 +7,13 @@ use std::net::SocketAddr;
 
 use infra::topology::{NodeName, Topology, ZoneName};
 
-use super::detect::detect_provider;
+use super::arguments::ClusterArguments;
+use super::target::Target;
 use crate::cluster::aws::{self, AwsCommand, CredentialDelivery, SecretUse};
 use crate::cluster::health::certificates;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::layout::Provider;
 use crate::cluster::options::AffectedCredentials;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::{aws_target, hosts, local};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -24,7 +26,7 @@ use crate::state::ClusterDir;
 use crate::state::backup_note::BackupNote;
 use crate::state::certificate_plan::CertificatePlan;
 
-type ResolveNetwork = fn(&Session, Option<&str>, &LayoutOptions) -> Result<aws_target::AwsTarget, CommandError>;
+type ResolveNetwork = fn(&Session, &ClusterRequest) -> Result<aws_target::AwsTarget, CommandError>;
 
 /// A node of any provider.
 pub(crate) struct ClusterNode {
@@ -70,32 +72,45 @@ pub(crate) enum CredentialChange<'a> {
 }
 
 impl ClusterHandle {
-    /// Returns the cluster of the current context, for commands that use or change its secrets.
+    /// Returns the target, for commands that use or change its secrets.
     ///
     /// # Errors
     /// There is none, it is known only by its API, or it is in AWS and this build has no AWS support.
-    pub(crate) fn find(session: &Session) -> Result<Self, CommandError> {
-        Self::resolve(session, None, aws::resolve)
+    pub(crate) fn find(session: &Session, target: &Target) -> Result<Self, CommandError> {
+        Self::resolve(session, target, aws::resolve)
     }
 
     /// A cluster as this machine has recorded it. This works for AWS in every build.
     ///
     /// # Errors
     /// There is none, or it is known only by its API.
-    pub(crate) fn recorded(session: &Session, named: Option<&str>) -> Result<Self, CommandError> {
-        Self::resolve(session, named, aws_target::resolve)
+    pub(crate) fn recorded(session: &Session, target: &Target) -> Result<Self, CommandError> {
+        Self::resolve(session, target, aws_target::resolve)
     }
 
-    fn resolve(session: &Session, named: Option<&str>, in_aws: ResolveNetwork) -> Result<Self, CommandError> {
-        let layout = &LayoutOptions::default();
-        Ok(match detect_provider(session, named, layout)? {
+    /// Like [`Self::recorded`], for the cluster that the session's clients call.
+    pub(crate) fn of_session(session: &Session) -> Result<Self, CommandError> {
+        Self::recorded(session, &Target::resolve(session, &ClusterArguments::default())?)
+    }
+
+    fn resolve(session: &Session, target: &Target, in_aws: ResolveNetwork) -> Result<Self, CommandError> {
+        let request = &target.request.without_changes();
+        Ok(match target.provider()? {
             Provider::Local => {
-                let (dir, _, topology) = local::load_existing(session, named)?;
+                let (dir, _, topology) = local::load_existing(session, request)?;
                 Self::Local(dir, Box::new(topology))
             }
-            Provider::Hosts => Self::Hosts(Box::new(hosts::resolve(session, named, layout)?)),
-            Provider::Aws => Self::Aws(Box::new(in_aws(session, named, layout)?)),
+            Provider::Hosts => Self::Hosts(Box::new(hosts::resolve(session, request)?)),
+            Provider::Aws => Self::Aws(Box::new(in_aws(session, request)?)),
         })
+    }
+
+    /// Returns the name that selects this cluster on a command line. In AWS, several may share their own name.
+    pub(crate) fn label(&self) -> &str {
+        match self {
+            Self::Local(..) | Self::Hosts(_) => self.dir().cluster().as_str(),
+            Self::Aws(target) => &target.state_entry.label,
+        }
     }
 
     /// Whether each node has a machine of its own, with a node exporter on it.
@@ -122,11 +137,12 @@ impl ClusterHandle {
     }
 
     /// Adds expired certificates to the error of a command, as its likely cause.
-    pub(crate) fn explain_expiry(session: &Session, error: CommandError) -> CommandError {
+    pub(crate) fn explain_expiry(session: &Session, target: Option<&Target>, error: CommandError) -> CommandError {
         if matches!(error.exit(), Exit::Ok | Exit::Usage | Exit::Interrupted) {
             return error;
         }
-        let expired = Self::recorded(session, None).ok().and_then(|cluster| {
+        let expired = target.and_then(|target| {
+            let cluster = Self::recorded(session, target).ok()?;
             let (cause, advice) = certificates::describe_expired(cluster.dir(), &cluster.certificate_plan())?;
             Some(session.ui.caller.complete(&format!("in cluster {}, {cause}; {advice}", cluster.dir().cluster())))
         });
@@ -226,9 +242,9 @@ impl SyncedCluster<'_> {
     }
 }
 
-/// Updates this machine's copy of the current cluster's tokens and certificates, if AWS holds them.
-pub(crate) async fn refresh_credentials(session: &Session) {
-    if let Ok(ClusterHandle::Aws(target)) = ClusterHandle::find(session) {
+/// Updates this machine's copy of the target's tokens and certificates, if AWS holds them.
+pub(crate) async fn refresh_credentials(session: &Session, target: &Target) {
+    if let Ok(ClusterHandle::Aws(target)) = ClusterHandle::find(session, target) {
         aws::refresh_credentials(session, &target).await;
     }
 }

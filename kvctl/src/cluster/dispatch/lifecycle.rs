@@ -1,12 +1,14 @@
-//! Routes `cluster plan`, `up`, `down`, `status`, `adopt` and `share` to the provider of the cluster.
+//! Routes `cluster plan`, `up`, `down`, `status`, `spec`, `adopt` and `share` to the provider of the cluster.
 //!
 //! An option that belongs to another provider is refused here, before any cluster is changed.
 
-use super::detect::detect_provider;
-use super::selection::require_admin_token;
+use infra::spec::Specification;
+
+use super::inspect::require_admin_token;
+use super::target::{Location, Target};
 use super::unused_input::{check_given_token, warn_of_unused_settings};
 use crate::cluster::health::remote;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::layout::Provider;
 use crate::cluster::options::{
     AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
 };
@@ -19,41 +21,44 @@ use crate::state::ClusterDir;
 const NO_SAVED_PLANS_HINT: &str = "for other clusters, up makes a new plan each time";
 
 /// Shows what [`up`] would do.
-pub(crate) async fn plan(session: &Session, options: &PlanOptions) -> Result<Exit, CommandError> {
-    let provider = detect_provider(session, options.name.as_deref(), &options.layout)?;
-    warn_of_unused_settings(session, options.name.as_deref(), &options.layout);
+pub(crate) async fn plan(session: &Session, target: &Target, options: &PlanOptions) -> Result<Exit, CommandError> {
+    let provider = target.provider()?;
+    warn_of_unused_settings(session, target);
     let aws_only = [
         (options.out.is_some(), "--out", NO_SAVED_PLANS_HINT),
         (options.skip_preflight, "--skip-preflight", "leave it out"),
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     match provider {
-        Provider::Local => local::plan(session, options).await,
-        Provider::Hosts => hosts::plan(session, options).await,
-        Provider::Aws => aws::plan(session, options).await,
+        Provider::Local => local::plan(session, &target.request).await,
+        Provider::Hosts => hosts::plan(session, &target.request, options).await,
+        Provider::Aws => aws::plan(session, &target.request, options).await,
     }
 }
 
 /// Runs one step of the Terraform engine.
-pub(crate) async fn terraform(session: &Session, options: &TerraformOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn terraform(
+    session: &Session,
+    target: &Target,
+    options: &TerraformOptions,
+) -> Result<Exit, CommandError> {
     if matches!(
         options.step,
         TerraformStep::Variables { .. } | TerraformStep::Plan { .. } | TerraformStep::Apply { .. }
     ) {
-        let layout = LayoutOptions::new(options.layout.file.as_deref(), Some(Provider::Aws));
-        warn_of_unused_settings(session, options.name.as_deref(), &layout);
+        warn_of_unused_settings(session, target);
     }
-    aws::terraform(session, options).await
+    aws::terraform(session, &target.request, options).await
 }
 
 /// Creates, repairs or changes a cluster. After an interruption a second call resumes.
-pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) -> Result<Exit, CommandError> {
     let mut session = session.clone();
     session.settings.keep_context = options.keep_context;
     session.accepts_risk = options.accept_risk;
     session.starts_empty = options.start_empty;
-    let provider = detect_provider(&session, options.name.as_deref(), &options.layout)?;
-    warn_of_unused_settings(&session, options.name.as_deref(), &options.layout);
+    let provider = target.provider()?;
+    warn_of_unused_settings(&session, target);
     if !options.dry_run {
         // Start nothing that could not be recorded.
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
@@ -67,83 +72,90 @@ pub(crate) async fn up(session: &Session, options: &UpOptions) -> Result<Exit, C
         (options.skip_preflight, "--skip-preflight", "leave it out"),
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
-    require_admin_token(&session, options.name.as_deref(), &options.layout)?;
+    require_admin_token(&session, target)?;
     match provider {
-        Provider::Local => local::up(&session, options).await,
-        Provider::Hosts => hosts::up(&session, options).await,
-        Provider::Aws => aws::up(&session, options).await,
+        Provider::Local => local::up(&session, &target.request, options).await,
+        Provider::Hosts => hosts::up(&session, &target.request, options).await,
+        Provider::Aws => aws::up(&session, &target.request, options).await,
     }
 }
 
 /// Returns the name of the cluster that [`up`] builds, and a session for restoring a backup into it.
-pub(crate) fn restore_session(session: &Session, options: &UpOptions) -> Result<(String, Session), CommandError> {
+pub(crate) fn restore_session(session: &Session, target: &Target) -> Result<(String, Session), CommandError> {
     if !session.settings.reach.is_empty() {
         return Err(CommandError::usage("--restore-from cannot be used with another endpoint, CA or token")
             .hint("nothing was changed; remove those options and their environment variables"));
     }
-    let named = options.name.as_deref();
-    let name = match detect_provider(session, named, &options.layout)? {
-        Provider::Local => local::cluster_name(session, named, &options.layout)?,
-        Provider::Hosts => hosts::resolve(session, named, &options.layout)?.name().to_string(),
-        Provider::Aws => return aws::restore_session(session, options),
-    };
+    if target.provider()? == Provider::Aws {
+        return aws::restore_session(session, &target.request);
+    }
+    let name = target.request.cluster_name()?.to_string();
     let mut session = session.clone();
     session.settings.context = Some(name.clone());
     Ok((name, session))
 }
 
 /// Stops a cluster, and deletes its data if asked to.
-pub(crate) async fn down(session: &Session, options: &DownOptions) -> Result<Exit, CommandError> {
-    let provider = detect_provider(session, options.name.as_deref(), &options.layout)?;
+pub(crate) async fn down(session: &Session, target: &Target, options: &DownOptions) -> Result<Exit, CommandError> {
+    let provider = target.provider()?;
     if options.delete_data && !options.dry_run {
         // The context is deleted last, so check first that it can be.
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
     }
     refuse_foreign_options(provider, &options.tools, &[])?;
     match provider {
-        Provider::Local => local::down(session, options).await,
-        Provider::Hosts => hosts::down(session, options).await,
-        Provider::Aws => aws::down(session, options).await,
+        Provider::Local => local::down(session, &target.request, options).await,
+        Provider::Hosts => hosts::down(session, &target.request, options).await,
+        Provider::Aws => aws::down(session, &target.request, options).await,
     }
 }
 
 /// Reports the health of a cluster, also of one that is known only by its API.
-pub(crate) async fn status(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<Exit, CommandError> {
-    if layout.provider.is_none()
-        && layout.file.is_none()
-        && let Some((_, context)) = session.api_only(name)?
+pub(crate) async fn status(session: &Session, target: &Target) -> Result<Exit, CommandError> {
+    if let Location::ApiOnly(context) = &target.location
+        && target.request.layout.provider.is_none()
     {
-        return remote::status(session, &context).await;
+        return remote::status(session, context).await;
     }
-    let provider = detect_provider(session, name, layout)?;
-    if let Some(exit) = check_given_token(session, name, layout).await? {
+    let provider = target.provider()?;
+    if let Some(exit) = check_given_token(session, target).await? {
         return Ok(exit);
     }
-    require_admin_token(session, name, layout)?;
+    require_admin_token(session, target)?;
     match provider {
-        Provider::Local => local::status(session, name).await,
-        Provider::Hosts => hosts::status(session, name, layout).await,
-        Provider::Aws => aws::status(session, name, layout).await,
+        Provider::Local => local::status(session, &target.request).await,
+        Provider::Hosts => hosts::status(session, &target.request).await,
+        Provider::Aws => aws::status(session, &target.request).await,
     }
 }
 
+/// Returns the specification that [`up`] has last applied to a cluster, or has begun to apply.
+pub(crate) async fn specification(session: &Session, target: &Target) -> Result<Specification, CommandError> {
+    let recorded = &target.request.without_changes();
+    Ok(match target.provider()? {
+        Provider::Local => {
+            local::load_existing(session, recorded)?;
+            Specification::Local(local::desired_layout(session, recorded)?.1)
+        }
+        Provider::Hosts => Specification::Hosts(Box::new(hosts::resolve(session, recorded)?.desired)),
+        // A machine that does not know the cluster needs the file to find its state.
+        Provider::Aws => Specification::Aws(Box::new(Box::pin(aws::recorded_network(session, &target.request)).await?)),
+    })
+}
+
 /// Moves an AWS cluster to the other engine.
-pub(crate) async fn adopt(session: &Session, options: &AdoptOptions) -> Result<Exit, CommandError> {
-    match detect_provider(session, options.name.as_deref(), &options.layout)? {
-        Provider::Aws => aws::adopt(session, options).await,
+pub(crate) async fn adopt(session: &Session, target: &Target, options: &AdoptOptions) -> Result<Exit, CommandError> {
+    match target.provider()? {
+        Provider::Aws => aws::adopt(session, &target.request, options).await,
         _ => Err(CommandError::usage("only a cluster in AWS can switch between the SDK and Terraform")
             .hint("specify the AWS cluster by name, or with -f cluster.yaml")),
     }
 }
 
 /// Publishes, fetches or withdraws the shared secrets of an AWS cluster.
-pub(crate) async fn share(session: &Session, options: &ShareOptions) -> Result<Exit, CommandError> {
-    match detect_provider(session, options.name.as_deref(), &options.layout)? {
-        Provider::Aws => aws::share(session, options).await,
+pub(crate) async fn share(session: &Session, target: &Target, options: &ShareOptions) -> Result<Exit, CommandError> {
+    match target.provider()? {
+        Provider::Aws => aws::share(session, &target.request, options).await,
         _ => Err(CommandError::usage("only a cluster in AWS can be shared")
             .hint("specify the cluster by name, or with -f cluster.yaml")),
     }

@@ -2,12 +2,13 @@
 //!
 //! A provider that lacks an operation is refused here, with a hint at the alternative.
 
-use super::detect::detect_provider;
 use super::handle::ClusterHandle;
-use super::selection::require_admin_token;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use super::inspect::require_admin_token;
+use super::target::{Target, TargetSource};
+use crate::cluster::layout::Provider;
 use crate::cluster::logs::{LogOptions, LogSink};
 use crate::cluster::options::ApiAccess;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::verify::{self, Input, VerifyOptions};
 use crate::cluster::{aws, hosts, local};
 use crate::context::ClusterContext;
@@ -65,46 +66,58 @@ pub(crate) async fn with_ring_lock_if_free<T>(
     }
 }
 
-/// Restarts the nodes of the current cluster one batch at a time.
-pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
-    require_admin_token(session, None, &LayoutOptions::default())?;
-    match detect_provider(session, None, &LayoutOptions::default())? {
-        Provider::Local => local::rolling_restart(session, options).await,
-        Provider::Hosts => hosts::rolling_restart(session, options).await,
-        Provider::Aws => aws::rolling_restart(session, options).await,
+/// Restarts the nodes of a cluster one batch at a time.
+pub(crate) async fn rolling_restart(
+    session: &Session,
+    target: &Target,
+    options: &RollOptions,
+) -> Result<Exit, CommandError> {
+    require_admin_token(session, target)?;
+    match target.provider()? {
+        Provider::Local => local::rolling_restart(session, &target.request, options).await,
+        Provider::Hosts => hosts::rolling_restart(session, &target.request, options).await,
+        Provider::Aws => aws::rolling_restart(session, &target.request, options).await,
     }
 }
 
-/// Runs a drill on the current cluster.
-pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<DrillOutcome, CommandError> {
-    require_admin_token(session, None, &LayoutOptions::default())?;
-    match detect_provider(session, None, &LayoutOptions::default())? {
-        Provider::Local => local::drill(session, options).await,
-        Provider::Hosts => hosts::drill(session, options).await,
+/// Runs a drill on a cluster.
+pub(crate) async fn drill(
+    session: &Session,
+    target: &Target,
+    options: &DrillOptions,
+) -> Result<DrillOutcome, CommandError> {
+    require_admin_token(session, target)?;
+    match target.provider()? {
+        Provider::Local => local::drill(session, &target.request, options).await,
+        Provider::Hosts => hosts::drill(session, &target.request, options).await,
         Provider::Aws => Err(CommandError::usage("drills are for clusters on this machine and on hosts")
             .hint("choose one: kvctl context list, kvctl --context NAME drill node-loss")),
     }
 }
 
 /// Passes the log lines of the nodes to `sink`, ordered by timestamp.
-pub(crate) async fn logs(session: &Session, options: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
-    if let Some(name) = &options.name {
-        refuse_node_as_cluster(session, name)?;
+pub(crate) async fn logs(
+    session: &Session,
+    target: &Target,
+    options: &LogOptions,
+    sink: LogSink<'_>,
+) -> Result<(), CommandError> {
+    if target.source == TargetSource::Name {
+        refuse_node_as_cluster(session, target)?;
     }
-    match detect_provider(session, options.name.as_deref(), &LayoutOptions::default())? {
-        Provider::Local => local::logs(session, options, sink).await,
-        Provider::Hosts => hosts::logs(session, options, sink).await,
-        Provider::Aws => aws::logs(session, options, sink).await,
+    match target.provider()? {
+        Provider::Local => local::logs(session, &target.request, options, sink).await,
+        Provider::Hosts => hosts::logs(session, &target.request, options, sink).await,
+        Provider::Aws => aws::logs(session, &target.request, options, sink).await,
     }
 }
 
-/// Fails if `name` is no cluster, but a node of the selected one.
-fn refuse_node_as_cluster(session: &Session, name: &str) -> Result<(), CommandError> {
+/// Fails if the target's name is no cluster, but a node of the selected one.
+fn refuse_node_as_cluster(session: &Session, target: &Target) -> Result<(), CommandError> {
+    let name = &target.request.label;
     let session = &session.detached();
     let has_node = |cluster: ClusterHandle| cluster.nodes().iter().any(|node| node.name.as_str() == name);
-    if ClusterHandle::recorded(session, Some(name)).is_ok()
-        || !ClusterHandle::recorded(session, None).is_ok_and(has_node)
-    {
+    if ClusterHandle::recorded(session, target).is_ok() || !ClusterHandle::of_session(session).is_ok_and(has_node) {
         return Ok(());
     }
     let hint = session.ui.caller.complete(&format!("to see its log: kvctl logs --node {name}"));
@@ -112,19 +125,19 @@ fn refuse_node_as_cluster(session: &Session, name: &str) -> Result<(), CommandEr
 }
 
 /// Replaces this process with a shell on the machine of a node.
-pub(crate) async fn shell(session: &Session, node: &str) -> Result<Exit, CommandError> {
-    let message = match detect_provider(session, None, &LayoutOptions::default())? {
+pub(crate) async fn shell(session: &Session, target: &Target, node: &str) -> Result<Exit, CommandError> {
+    let message = match target.provider()? {
         Provider::Local => format!("{node} runs on this machine"),
         Provider::Hosts => format!("{node} is one of your own hosts; connect to it with ssh"),
-        Provider::Aws => return aws::shell(session, node).await,
+        Provider::Aws => return aws::shell(session, &target.request, node).await,
     };
     Err(CommandError::usage(message).hint("see its log: kvctl logs"))
 }
 
 /// Forwards a local port to the Prometheus on an AWS cluster's nodes.
-pub(crate) async fn open_prometheus(session: &Session, name: Option<&str>, port: u16) -> Result<Exit, CommandError> {
-    match detect_provider(session, name, &LayoutOptions::default())? {
-        Provider::Aws => aws::open_prometheus(session, name, port).await,
+pub(crate) async fn open_prometheus(session: &Session, target: &Target, port: u16) -> Result<Exit, CommandError> {
+    match target.provider()? {
+        Provider::Aws => aws::open_prometheus(session, &target.request, port).await,
         _ => Err(CommandError::usage("--prometheus is for clusters in AWS")
             .hint("to configure your own Prometheus: kvctl monitoring DIR")),
     }
@@ -139,29 +152,42 @@ pub(crate) fn local_node_processes(session: &Session, context: &ClusterContext) 
     }
 }
 
-/// Verifies a cluster against its specification. Without an `input` it observes the cluster itself.
+/// Verifies a cluster against its specification, or without a target all security groups. Without an `input` it
+/// observes them itself.
 pub(crate) async fn verify(
     session: &Session,
+    target: Option<&Target>,
     options: &VerifyOptions,
     input: Option<Input>,
 ) -> Result<Exit, CommandError> {
-    let input = match input {
-        Some(input) => input,
-        None if options.all_groups => Input::Live,
-        None => match default_input(session, options)? {
-            Some(input) => input,
-            None => return verify_default_aws_cluster(session, options).await,
-        },
+    let request = target.map(|target| &target.request);
+    let is_guessed = options.provider.is_none() && target.is_some_and(|target| target.source == TargetSource::Default);
+    let input = match (input, target.map(Target::provider).transpose()?) {
+        (Some(input), _) => input,
+        (None, Some(Provider::Aws)) if is_guessed => {
+            return verify_default_aws_cluster(session, request, options).await;
+        }
+        (None, Some(Provider::Aws) | None) => Input::Live,
+        (None, Some(Provider::Local)) => Input::Local,
+        (None, Some(Provider::Hosts)) => {
+            return Err(CommandError::usage("verify supports only local and AWS clusters")
+                .hint("for hosts: kvctl doctor, and kvctl cluster plan"));
+        }
     };
-    if options.layout.provider.is_some_and(|given| (given == Provider::Local) != (input == Input::Local)) {
+
+    if options.provider.is_some_and(|given| (given == Provider::Local) != (input == Input::Local)) {
         return Err(CommandError::usage("--from and --provider conflict").hint("leave --provider out"));
     }
-    verify::run(session, options, input).await
+    verify::run(session, request, options, input).await
 }
 
 /// The user may have no cluster in AWS at all, so a failure names the forms that work without one.
-async fn verify_default_aws_cluster(session: &Session, options: &VerifyOptions) -> Result<Exit, CommandError> {
-    verify::run(session, options, Input::Live).await.map_err(|error| {
+async fn verify_default_aws_cluster(
+    session: &Session,
+    request: Option<&ClusterRequest>,
+    options: &VerifyOptions,
+) -> Result<Exit, CommandError> {
+    verify::run(session, request, options, Input::Live).await.map_err(|error| {
         if cfg!(feature = "aws") && error.exit() == Exit::Usage {
             return error;
         }
@@ -173,27 +199,10 @@ async fn verify_default_aws_cluster(session: &Session, options: &VerifyOptions) 
     })
 }
 
-/// `None` if the topic exists only in AWS, while neither the options nor the context select a cluster there.
-fn default_input(session: &Session, options: &VerifyOptions) -> Result<Option<Input>, CommandError> {
-    let named = options.layout.provider.is_some() || options.layout.file.is_some() || options.name.is_some();
-    let only_in_aws = options.topic.is_some_and(|topic| !infra::verify::local::topics().contains(&topic));
-    match detect_provider(session, options.name.as_deref(), &options.layout)? {
-        Provider::Local if named || !only_in_aws => Ok(Some(Input::Local)),
-        Provider::Local => Ok(None),
-        Provider::Aws => Ok(Some(Input::Live)),
-        Provider::Hosts => Err(CommandError::usage("verify supports only local and AWS clusters")
-            .hint("for hosts: kvctl doctor, and kvctl cluster plan")),
-    }
-}
-
 /// Turns off the deletion protection of an AWS cluster.
-pub(crate) async fn unprotect(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<Exit, CommandError> {
-    match detect_provider(session, name, layout)? {
-        Provider::Aws => aws::unprotect(session, name, layout).await,
+pub(crate) async fn unprotect(session: &Session, target: &Target) -> Result<Exit, CommandError> {
+    match target.provider()? {
+        Provider::Aws => aws::unprotect(session, &target.request).await,
         _ => Err(CommandError::usage("only a cluster in AWS has deletion protection")
             .hint("specify the cluster by name, or with -f cluster.yaml")),
     }

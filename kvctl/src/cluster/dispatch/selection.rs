@@ -1,203 +1,124 @@
-//! Looks at the cluster that a command line refers to, before the command runs: may it be changed, and is it locked?
+//! Selects the target of an invocation, and checks that the user can have meant it.
 //!
-//! Nothing here changes a cluster.
+//! A command may reach the default cluster by accident: its file is empty, or the selected cluster was deleted. It is
+//! then refused if it deletes or overwrites data. Otherwise it runs with a warning.
 
-use std::path::Path;
-use std::time::Duration;
-
-use infra::network::{Network, NetworkSpec};
-use infra::spec::Specification;
-use infra::topology::Topology;
-
-use super::detect::detect_provider;
+use super::arguments::{ClusterArguments, ProviderScope};
+use super::target::{Location, Target, TargetSource};
 use crate::cluster::aws_target::state_dirs::AwsClusterDirs;
-use crate::cluster::layout::{LayoutOptions, Provider};
-use crate::cluster::{aws, aws_target, hosts, local};
-use crate::context::{Contexts, DEFAULT_CLUSTER};
+use crate::cluster::layout::Provider;
+use crate::context::Contexts;
 use crate::error::CommandError;
-use crate::provider::local::observe::NodeClients;
-use crate::rolling::driver::LeaseRefused;
 use crate::session::Session;
-use crate::state::{ClusterDir, secrets};
 
-const LEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The arguments that select a cluster. By default there are none, and the context decides.
-#[derive(Default)]
-pub(crate) struct ClusterArguments<'a> {
-    name: Option<&'a str>,
-    layout: LayoutOptions,
-    may_create: bool,
+/// The things that a command changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Nothing, so an interruption needs no message.
+    Reads,
+    /// Keys, files or anything else for which it does not wait for the cluster's lock.
+    Writes,
+    /// The cluster itself, under its lock.
+    Manages,
+    /// The same, and it deletes or overwrites the cluster's data.
+    Destroys,
 }
 
-impl<'a> ClusterArguments<'a> {
-    pub(crate) fn new(name: Option<&'a str>, file: Option<&Path>, provider: Option<Provider>) -> Self {
-        Self { name, layout: LayoutOptions::new(file, provider), may_create: false }
-    }
-
-    pub(crate) fn named(name: Option<&'a str>) -> Self {
-        Self::new(name, None, None)
-    }
-
-    /// Allows a cluster that does not exist yet.
-    pub(crate) fn or_new(self) -> Self {
-        Self { may_create: true, ..self }
-    }
-
-    /// The arguments of a command that exists only for AWS.
-    pub(crate) fn in_aws(name: Option<&'a str>, file: Option<&Path>) -> Self {
-        Self::new(name, file, Some(Provider::Aws))
+impl Effect {
+    pub(crate) const fn takes_lock(self) -> bool {
+        matches!(self, Self::Manages | Self::Destroys)
     }
 }
 
-/// A cluster of any provider, which need not exist yet.
-pub(super) struct ResolvedCluster {
-    /// The name of its context.
-    pub(super) label: String,
-    pub(super) dir: ClusterDir,
-    /// The specification that `up` would apply, with derived values filled in.
-    pub(super) desired: Specification,
-}
-
-pub(super) fn resolve(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<ResolvedCluster, CommandError> {
-    let session = &session.detached();
-    Ok(match detect_provider(session, name, layout)? {
-        Provider::Local => {
-            let (dir, desired) = local::desired_layout(session, name, layout)?;
-            ResolvedCluster { label: dir.cluster().to_string(), dir, desired: Specification::Local(desired) }
-        }
-        Provider::Hosts => {
-            let target = hosts::resolve(session, name, layout)?;
-            let desired = Specification::Hosts(Box::new(target.desired));
-            ResolvedCluster { label: target.dir.cluster().to_string(), dir: target.dir, desired }
-        }
-        Provider::Aws => {
-            let target = aws_target::resolve(session, name, layout)?;
-            let settled = Network::parse_with(target.network.settled_draft(), target.network.existing().clone());
-            let desired = Specification::Aws(Box::new(settled.unwrap_or(target.network)));
-            ResolvedCluster { label: target.state_entry.label, dir: target.dir, desired }
-        }
-    })
-}
-
-/// Keeps a command that changes a cluster from falling back to the default one after the selected one was deleted.
+/// Resolves and checks the target, and keeps the session's clients on it.
 ///
 /// # Errors
-/// The command would do so (exit 2). With `may_create`, a default cluster that does not exist yet is allowed.
-pub(crate) fn check_selection(session: &Session, arguments: &ClusterArguments<'_>) -> Result<(), CommandError> {
-    let settings = &session.settings;
-    if arguments.name.is_some() || arguments.layout.file.is_some() {
-        warn_of_overridden_context(session, arguments);
-        return Ok(());
-    }
-    // Without `--provider`, endpoints select a cluster.
-    if arguments.layout.provider.is_none() && !settings.reach.endpoints.is_empty() {
-        return Ok(());
-    }
-    let contexts = Contexts::load(&settings.state_dir)?;
-    let is_aws = arguments.layout.provider == Some(Provider::Aws);
-    let missing = match (&settings.context, &contexts.current) {
-        // The other providers take the name of an unknown context as the cluster's.
-        (Some(name), _) if is_aws && !contexts.contexts.contains_key(name) => Some(name),
-        (None, None) => contexts.deselected.as_ref(),
-        _ => return Ok(()),
-    };
-    let (default, exists) = default_cluster(session, &contexts, is_aws)?;
-    match missing {
-        Some(missing) if *missing != default && (exists || !arguments.may_create) => {
-            Err(CommandError::usage(format!("no cluster is selected, because the context {missing} no longer exists"))
-                .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
-                .hint("to see the clusters: kvctl cluster list"))
+/// It cannot be resolved, or is too doubtful for this effect (exit 2). Nothing was changed.
+pub(crate) fn select_target(
+    session: &mut Session,
+    arguments: &ClusterArguments<'_>,
+    effect: Effect,
+) -> Result<Target, CommandError> {
+    let target = Target::resolve(session, arguments)?;
+    let request = &target.request;
+    match target.source {
+        TargetSource::File => check_empty_file(session, &target, effect)?,
+        TargetSource::Default if effect.takes_lock() && arguments.scope != ProviderScope::Api => {
+            check_default(session, &target, arguments.may_create, effect)?;
         }
-        None if exists && contexts.contexts.keys().chain(&contexts.others).any(|name| *name != default) => {
-            session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
-            Ok(())
-        }
-        _ => Ok(()),
+        TargetSource::Name | TargetSource::Endpoint | TargetSource::Context | TargetSource::Default => {}
     }
-}
 
-/// Warns if `--context` was typed, but the name or the file selects another cluster.
-fn warn_of_overridden_context(session: &Session, arguments: &ClusterArguments<'_>) {
-    let settings = &session.settings;
-    if let Some(typed) = &settings.context
-        && settings.context != settings.shell_context
-        && let Ok(ResolvedCluster { label, .. }) = resolve(session, arguments.name, &arguments.layout)
-        && label != *typed
+    if target.source == TargetSource::Context {
+        // Another kvctl may select another context while this one waits for a lock or at a prompt.
+        session.settings.context = Some(request.label.clone());
+    } else if target.source != TargetSource::Endpoint
+        && let Some(typed) = typed_context(session).filter(|typed| *typed != request.label)
     {
-        session.ui.warn(format!("warning: --context {typed} is not used, because the command names cluster {label}"));
+        let label = &request.label;
+        session.ui.warn(format!("warning: --context {typed} is not used; this command works on cluster {label}"));
     }
-}
 
-/// Returns the name of the default cluster, and whether this machine knows it.
-fn default_cluster(session: &Session, contexts: &Contexts, is_aws: bool) -> Result<(String, bool), CommandError> {
-    if !is_aws {
-        let exists = contexts.contexts.keys().chain(&contexts.others).any(|name| name == DEFAULT_CLUSTER);
-        return Ok((DEFAULT_CLUSTER.to_owned(), exists));
-    }
-    let spec = NetworkSpec::default();
-    let name = format!("{}-{}", spec.project, spec.environment);
-    let exists = !matches!(AwsClusterDirs::load(session, contexts)?.find_by_name(&name), Ok(None));
-    Ok((name, exists))
-}
-
-/// Fails if the cluster's admin token is lost, which would otherwise look like nodes that do not respond. A cluster in
-/// AWS can be repaired without it.
-pub(super) fn require_admin_token(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<(), CommandError> {
-    match resolve(session, name, layout) {
-        Ok(cluster) if !matches!(cluster.desired, Specification::Aws(_)) => {
-            session.ui.caller.set_cluster(&cluster.label);
-            Ok(secrets::check_admin_token(&cluster.dir)?)
+    // Until the cluster is saved, the commands in hints must repeat the option that chose its provider.
+    if arguments.scope == ProviderScope::Any {
+        if let Some(file) = &request.file {
+            session.ui.caller.set_spec_option(("file", file.argument()));
+        } else if let Some(provider) = request.layout.provider {
+            session.ui.caller.set_spec_option(("provider", provider.name().to_owned()));
         }
-        _ => Ok(()),
     }
+    Ok(target)
 }
 
-/// The command that holds a cluster's lock.
-#[derive(PartialEq, Eq)]
-pub(crate) struct LockHolder {
-    pub(crate) description: String,
-    /// Whether it holds only the nodes' maintenance lease.
-    pub(crate) is_lease: bool,
+/// Returns the value of `--context`, unless it only repeats the environment.
+fn typed_context(session: &Session) -> Option<&str> {
+    let settings = &session.settings;
+    if settings.context == settings.shell_context { None } else { settings.context.as_deref() }
 }
 
-/// Describes the command that holds the cluster's lock. Any other problem is left for the waiting command to report.
-pub(crate) async fn find_lock_holder(session: &Session, arguments: &ClusterArguments<'_>) -> Option<LockHolder> {
-    let holder_in = |error: CommandError| {
-        error.is_contended().then(|| LockHolder { description: error.message().to_owned(), is_lease: false })
+fn check_empty_file(session: &Session, target: &Target, effect: Effect) -> Result<(), CommandError> {
+    let Some(file) = target.request.file.as_ref().filter(|file| file.is_empty()) else { return Ok(()) };
+    if effect == Effect::Destroys {
+        return Err(CommandError::usage(format!("{} is empty, so it names no cluster", file.name()))
+            .hint("nothing was changed; restore the file, or name the cluster instead"));
+    }
+    session.ui.warn(format!("warning: {} is empty, so this command works on {}", file.name(), target.request.label));
+    Ok(())
+}
+
+/// Checks a command that is about to change the default cluster.
+fn check_default(session: &Session, target: &Target, may_create: bool, effect: Effect) -> Result<(), CommandError> {
+    let default = &target.request.label;
+    let contexts = Contexts::load(&session.settings.state_dir)?;
+    let known: Vec<&String> = contexts.contexts.keys().chain(&contexts.others).collect();
+    let exists = match target.location {
+        Location::Managed(Provider::Aws) => AwsClusterDirs::load(session, &contexts)?.find_by_label(default).is_some(),
+        _ => known.contains(&default),
     };
-    let cluster = resolve(session, arguments.name, &arguments.layout).ok()?;
-    if let Err(error) = cluster.dir.check_unlocked() {
-        return holder_in(error.into());
+    let meant = session.settings.context.as_ref().or(contexts.current.as_ref()).or(contexts.deselected.as_ref());
+    if meant == Some(default) || (may_create && !exists) {
+        return Ok(());
     }
-    let refusal = match &cluster.desired {
-        Specification::Aws(_) => {
-            let checked = Box::pin(aws::check_unlocked(&session.detached(), arguments.name, &arguments.layout)).await;
-            return holder_in(checked.err()?);
-        }
-        Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
-        Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
-            // The nodes may be behind a jump host. Their tunnels stay open for the next call.
-            LeaseRefused::TooFew { .. } => {
-                Box::pin(hosts::open_for_context(session, &cluster.label, true)).await;
-                lease_refusal(&cluster.dir, machines.topology()).await?
+
+    let is_typed = typed_context(session).is_some();
+    let destroys = effect == Effect::Destroys;
+    let reason = match meant {
+        // A command for AWS passes over a context of another provider.
+        Some(name) if contexts.contexts.contains_key(name) => {
+            if !(is_typed && destroys) {
+                return Ok(());
             }
-            held @ LeaseRefused::Held { .. } => held,
-        },
+            format!("the context {name} is not in AWS")
+        }
+        Some(name) if is_typed || destroys => format!("the context {name} no longer exists"),
+        _ => {
+            if meant.is_some() || (exists && known.iter().any(|name| *name != default)) {
+                session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
+            }
+            return Ok(());
+        }
     };
-    let LeaseRefused::Held { holder, .. } = refusal else { return None };
-    Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
-}
-
-/// Only the nodes know of a roll or a drill that runs from another state directory, or that was killed.
-async fn lease_refusal(dir: &ClusterDir, topology: &Topology) -> Option<LeaseRefused> {
-    NodeClients::with_timeout(dir, topology, LEASE_CHECK_TIMEOUT).ok()?.nodes(topology).check_lease().await.err()
+    Err(CommandError::usage(format!("no cluster is selected, because {reason}"))
+        .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
+        .hint("to see the clusters: kvctl cluster list"))
 }

@@ -5,12 +5,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use infra::spec;
-
+use super::arguments::ClusterArguments;
+use super::inspect::inspect;
 use super::operations::open_tunnels;
-use super::selection::resolve;
+use super::target::{Target, TargetSource};
 use crate::cluster::health::remote;
-use crate::cluster::layout::{LayoutOptions, read_specification_text};
+use crate::cluster::layout::LayoutOptions;
 use crate::cluster::options::ApiAccess;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -21,16 +21,15 @@ const DEFAULT_FILE: &str = "cluster.yaml";
 const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Warns of settings that a command that plans or applies them will not use.
-pub(super) fn warn_of_unused_settings(session: &Session, name: Option<&str>, layout: &LayoutOptions) {
-    if let Some(path) = &layout.file {
-        // A pipe can be read only once.
-        if path.is_file() && read_specification_text(path).is_ok_and(|text| spec::overrides_nodes_per_zone(&text)) {
+pub(super) fn warn_of_unused_settings(session: &Session, target: &Target) {
+    if let Some(file) = &target.request.file {
+        if file.overrides_nodes_per_zone() {
             session.ui.warn(format!(
                 "warning: `nodes_per_zone` in {} has no effect, because every zone sets `nodes`; change or remove those",
-                path.display()
+                file.name()
             ));
         }
-    } else if let Some(reason) = describe_unused_file(session, name, layout) {
+    } else if let Some(reason) = describe_unused_file(session, target) {
         session
             .ui
             .warn(format!("warning: ./{DEFAULT_FILE} {reason}, but is not used; to use it, add: -f {DEFAULT_FILE}"));
@@ -38,14 +37,15 @@ pub(super) fn warn_of_unused_settings(session: &Session, name: Option<&str>, lay
 }
 
 /// Says how the file in the current directory differs from what the command works with.
-fn describe_unused_file(session: &Session, name: Option<&str>, layout: &LayoutOptions) -> Option<String> {
+fn describe_unused_file(session: &Session, target: &Target) -> Option<String> {
     if !Path::new(DEFAULT_FILE).is_file() {
         return None;
     }
-    let used = resolve(session, name, layout).ok()?;
-    let with_file = LayoutOptions { file: Some(DEFAULT_FILE.into()), provider: None, ..layout.clone() };
-    match resolve(session, None, &with_file) {
-        Ok(unused) if unused.label != used.label && name.is_some() => None,
+    let used = inspect(session, target).ok()?;
+    let layout = LayoutOptions { provider: None, ..target.request.layout.clone() };
+    let with_file = ClusterArguments::with_layout(None, Some(Path::new(DEFAULT_FILE)), layout);
+    match Target::resolve(session, &with_file).and_then(|unused| inspect(session, &unused)) {
+        Ok(unused) if unused.label != used.label && target.source == TargetSource::Name => None,
         Ok(unused) if unused.label != used.label => Some(format!("describes cluster {}", unused.label)),
         Ok(unused) if unused.desired == used.desired => None,
         Ok(_) => Some(format!("differs from the settings of {}", used.label)),
@@ -58,13 +58,9 @@ fn describe_unused_file(session: &Session, name: Option<&str>, layout: &LayoutOp
 ///
 /// # Errors
 /// The token cannot be read, or the nodes refuse it (exit 15).
-pub(super) async fn check_given_token(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<Option<Exit>, CommandError> {
+pub(super) async fn check_given_token(session: &Session, target: &Target) -> Result<Option<Exit>, CommandError> {
     let Some(token_file) = &session.settings.reach.token_file else { return Ok(None) };
-    let Ok(cluster) = resolve(session, name, layout) else { return Ok(None) };
+    let Ok(cluster) = inspect(session, target) else { return Ok(None) };
     let mut session = session.detached();
     session.settings.context = Some(cluster.label);
     let checked = async {

@@ -7,7 +7,7 @@ use super::access;
 use super::failure::from_ssh;
 use super::observation::check_upgrade_compatible;
 use super::target::{HostsTarget, resolve};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::roll::{Error, HostsRollDriver};
@@ -18,8 +18,12 @@ use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
-pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
-    let target = resolve(session, None, &LayoutOptions::default())?;
+pub(crate) async fn rolling_restart(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &RollOptions,
+) -> Result<Exit, CommandError> {
+    let target = resolve(session, request)?;
     let dir = target.dir.clone();
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
@@ -37,8 +41,12 @@ pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) ->
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
 }
 
-pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<DrillOutcome, CommandError> {
-    let target = resolve(session, None, &LayoutOptions::default())?;
+pub(crate) async fn drill(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &DrillOptions,
+) -> Result<DrillOutcome, CommandError> {
+    let target = resolve(session, request)?;
     let plan = DrillPlan::new(options, target.hosts.topology())?;
     access::open(session, &target).await?;
     let clients = plan.clients(&target.dir, target.hosts.topology())?;

@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 
 use super::failure::from_ssh;
 use super::target::resolve;
-use crate::cluster::layout::LayoutOptions;
 use crate::cluster::logs::{LogOptions, LogSink, parse_journal, selected_nodes, send_tail};
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::provider::hosts::ssh::{RemoteCommand, Ssh};
 use crate::session::Session;
@@ -24,12 +24,17 @@ const AUDIT_JOURNAL_SCRIPT: &str = "journalctl --unit=kvnode.service --no-pager 
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the tail of each host's journal to `sink`. Following is left to `journalctl` on the host.
-pub(crate) async fn run(session: &Session, logs: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    logs: &LogOptions,
+    sink: LogSink<'_>,
+) -> Result<(), CommandError> {
     if logs.follow {
         return Err(CommandError::usage("--follow works only for local clusters")
             .hint("on the host itself: journalctl --follow --unit kvnode"));
     }
-    let target = resolve(session, logs.name.as_deref(), &LayoutOptions::default())?;
+    let target = resolve(session, request)?;
     let topology = target.hosts.topology();
     let nodes = selected_nodes(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
     let ssh = Ssh::find(&session.settings.search_path, &target.hosts, &target.dir);

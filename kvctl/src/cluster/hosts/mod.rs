@@ -1,4 +1,4 @@
-//! Clusters on existing machines. `target` selects the cluster and `observation` queries all hosts in parallel. Most
+//! Clusters on existing machines. `target` loads the cluster and `observation` queries all hosts in parallel. Most
 //! other files are one operation each.
 //!
 //! Ansible configures each machine (`playbooks/`). This module decides which hosts may be changed, and in which order.
@@ -21,8 +21,8 @@ mod up;
 
 use infra::topology::ClusterName;
 
-use super::layout::LayoutOptions;
 use super::options::{DownOptions, PlanOptions, UpOptions};
+use super::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::cluster_state;
@@ -40,33 +40,37 @@ pub(crate) use target::{HostsTarget, apply_layout, resolve};
 pub(crate) const PROVIDER: &str = "hosts";
 
 /// Runs `cluster plan` for a cluster on existing hosts.
-pub(super) async fn plan(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
-    let target = resolve(session, plan.name.as_deref(), &plan.layout)?;
+pub(super) async fn plan(
+    session: &Session,
+    request: &ClusterRequest,
+    plan: &PlanOptions,
+) -> Result<Exit, CommandError> {
+    let target = resolve(session, request)?;
     plan::run(session, &target, None, plan.tools.ansible.as_deref()).await
 }
 
 /// Runs `cluster up` for a cluster on existing hosts.
-pub(super) async fn up(session: &Session, up: &UpOptions) -> Result<Exit, CommandError> {
+pub(super) async fn up(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<Exit, CommandError> {
     let ansible = up.tools.ansible.as_deref();
-    let (named, binary) = (up.name.as_deref(), up.kvnode.as_deref());
+    let binary = up.kvnode.as_deref();
     if up.dry_run {
-        return plan::run(session, &resolve(session, named, &up.layout)?, binary, ansible).await;
+        return plan::run(session, &resolve(session, request)?, binary, ansible).await;
     }
-    up::run(session, &up::HostsUpOptions { named, layout: &up.layout, binary, ansible, timeout: up.timeout }).await
+    up::run(session, &up::HostsUpOptions { request, binary, ansible, timeout: up.timeout }).await
 }
 
 /// Runs `cluster down` for a cluster on existing hosts.
-pub(super) async fn down(session: &Session, down: &DownOptions) -> Result<Exit, CommandError> {
-    down::run(session, &resolve(session, down.name.as_deref(), &down.layout)?, down).await
+pub(super) async fn down(
+    session: &Session,
+    request: &ClusterRequest,
+    down: &DownOptions,
+) -> Result<Exit, CommandError> {
+    down::run(session, &resolve(session, request)?, down).await
 }
 
 /// Runs `cluster status` for a cluster on existing hosts.
-pub(super) async fn status(
-    session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<Exit, CommandError> {
-    let target = resolve(session, named, layout)?;
+pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
+    let target = resolve(session, request)?;
     access::open(session, &target).await?;
     status::run(session, &target).await
 }

@@ -1,4 +1,4 @@
-//! Selects a cluster on hosts and its desired layout. A file overrides the recorded specification; there is no default.
+//! Loads a cluster on hosts and its desired layout. A file overrides the recorded specification; there is no default.
 //!
 //! Changes to values that are fixed once the ring is formed are refused before any host is contacted. Hosts that the
 //! file no longer lists stay known until they are removed.
@@ -9,7 +9,9 @@ use infra::hosts::{Host, Hosts, HostsSpec};
 use infra::spec::Specification;
 use infra::topology::ClusterName;
 
-use crate::cluster::layout::{LayoutOptions, invalid_spec_error, read_specification};
+use crate::cluster::layout::{LayoutOptions, invalid_spec_error};
+use crate::cluster::request::ClusterRequest;
+use crate::cluster::spec_file::read_specification;
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -31,31 +33,26 @@ pub(crate) struct HostsTarget {
     pub(crate) desired: Hosts,
 }
 
-/// Selects the cluster and its desired hosts from a command's arguments.
+/// Combines a request with the cluster's saved state.
 ///
 /// # Errors
-/// The cluster is unknown, or the file is invalid, names another cluster or provider, or changes a fixed value.
-pub(crate) fn resolve(
-    session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<HostsTarget, CommandError> {
+/// The cluster is unknown, or the request is invalid or changes a fixed value.
+pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<HostsTarget, CommandError> {
+    let layout = &request.layout;
     if layout.zones.is_some() || layout.nodes_per_zone.is_some() {
         return Err(CommandError::usage("--zones and --nodes-per-zone cannot create machines")
             .hint("name the hosts of each zone in cluster.yaml"));
     }
-    let hosts = match &layout.file {
-        Some(path) => read(path)?,
-        None => load_saved(session, named)?,
+
+    let hosts = match request.specification() {
+        Some(Specification::Hosts(hosts)) => (**hosts).clone(),
+        _ => load_saved(session, request)?,
     };
     let draft = apply_layout(layout, hosts.draft().clone());
     let parse =
         |draft| Hosts::parse_with(draft, hosts.setup().clone()).map_err(|problems| invalid_spec_error(&problems));
     let hosts = parse(draft.clone())?;
-    if let Some(named) = named.filter(|named| *named != hosts.cluster().as_str()) {
-        let message = format!("the file describes cluster {}, the command names {named}", hosts.cluster());
-        return Err(CommandError::usage(message).hint("omit the cluster's name from the command"));
-    }
+
     session.ui.caller.set_cluster(hosts.cluster().as_str());
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, hosts.cluster());
     let memory = HostsState::load(&dir)?;
@@ -81,8 +78,9 @@ pub(crate) fn apply_layout(layout: &LayoutOptions, mut draft: HostsSpec) -> Host
     draft
 }
 
-fn load_saved(session: &Session, named: Option<&str>) -> Result<Hosts, CommandError> {
-    let name = session.cluster_name(named)?;
+fn load_saved(session: &Session, request: &ClusterRequest) -> Result<Hosts, CommandError> {
+    session.ui.caller.set_cluster(&request.label);
+    let name = request.cluster_name()?;
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, &name);
     let paths = [cluster_state::target_spec_file(&dir), cluster_state::specification_file(&dir)];
     if let Some(path) = paths.iter().find(|path| path.exists()) {

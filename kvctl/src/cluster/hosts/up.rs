@@ -16,11 +16,11 @@ use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
 use super::{access, credentials, failure, observation};
 use crate::advice::quote_path;
-use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -37,8 +37,7 @@ use crate::ui::pluralize;
 use crate::ui::progress::ProgressDisplay;
 
 pub(super) struct HostsUpOptions<'a> {
-    pub(super) named: Option<&'a str>,
-    pub(super) layout: &'a LayoutOptions,
+    pub(super) request: &'a ClusterRequest,
     pub(super) binary: Option<&'a Path>,
     pub(super) ansible: Option<&'a Path>,
     /// The timeout of the whole command, if `--timeout` was given.
@@ -47,14 +46,14 @@ pub(super) struct HostsUpOptions<'a> {
 
 pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
-    let target = resolve(session, options.named, options.layout)?;
+    let target = resolve(session, options.request)?;
     save_context::check_writable(session, target.name().as_str())?;
     certificates::check_api_certificate(target.desired.topology())?;
     partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, &target)?;
     let lock = target.dir.lock()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
-    let mut target = resolve(session, options.named, options.layout)?;
+    let mut target = resolve(session, options.request)?;
     let ansible = find_ansible(session, options.ansible).await?;
     let change = observe_all(session, &target, &ssh, options).await?;
     let inspections = requirements::check(session, &ssh, &target.desired).await?;

@@ -4,6 +4,7 @@
 //! `runner::drill`.
 
 use super::target::load_existing;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::roll::LocalRollDriver;
@@ -13,8 +14,12 @@ use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
 
-pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) -> Result<Exit, CommandError> {
-    let (dir, saved, topology) = load_existing(session, None)?;
+pub(crate) async fn rolling_restart(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &RollOptions,
+) -> Result<Exit, CommandError> {
+    let (dir, saved, topology) = load_existing(session, request)?;
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
     let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
@@ -22,8 +27,12 @@ pub(crate) async fn rolling_restart(session: &Session, options: &RollOptions) ->
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
 }
 
-pub(crate) async fn drill(session: &Session, options: &DrillOptions) -> Result<DrillOutcome, CommandError> {
-    let (dir, saved, topology) = load_existing(session, None)?;
+pub(crate) async fn drill(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &DrillOptions,
+) -> Result<DrillOutcome, CommandError> {
+    let (dir, saved, topology) = load_existing(session, request)?;
     let plan = DrillPlan::new(options, &topology)?;
     let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let clients = plan.clients(&dir, &topology)?;

@@ -11,6 +11,7 @@ use infra::topology::{Topology, TopologyNode};
 use super::target;
 use crate::cluster::lifecycle::down_report::{DownReport, print_report};
 use crate::cluster::options::DownOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,8 +31,8 @@ pub(super) enum StopOutcome {
     Killed,
 }
 
-pub(crate) async fn run(session: &Session, down: &DownOptions) -> Result<Exit, CommandError> {
-    let (dir, _, topology) = target::load_existing(session, down.name.as_deref())?;
+pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &DownOptions) -> Result<Exit, CommandError> {
+    let (dir, _, topology) = target::load_existing(session, request)?;
     if down.dry_run {
         return dry_run(session, &dir, &running_nodes(&dir, &topology), down.delete_data);
     }
@@ -41,7 +42,7 @@ pub(crate) async fn run(session: &Session, down: &DownOptions) -> Result<Exit, C
     }
     let lock = dir.lock()?;
     // Another kvctl may have added or restarted nodes until now, especially during the prompt.
-    let (_, _, topology) = target::load_existing(session, Some(dir.cluster().as_str()))?;
+    let (_, _, topology) = target::load_existing(session, request)?;
     let running = running_nodes(&dir, &topology);
     let progress = session.ui.progress();
     let stops = running.iter().map(|(node, record)| stop(&dir, node, record, down.grace, &progress));

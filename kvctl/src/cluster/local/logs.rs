@@ -13,6 +13,7 @@ use kvnode_runtime::{clock, log_file};
 
 use super::target::load_existing;
 use crate::cluster::logs::{LogLine, LogOptions, LogSink, parse_line, selected_nodes};
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::session::Session;
 
@@ -38,8 +39,13 @@ struct LogTail {
 ///
 /// # Errors
 /// There is no such cluster or node.
-pub(crate) async fn run(session: &Session, logs: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
-    let (dir, _, topology) = load_existing(session, logs.name.as_deref())?;
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    logs: &LogOptions,
+    sink: LogSink<'_>,
+) -> Result<(), CommandError> {
+    let (dir, _, topology) = load_existing(session, request)?;
     let nodes = selected_nodes(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
     // Audit lines are rare, so both files of a log are searched in full.
     let window = if logs.audit { 2 * log_file::MAX_LOG_BYTES + TAIL_BYTES } else { TAIL_BYTES };

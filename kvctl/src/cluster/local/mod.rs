@@ -1,6 +1,6 @@
 //! Clusters whose nodes are processes on this machine.
 //!
-//! `target` selects the cluster and `report` prints how to use it. Most other files are one operation each.
+//! `target` loads the cluster and `report` prints how to use it. Most other files are one operation each.
 
 mod checks;
 mod disruptions;
@@ -13,7 +13,7 @@ mod target;
 mod up;
 
 use super::health::status::verdict_exit_code;
-use super::layout::LayoutOptions;
+use super::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -26,18 +26,9 @@ pub(super) use plan::run as plan;
 pub(super) use target::{ansible_inventory, count_nodes, desired_layout, load_existing, process_records};
 pub(super) use up::run as up;
 
-/// Returns the name of the cluster that `up` builds.
-pub(super) fn cluster_name(
-    session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<String, CommandError> {
-    Ok(target::resolve(session, named, layout)?.dir.cluster().to_string())
-}
-
 /// Runs `cluster status` for a local cluster.
-pub(super) async fn status(session: &Session, named: Option<&str>) -> Result<Exit, CommandError> {
-    let (dir, saved, topology) = load_existing(session, named)?;
+pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
+    let (dir, saved, topology) = load_existing(session, request)?;
     let assessment = checks::assess(&dir, &saved, &topology).await?;
     if session.is_machine_readable() {
         assessment.print_json(session, saved.formed, &[] as &[()])?;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::lost_data;
 use super::target::{self, LocalTarget};
 use crate::cluster::lifecycle::{certificates, partitions};
-use crate::cluster::options::PlanOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::ResizePlan;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -42,8 +42,8 @@ struct LocalPlanStep<'a> {
     disruptive: bool,
 }
 
-pub(crate) async fn run(session: &Session, plan: &PlanOptions) -> Result<Exit, CommandError> {
-    let target = target::resolve(session, plan.name.as_deref(), &plan.layout)?;
+pub(crate) async fn run(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
+    let target = target::resolve(session, request)?;
     partitions::warn_for_topology(session, &target.desired);
     preview(session, &target).await
 }

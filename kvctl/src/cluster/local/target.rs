@@ -1,15 +1,14 @@
-//! Selects a local cluster and its desired layout. Options override the file, which overrides the recorded layout and
-//! the default.
+//! Loads a local cluster and its desired layout. Options override the file, which overrides the recorded layout and the
+//! default.
 //!
 //! Changes to values that are fixed once the ring is formed are refused here.
 
-use std::path::Path;
-
-use infra::spec::{MAX_BYTES, Specification};
+use infra::spec::Specification;
 use infra::topology::{ClusterName, LocalSpec, Topology, TopologyNode};
 use serde_json::Map;
 
-use crate::cluster::layout::{LayoutOptions, invalid_spec_error, read_specification};
+use crate::cluster::layout::invalid_spec_error;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::{DesiredRing, ResizePlan};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -17,7 +16,7 @@ use crate::platform;
 use crate::provider::hosts::inventory::{AnsibleInventory, InventoryCluster};
 use crate::provider::local::process::{ProcessRecord, ProcessStatus};
 use crate::session::Session;
-use crate::state::{ClusterDir, LocalClusterState, read_bounded};
+use crate::state::{ClusterDir, LocalClusterState};
 
 /// The local cluster that a command operates on.
 #[derive(Debug)]
@@ -31,70 +30,50 @@ pub(super) struct LocalTarget {
     pub(super) desired: Topology,
 }
 
-/// Selects the cluster and its desired layout from a command's arguments.
+/// Combines a request with the cluster's saved state.
 ///
 /// # Errors
 /// The specification or the options are invalid, or would change a fixed value.
-pub(super) fn resolve(
-    session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<LocalTarget, CommandError> {
+pub(super) fn resolve(session: &Session, request: &ClusterRequest) -> Result<LocalTarget, CommandError> {
     platform::require_linux("a local cluster")?;
-    let from_file = layout.file.as_deref().map(read_file).transpose()?;
-    let cluster = match (&from_file, named) {
-        (Some(draft), Some(named)) if draft.cluster != named => {
-            let message = format!("the file describes cluster {}, the command names {named}", draft.cluster);
-            return Err(CommandError::usage(message).hint("omit the cluster's name from the command"));
-        }
-        (Some(draft), _) => session.cluster_name(Some(&draft.cluster))?,
-        (None, named) => session.cluster_name(named)?,
-    };
-    let dir = session.folder(&cluster);
+    let dir = cluster_dir(session, request)?;
     let saved = dir.load()?;
-    let remembered = saved.as_ref().map(|saved| saved.next.as_ref().unwrap_or(&saved.draft).clone());
-    let base =
-        from_file.or(remembered).unwrap_or_else(|| LocalSpec { cluster: cluster.to_string(), ..LocalSpec::default() });
-    let draft = layout.apply(base)?;
+    let base = match (request.specification(), &saved) {
+        (Some(Specification::Local(topology)), _) => topology.draft().clone(),
+        (_, Some(saved)) => saved.next.as_ref().unwrap_or(&saved.draft).clone(),
+        (_, None) => LocalSpec { cluster: dir.cluster().to_string(), ..LocalSpec::default() },
+    };
+    let draft = request.layout.apply(base)?;
+
     let Some(formed) = saved.as_ref().filter(|saved| saved.formed).map(|saved| &saved.draft) else {
         let topology = parse(draft)?;
         return Ok(LocalTarget { dir, saved, desired: topology.clone(), topology });
     };
     let desired = parse(draft.after(formed))?;
-    refuse_immutable_changes(&cluster, formed, desired.draft())?;
+    refuse_immutable_changes(dir.cluster(), formed, desired.draft())?;
     let topology = parse(formed.with(desired.draft()))?;
     let target = LocalTarget { dir, saved, topology, desired };
-    refuse_empty_file(layout, &target)?;
+    refuse_empty_file(request, &target)?;
     Ok(target)
 }
 
 /// Like [`resolve`], but returns only the cluster's directory and the layout that `up` would apply.
 pub(crate) fn desired_layout(
     session: &Session,
-    named: Option<&str>,
-    layout: &LayoutOptions,
+    request: &ClusterRequest,
 ) -> Result<(ClusterDir, Topology), CommandError> {
-    resolve(session, named, layout).map(|target| (target.dir, target.desired))
+    resolve(session, request).map(|target| (target.dir, target.desired))
 }
 
-/// Refuses to remove nodes because of an empty file. It means the default layout, but more often results from a failed
-/// template or copy.
-fn refuse_empty_file(layout: &LayoutOptions, target: &LocalTarget) -> Result<(), CommandError> {
+/// Refuses to remove nodes because of an empty file.
+fn refuse_empty_file(request: &ClusterRequest, target: &LocalTarget) -> Result<(), CommandError> {
+    let Some(file) = request.file.as_ref().filter(|file| file.is_empty()) else { return Ok(()) };
     let leaving: Vec<String> = target.leaving().iter().map(|node| node.name.to_string()).collect();
-    let Some(path) = layout.file.as_deref().filter(|_| !leaving.is_empty()) else { return Ok(()) };
-    if has_settings(&String::from_utf8_lossy(&read_bounded(path, MAX_BYTES as u64)?.unwrap_or_default())) {
+    if leaving.is_empty() {
         return Ok(());
     }
-    Err(CommandError::new(
-        Exit::Refused,
-        format!("{} is empty and would remove {}", path.display(), leaving.join(", ")),
-    )
-    .hint("nothing was changed; restore the file, or write the zones that you want into it"))
-}
-
-/// Whether a valid specification has a key outside its comments.
-fn has_settings(text: &str) -> bool {
-    text.lines().any(|line| line.split('#').next().is_some_and(|code| code.contains(':')))
+    Err(CommandError::new(Exit::Refused, format!("{} is empty and would remove {}", file.name(), leaving.join(", ")))
+        .hint("nothing was changed; restore the file, or write the zones that you want into it"))
 }
 
 impl LocalTarget {
@@ -123,11 +102,10 @@ impl LocalTarget {
 /// There is no such cluster.
 pub(crate) fn load_existing(
     session: &Session,
-    named: Option<&str>,
+    request: &ClusterRequest,
 ) -> Result<(ClusterDir, LocalClusterState, Topology), CommandError> {
-    session.refuse_api_only(named)?;
-    let cluster = session.cluster_name(named)?;
-    let dir = session.folder(&cluster);
+    let dir = cluster_dir(session, request)?;
+    let cluster = dir.cluster();
     let saved = dir.load()?.ok_or_else(|| {
         CommandError::usage(format!("there is no cluster {cluster} in {}", session.settings.state_dir.display()))
             .hint(format!("create it: kvctl cluster up {cluster}"))
@@ -140,18 +118,9 @@ fn parse(draft: LocalSpec) -> Result<Topology, CommandError> {
     Topology::parse(draft).map_err(|problems| invalid_spec_error(&problems))
 }
 
-fn read_file(path: &Path) -> Result<LocalSpec, CommandError> {
-    match read_specification(path)? {
-        Specification::Local(topology) => Ok(topology.draft().clone()),
-        Specification::Hosts(hosts) => {
-            let message = format!("{} describes cluster {} on hosts", path.display(), hosts.cluster());
-            Err(CommandError::usage(message).hint("this command is for clusters on this machine"))
-        }
-        Specification::Aws(network) => {
-            let message = format!("{} describes cluster {} on AWS", path.display(), network.cluster());
-            Err(CommandError::usage(message).hint("this command is for clusters on this machine"))
-        }
-    }
+fn cluster_dir(session: &Session, request: &ClusterRequest) -> Result<ClusterDir, CommandError> {
+    session.ui.caller.set_cluster(&request.label);
+    Ok(session.folder(&request.cluster_name()?))
 }
 
 fn refuse_immutable_changes(
@@ -187,7 +156,7 @@ pub(crate) fn count_nodes(dir: &ClusterDir) -> Result<(usize, usize), CommandErr
 
 /// The process records of a cluster by node name; empty if the cluster cannot be read.
 pub(crate) fn process_records(session: &Session, cluster: &str) -> Vec<(String, ProcessRecord)> {
-    let Ok((dir, _, topology)) = load_existing(session, Some(cluster)) else { return Vec::new() };
+    let Ok((dir, _, topology)) = load_existing(session, &ClusterRequest::recorded(cluster)) else { return Vec::new() };
     let record =
         |node: &TopologyNode| Some((node.name.to_string(), ProcessRecord::load(&dir.process_file(&node.name)).ok()??));
     topology.nodes().iter().filter_map(record).collect()

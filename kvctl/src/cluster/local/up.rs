@@ -17,12 +17,12 @@ use nix::sys::signal::Signal;
 
 use super::target::{self, LocalTarget};
 use super::{down, lost_data, plan, report};
-use crate::cluster::layout::LayoutOptions;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
 use crate::cluster::options::UpOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -44,9 +44,9 @@ const TIMEOUT_PER_RESTART: Duration = Duration::from_secs(30);
 /// How often the process of an awaited node is checked.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<Exit, CommandError> {
     let began = clock::monotonic_now();
-    let mut target = target::resolve(session, up.name.as_deref(), &up.layout)?;
+    let mut target = target::resolve(session, request)?;
     partitions::warn_for_topology(session, &target.desired);
     certificates::check_api_certificate(&target.desired)?;
     if let Some(api) = &target.desired.draft().api_certificate {
@@ -59,7 +59,7 @@ pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, Comma
     save_context::check_writable(session, target.dir.cluster().as_str())?;
     let lock = target.dir.prepare()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
-    target = target::resolve(session, up.name.as_deref(), &up.layout)?;
+    target = target::resolve(session, request)?;
     if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.require_consent(session)?;
     }
@@ -81,8 +81,8 @@ pub(crate) async fn run(session: &Session, up: &UpOptions) -> Result<Exit, Comma
         save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
         return report::print_up_report(session, &target, is_renewed, began);
     }
-    let binary = find_binary(session, &target, up)?;
-    refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, up)?;
+    let binary = find_binary(session, &target, request, up)?;
+    refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
     let restarts =
         process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
     let default_timeout = DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX);
@@ -117,24 +117,30 @@ fn refuse_blocked(process_plan: &Decided) -> Result<(), CommandError> {
 }
 
 /// Finds the kvnode binary. If it is missing, the hint repeats this command with `--kvnode`.
-fn find_binary(session: &Session, target: &LocalTarget, up: &UpOptions) -> Result<PathBuf, CommandError> {
+fn find_binary(
+    session: &Session,
+    target: &LocalTarget,
+    request: &ClusterRequest,
+    up: &UpOptions,
+) -> Result<PathBuf, CommandError> {
     plan::find_binary(session, target, up.kvnode.as_deref()).map_err(|error| match error {
         launch::Error::NoProgram { .. } => CommandError::failed(error.to_string())
-            .hint(format!("nothing was changed; name it: {} --kvnode PATH", retry_command(&up.layout, None, None))),
+            .hint(format!("nothing was changed; name it: {} --kvnode PATH", retry_command(request, None, None))),
         other => other.into(),
     })
 }
 
 /// Rebuilds the `cluster up` command line for a hint, optionally with other ports.
-fn retry_command(layout: &LayoutOptions, other: Option<&[(&'static str, u16)]>, kvnode: Option<&Path>) -> String {
+fn retry_command(request: &ClusterRequest, other: Option<&[(&'static str, u16)]>, kvnode: Option<&Path>) -> String {
     let kvnode = kvnode.map(|path| format!("--kvnode {}", crate::advice::quote_path(path)));
-    let args = layout.to_args(other.unwrap_or_default()).into_iter().chain(kvnode);
+    let args = request.to_args(other.unwrap_or_default()).into_iter().chain(kvnode);
     std::iter::once("kvctl cluster up".to_owned()).chain(args).collect::<Vec<_>>().join(" ")
 }
 
 fn refuse_taken_ports(
     conflicts: &[ports::PortConflict],
     target: &LocalTarget,
+    request: &ClusterRequest,
     up: &UpOptions,
 ) -> Result<(), CommandError> {
     if conflicts.is_empty() {
@@ -144,7 +150,7 @@ fn refuse_taken_ports(
     let error = CommandError::failed(lines.join("\n")).hint("nothing was changed");
     Err(match ports::suggest_ports(target.topology.nodes(), conflicts) {
         Some(other) => {
-            error.hint(format!("other ports: {}", retry_command(&up.layout, Some(&other), up.kvnode.as_deref())))
+            error.hint(format!("other ports: {}", retry_command(request, Some(&other), up.kvnode.as_deref())))
         }
         None => error,
     })

@@ -12,7 +12,7 @@ use certificates::write_public;
 use infra::network::NODE_EXPORTER_PORT;
 use serde::Serialize;
 
-use super::dispatch::{ClusterHandle, ClusterNode};
+use super::dispatch::{ClusterHandle, ClusterNode, Target};
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::state::{Error, secrets};
@@ -36,8 +36,8 @@ pub(crate) struct MonitoringFiles {
 ///
 /// # Errors
 /// This machine does not manage the cluster, or the directory cannot be written.
-pub(crate) fn write(session: &Session, directory: &Path) -> Result<MonitoringFiles, CommandError> {
-    let cluster = ClusterHandle::find(session)?;
+pub(crate) fn write(session: &Session, target: &Target, directory: &Path) -> Result<MonitoringFiles, CommandError> {
+    let cluster = ClusterHandle::find(session, target)?;
     let failed = |action, path: PathBuf| move |source| Error::Io { action, path, source };
     let ca_file = secrets::ca_file(cluster.dir());
     let ca = text_file::read(&ca_file, MAX_CA_BYTES).map_err(failed("read", ca_file.clone()))?;

@@ -20,10 +20,9 @@ use crate::ui::pluralize;
 /// Maximum number of unused waivers or baseline entries listed by name.
 const MAX_LISTED_UNUSED: usize = 5;
 
-/// The baseline, waivers and severity threshold that decide which findings count.
+/// The baseline and severity threshold that decide, with the subject's waivers, which findings count.
 pub(super) struct AcceptanceRules {
     baseline: Option<Baseline>,
-    waivers: Vec<Waiver>,
     threshold: FailureThreshold,
     /// Whether only the changes of a plan are checked, so that most waivers and baseline entries match nothing.
     only_changes: bool,
@@ -38,11 +37,11 @@ pub(super) struct EvaluatedReport {
 }
 
 impl AcceptanceRules {
-    /// Loads the baseline and threshold from the options, and the waivers from the specification.
+    /// Loads the baseline and threshold from the options.
     ///
     /// # Errors
     /// The baseline cannot be read.
-    pub(super) fn read(verify: &VerifyOptions, subject: &VerifySubject) -> Result<Self, CommandError> {
+    pub(super) fn read(verify: &VerifyOptions) -> Result<Self, CommandError> {
         let baseline = verify.baseline.as_deref().map(|path| {
             let wrong = |error: &dyn std::error::Error| {
                 CommandError::usage(format!("{} cannot be used", path.display()))
@@ -52,8 +51,7 @@ impl AcceptanceRules {
             let text = files::read(path, baseline::MAX_BYTES)?;
             Baseline::parse(&text).map_err(|error| wrong(&error))
         });
-        let waivers = subject.waivers().to_vec();
-        Ok(Self { baseline: baseline.transpose()?, waivers, threshold: verify.fail_on, only_changes: verify.changes })
+        Ok(Self { baseline: baseline.transpose()?, threshold: verify.fail_on, only_changes: verify.changes })
     }
 
     /// Runs the checks on an observation and marks the accepted findings.
@@ -66,7 +64,7 @@ impl AcceptanceRules {
         seen: &VerifyObservation,
     ) -> Result<EvaluatedReport, CommandError> {
         let mut notes = seen.notes.clone();
-        let report = self.accept(subject.run_checks(seen), &mut notes)?;
+        let report = self.accept(subject.run_checks(seen), subject.waivers(), &mut notes)?;
         let mut document =
             VerifyDocument::new(report, subject.name(seen), subject.origin(), seen.taken.clone(), seen.calls);
         if let Some(path) = &subject.specification {
@@ -77,8 +75,13 @@ impl AcceptanceRules {
         Ok(EvaluatedReport { document, notes })
     }
 
-    fn accept(&self, mut report: VerifyReport, notes: &mut Vec<String>) -> Result<VerifyReport, CommandError> {
-        let (now, mut waivers) = (files::now_rfc3339(), self.waivers.clone());
+    fn accept(
+        &self,
+        mut report: VerifyReport,
+        waivers: &[Waiver],
+        notes: &mut Vec<String>,
+    ) -> Result<VerifyReport, CommandError> {
+        let (now, mut waivers) = (files::now_rfc3339(), waivers.to_vec());
         let is_expired =
             |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
         for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {

@@ -17,6 +17,7 @@ use super::options::{Input, VerifyOptions};
 use super::source_dir::SourceDir;
 use super::terragrunt;
 use crate::cluster::aws;
+use crate::cluster::spec_file::{is_stdin, read_stdin};
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::ui::pluralize;
@@ -70,8 +71,9 @@ impl AllGroupsScope {
             region: verify.region.clone(),
             profile: None,
         };
-        if let Some(path) = &verify.layout.file {
-            let parsed = spec::parse_policy(&read(path, spec::MAX_BYTES)?);
+        if let Some(path) = &verify.file {
+            let text = if is_stdin(path) { read_stdin()? } else { read(path, spec::MAX_BYTES)? };
+            let parsed = spec::parse_policy(&text);
             let (policy, network) =
                 parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;
             account.policy = policy;

@@ -10,6 +10,7 @@ use infra::verify::snapshot::{MAX_BYTES, SnapshotSource};
 use infra::verify::terraform::ReadError;
 
 use super::terragrunt;
+use crate::cluster::spec_file::is_stdin;
 use crate::error::CommandError;
 use crate::provider::saved_plan;
 use crate::session::Session;
@@ -19,10 +20,6 @@ const LIMIT: u64 = MAX_BYTES as u64;
 const ZIP_SIGNATURE: &[u8] = b"PK\x03\x04";
 const TERRAFORM_HINT: &str =
     "to create it: terraform plan -out PLANFILE, then terraform show -json PLANFILE (omit PLANFILE for the state)";
-
-fn is_stdin(path: &Path) -> bool {
-    path == Path::new("-")
-}
 
 /// The name of an input in messages.
 pub(super) fn name(path: &Path) -> String {

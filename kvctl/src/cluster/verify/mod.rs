@@ -1,6 +1,6 @@
 //! Verifies a cluster against its specification. The checks themselves are in `infra::verify`.
 //!
-//! `source` selects the cluster and observes it, with `machine` for a local one and `all_groups` for none. `desired`
+//! `source` loads the cluster and observes it, with `machine` for a local one and `all_groups` for none. `desired`
 //! lists the expected resources, `acceptance` applies thresholds and waivers, and `output` prints the report. `watch`
 //! repeats this. `input` reads plans and states, and `source_dir` their `.tf` files, which `terragrunt` finds in
 //! its layout. Only `fix` changes anything.
@@ -23,24 +23,32 @@ mod watch;
 pub(crate) use options::{FailureThreshold, Input, VerifyOptions};
 pub(crate) use output::print_failure_event;
 
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-pub(super) async fn run(session: &Session, verify: &VerifyOptions, input: Input) -> Result<Exit, CommandError> {
+/// Verifies the requested cluster, or without one all security groups.
+pub(super) async fn run(
+    session: &Session,
+    request: Option<&ClusterRequest>,
+    verify: &VerifyOptions,
+    input: Input,
+) -> Result<Exit, CommandError> {
     if verify.watch {
         watch::check_format(session)?;
     }
-    let resolve = || {
-        let subject = source::resolve(session, verify, input.clone())?;
-        acceptance::AcceptanceRules::read(verify, &subject).map(|rules| (subject, rules))
-    };
-    if input == Input::Live && !verify.all_groups {
-        // Report wrong options before AWS is called.
-        resolve()?;
-        super::aws::refresh_specification(session, verify.name.as_deref(), &verify.layout).await;
+
+    // Report wrong options before AWS is called. The baseline may be a pipe, so it is read only here.
+    let mut subject = source::resolve(session, request, verify, input.clone())?;
+    let rules = acceptance::AcceptanceRules::read(verify)?;
+    if input == Input::Live
+        && let Some(cluster) = request
+    {
+        super::aws::refresh_specification(session, cluster).await;
+        subject = source::resolve(session, request, verify, input)?;
     }
-    let (subject, rules) = resolve()?;
+
     if let Some(path) = &verify.undo {
         return undo(session, path, &subject).await;
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use infra::verify::check::Topic;
 use infra::verify::finding::Severity;
 
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::layout::Provider;
 
 /// Options of `kvctl verify`.
 #[derive(Debug)]
@@ -16,9 +16,9 @@ use crate::cluster::layout::LayoutOptions;
 pub(crate) struct VerifyOptions {
     /// The topic to verify; `None` means all topics.
     pub(crate) topic: Option<Topic>,
-    /// Name of the cluster.
-    pub(crate) name: Option<String>,
-    pub(crate) layout: LayoutOptions,
+    /// The value of `-f`. It is read here only as the policy for all groups.
+    pub(crate) file: Option<PathBuf>,
+    pub(crate) provider: Option<Provider>,
     pub(crate) fail_on: FailureThreshold,
     /// A file from `--write-baseline`, with known findings that do not count.
     pub(crate) baseline: Option<PathBuf>,
@@ -40,8 +40,6 @@ pub(crate) struct VerifyOptions {
     pub(crate) undo: Option<PathBuf>,
     /// Dial the ports of a local cluster as an unauthenticated client.
     pub(crate) probe: bool,
-    /// Check every security group instead of a cluster.
-    pub(crate) all_groups: bool,
     /// Compare a plan with its prior state.
     pub(crate) changes: bool,
     /// The root module of the plan or state.

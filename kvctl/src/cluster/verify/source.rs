@@ -22,6 +22,7 @@ use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::{desired, machine};
 use crate::cluster::local::load_existing;
+use crate::cluster::request::ClusterRequest;
 use crate::cluster::{aws, aws_target};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -87,18 +88,24 @@ enum ObservedData {
 ///
 /// # Errors
 /// The options conflict, or name something that does not exist.
-pub(super) fn resolve(session: &Session, verify: &VerifyOptions, from: Input) -> Result<VerifySubject, CommandError> {
-    if verify.all_groups {
+pub(super) fn resolve(
+    session: &Session,
+    request: Option<&ClusterRequest>,
+    verify: &VerifyOptions,
+    from: Input,
+) -> Result<VerifySubject, CommandError> {
+    let Some(request) = request else {
         let cluster = VerifyTarget::Account(AllGroupsScope::from_options(verify, &from)?);
         // Code scanning tools need a file to attach results to.
         let specification = match &from {
             Input::TerraformPlan(path) | Input::TerraformState(path) | Input::DescribedGroups(path) => {
                 Some(path.clone())
             }
-            _ => verify.layout.file.clone(),
+            _ => verify.file.clone(),
         };
         return Ok(VerifySubject { from, topics: [Topic::SgRules].into(), cluster, specification });
-    }
+    };
+
     if matches!(from, Input::DescribedGroups(_)) {
         return Err(
             CommandError::usage("a list of security groups does not describe a cluster").hint("add --all-groups")
@@ -122,22 +129,27 @@ pub(super) fn resolve(session: &Session, verify: &VerifyOptions, from: Input) ->
                 .hint(format!("it has {}; for a cluster in AWS, add --provider aws", names.join(", "))));
         }
     };
-    let cluster = if local { resolve_local_target(session, verify)? } else { resolve_network_target(session, verify)? };
-    Ok(VerifySubject { from, topics, cluster, specification: verify.layout.file.clone() })
+    let cluster =
+        if local { resolve_local_target(session, request, verify)? } else { resolve_network_target(session, request)? };
+    Ok(VerifySubject { from, topics, cluster, specification: verify.file.clone() })
 }
 
-fn resolve_local_target(session: &Session, verify: &VerifyOptions) -> Result<VerifyTarget, CommandError> {
-    if verify.layout.file.is_some() {
+fn resolve_local_target(
+    session: &Session,
+    request: &ClusterRequest,
+    verify: &VerifyOptions,
+) -> Result<VerifyTarget, CommandError> {
+    if verify.file.is_some() {
         return Err(CommandError::usage("a local cluster is always checked against the layout saved by `cluster up`")
             .hint("omit the file"));
     }
-    let (dir, saved, topology) = load_existing(session, verify.name.as_deref())?;
+    let (dir, saved, topology) = load_existing(session, request)?;
     let (saved, topology) = (Box::new(saved), Box::new(topology));
     Ok(VerifyTarget::Local { folder: dir, saved, topology, probe: verify.probe })
 }
 
-fn resolve_network_target(session: &Session, verify: &VerifyOptions) -> Result<VerifyTarget, CommandError> {
-    let target = aws_target::resolve(session, verify.name.as_deref(), &verify.layout)?;
+fn resolve_network_target(session: &Session, request: &ClusterRequest) -> Result<VerifyTarget, CommandError> {
+    let target = aws_target::resolve(session, request)?;
     if !target.network.is_placed() {
         let message = format!("the addresses of {} in its VPC are not known on this machine", target.name);
         return Err(CommandError::usage(message)

@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::dispatch;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::dispatch::{self, Target};
+use crate::cluster::layout::Provider;
 use crate::cluster::options::AdoptOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
@@ -42,17 +42,15 @@ pub struct AdoptArgs {
     pub provider: Option<Provider>,
 }
 
-pub(super) async fn run(session: &Session, adopt: &AdoptArgs) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &Target, adopt: &AdoptArgs) -> Result<Exit, CommandError> {
     let options = AdoptOptions {
-        name: adopt.name.clone(),
-        layout: LayoutOptions::new(adopt.file.as_deref(), adopt.provider),
         engine: adopt.engine,
         terraform: adopt.terraform.clone(),
         kvnode: adopt.kvnode.clone(),
         dry_run: adopt.dry_run,
         timeout: adopt.timeout,
     };
-    dispatch::adopt(session, &options).await
+    dispatch::adopt(session, target, &options).await
 }
 
 // Names of release 0.3.0.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::flags::{AnsibleArgs, EngineArgs, tool_options};
-use crate::cluster::dispatch;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::dispatch::{self, Target};
+use crate::cluster::layout::Provider;
 use crate::cluster::options::DownOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -31,7 +31,7 @@ pub struct DownArgs {
     /// Time limit for the whole command [default in aws: 45m, with Terraform 60m]
     #[arg(long, value_name = "DURATION", value_parser = units::parse_duration_arg)]
     pub timeout: Option<Duration>,
-    /// Specification file that identifies the cluster (hosts, aws)
+    /// Specification file that identifies the cluster
     #[arg(short, long, value_name = "CLUSTER.YAML")]
     pub file: Option<PathBuf>,
     /// Where the cluster runs: local, hosts or aws [default: from the file or the context, else local]
@@ -43,17 +43,15 @@ pub struct DownArgs {
     pub ansible: AnsibleArgs,
 }
 
-pub(super) async fn run(session: &Session, down: &DownArgs) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &Target, down: &DownArgs) -> Result<Exit, CommandError> {
     let options = DownOptions {
-        name: down.name.clone(),
-        layout: LayoutOptions::new(down.file.as_deref(), down.provider),
         tools: tool_options(&down.engine, &down.ansible),
         delete_data: down.delete_data,
         dry_run: down.dry_run,
         grace: down.grace,
         timeout: down.timeout,
     };
-    dispatch::down(session, &options).await
+    dispatch::down(session, target, &options).await
 }
 
 // Names of release 0.3.0.

@@ -42,7 +42,7 @@ pub(super) fn tool_options(engine: &EngineArgs, ansible: &AnsibleArgs) -> ToolOp
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Layout")]
 pub struct LayoutArgs {
-    /// Cluster specification file; options override its settings
+    /// Cluster specification file, or `-` for standard input; options override it
     #[arg(short, long, value_name = "CLUSTER.YAML")]
     pub file: Option<PathBuf>,
     /// Where the nodes run: local (this machine), hosts (existing machines, over SSH) or aws [default: from the file or
@@ -78,12 +78,11 @@ pub struct LayoutArgs {
 impl LayoutArgs {
     /// Returns the arguments that select the cluster to which these flags apply.
     pub(crate) fn select<'a>(&'a self, name: Option<&'a str>) -> ClusterArguments<'a> {
-        ClusterArguments::new(name, self.file.as_deref(), self.provider).or_new()
+        ClusterArguments::with_layout(name, self.file.as_deref(), self.layout())
     }
 
     pub(super) fn layout(&self) -> LayoutOptions {
         LayoutOptions {
-            file: self.file.clone(),
             provider: self.provider,
             zones: self.zones.clone(),
             nodes_per_zone: self.nodes_per_zone,
@@ -140,7 +139,6 @@ mod tests {
         use crate::commands::cluster;
 
         let layout = LayoutOptions {
-            file: Some("my cluster.yaml".into()),
             provider: Some(Provider::Local),
             zones: Some("x,y".to_owned()),
             nodes_per_zone: Some(2),
@@ -152,14 +150,12 @@ mod tests {
             accept_zone_outage: true,
         };
         let args = layout.to_args(&[("api-port", 10_080), ("peer-port", 8946)]).join(" ");
-        assert!(args.contains("--file 'my cluster.yaml'"), "{args}");
-        let line = format!("kvctl cluster up {}", args.replace("'my cluster.yaml'", "file"));
+        let line = format!("kvctl cluster up {args}");
         let Ok(Cli { command: Command::Cluster(cluster::Command::Up(up)), .. }) = Cli::try_parse_from(line.split(' '))
         else {
             panic!("{line}")
         };
-        let expected =
-            LayoutOptions { file: Some("file".into()), api_port: Some(10_080), peer_port: Some(8946), ..layout };
+        let expected = LayoutOptions { api_port: Some(10_080), peer_port: Some(8946), ..layout };
         assert_eq!(format!("{:?}", up.layout.layout()), format!("{expected:?}"));
     }
 }

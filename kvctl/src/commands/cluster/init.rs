@@ -10,6 +10,8 @@ use infra::spec::{self, Specification};
 
 use super::flags::LayoutArgs;
 use crate::cluster::dispatch;
+use crate::cluster::spec_file::described_cluster;
+use crate::context::REMOTE;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -47,6 +49,8 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
         session.ui.note(format!("the region is {}; --region chooses another", network.region()));
     }
 
+    warn_of_unused_settings(session, init, described_cluster(&specification));
+
     let text = spec::render(&specification);
     if init.to.as_os_str() == "-" {
         session.ui.bytes(text.as_bytes())?;
@@ -59,6 +63,18 @@ pub(super) async fn run(session: &Session, init: &InitArgs) -> Result<Exit, Comm
     let before = dispatch::required_edit(&specification).map(|edit| format!("{edit}, then ")).unwrap_or_default();
     session.ui.note(format!("wrote {shown}; {before}preview the changes: kvctl cluster plan -f {shown}"));
     Ok(Exit::Ok)
+}
+
+/// `init` starts from the defaults, so its file would shrink an existing cluster of that name.
+fn warn_of_unused_settings(session: &Session, init: &InitArgs, name: &str) {
+    if init.layout.file.is_some() {
+        session.ui.warn("warning: init does not use --file; to choose the file that it writes, use --to");
+    }
+    if dispatch::list(session).is_ok_and(|known| known.iter().any(|row| row.name == name && row.provider != REMOTE)) {
+        session.ui.warn(format!(
+            "warning: cluster {name} exists, and init does not use its settings; to print them: kvctl cluster spec {name}"
+        ));
+    }
 }
 
 // Names of release 0.3.0.

@@ -9,12 +9,16 @@ pub mod init;
 pub mod list;
 pub mod plan;
 pub mod share;
+#[doc(hidden)]
+pub mod spec;
 pub mod status;
 pub mod top;
 #[doc(hidden)]
 pub mod unprotect;
 pub mod up;
 
+use crate::cluster::dispatch::Target;
+pub use crate::compat::commands::run_cluster as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -40,6 +44,9 @@ pub enum Command {
     /// Show a cluster's health (exit 0: healthy, 10: unhealthy, 11: unknown)
     #[command(after_help = "Examples:\n  kvctl cluster status\n  kvctl cluster status demo -o json")]
     Status(status::StatusArgs),
+    /// Print the cluster.yaml of an existing cluster, which `up` finds unchanged
+    #[command(after_help = "Example:\n  kvctl cluster spec > cluster.yaml")]
+    Spec(spec::SpecArgs),
     /// Stop a cluster; its data is kept unless --delete-data is given
     #[command(after_help = "Examples:\n  kvctl cluster down\n  kvctl cluster down demo --delete-data")]
     Down(down::DownArgs),
@@ -58,16 +65,21 @@ pub enum Command {
 }
 
 /// Runs `kvctl cluster`.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(
+    session: &Session,
+    target: Option<&Target>,
+    command: &Command,
+) -> Result<Exit, CommandError> {
     match command {
         Command::Init(init) => init::run(session, init).await,
-        Command::Plan(plan) => plan::run(session, plan).await,
-        Command::Up(up) => up::run(session, up).await,
-        Command::Status(status) => status::run(session, status).await,
-        Command::Down(down) => down::run(session, down).await,
-        Command::Unprotect(args) => unprotect::run(session, args).await,
-        Command::Adopt(adopt) => adopt::run(session, adopt).await,
-        Command::Share(share) => share::run(session, share).await,
+        Command::Plan(plan) => plan::run(session, Target::declared(target), plan).await,
+        Command::Up(up) => up::run(session, Target::declared(target), up).await,
+        Command::Status(_) => status::run(session, Target::declared(target)).await,
+        Command::Spec(_) => spec::run(session, Target::declared(target)).await,
+        Command::Down(down) => down::run(session, Target::declared(target), down).await,
+        Command::Unprotect(_) => unprotect::run(session, Target::declared(target)).await,
+        Command::Adopt(adopt) => adopt::run(session, Target::declared(target), adopt).await,
+        Command::Share(share) => share::run(session, Target::declared(target), share).await,
         Command::List(list) => list::run(session, list).await,
     }
 }

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::PlanOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,15 +30,13 @@ pub struct ClusterPlanArgs {
     pub layout: LayoutArgs,
 }
 
-pub(super) async fn run(session: &Session, plan: &ClusterPlanArgs) -> Result<Exit, CommandError> {
+pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanArgs) -> Result<Exit, CommandError> {
     let options = PlanOptions {
-        name: plan.name.clone(),
         skip_preflight: plan.skip_preflight,
-        layout: plan.layout.layout(),
         tools: tool_options(&plan.engine, &plan.ansible),
         out: plan.out.clone(),
     };
-    dispatch::plan(session, &options).await
+    dispatch::plan(session, target, &options).await
 }
 
 // Names of release 0.3.0.

@@ -4,8 +4,7 @@
 
 use std::path::PathBuf;
 
-use crate::cluster::dispatch;
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::ShareOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -30,15 +29,9 @@ pub struct ShareArgs {
     pub file: Option<PathBuf>,
 }
 
-pub(super) async fn run(session: &Session, share: &ShareArgs) -> Result<Exit, CommandError> {
-    let options = ShareOptions {
-        name: share.name.clone(),
-        layout: LayoutOptions::new(share.file.as_deref(), None),
-        fetch: share.fetch,
-        stop: share.stop,
-        kms_key: share.kms_key.clone(),
-    };
-    dispatch::share(session, &options).await
+pub(super) async fn run(session: &Session, target: &Target, share: &ShareArgs) -> Result<Exit, CommandError> {
+    let options = ShareOptions { fetch: share.fetch, stop: share.stop, kms_key: share.kms_key.clone() };
+    dispatch::share(session, target, &options).await
 }
 
 // Names of release 0.3.0.

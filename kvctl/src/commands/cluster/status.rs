@@ -4,8 +4,8 @@
 
 use std::path::PathBuf;
 
-use crate::cluster::dispatch;
-use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::dispatch::{self, Target};
+use crate::cluster::layout::Provider;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -15,7 +15,7 @@ use crate::session::Session;
 pub struct StatusArgs {
     /// Name of the cluster [default: that of the context, or local]
     pub name: Option<String>,
-    /// Specification file to compare the cluster with (hosts, aws)
+    /// Specification file that identifies the cluster; on hosts and in AWS, the cluster is compared with it
     #[arg(short, long, value_name = "CLUSTER.YAML")]
     pub file: Option<PathBuf>,
     /// Where the cluster runs: local, hosts or aws [default: from the file or the context, else local]
@@ -23,9 +23,8 @@ pub struct StatusArgs {
     pub provider: Option<Provider>,
 }
 
-pub(super) async fn run(session: &Session, status: &StatusArgs) -> Result<Exit, CommandError> {
-    dispatch::status(session, status.name.as_deref(), &LayoutOptions::new(status.file.as_deref(), status.provider))
-        .await
+pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
+    dispatch::status(session, target).await
 }
 
 // Names of release 0.3.0.

@@ -4,8 +4,7 @@
 
 use std::path::PathBuf;
 
-use crate::cluster::dispatch;
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::dispatch::{self, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -20,6 +19,6 @@ pub struct UnprotectArgs {
     pub(crate) file: Option<PathBuf>,
 }
 
-pub(super) async fn run(session: &Session, args: &UnprotectArgs) -> Result<Exit, CommandError> {
-    dispatch::unprotect(session, args.name.as_deref(), &LayoutOptions::new(args.file.as_deref(), None)).await
+pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
+    dispatch::unprotect(session, target).await
 }

@@ -9,7 +9,7 @@ use infra::plan::ReplacementRequest;
 use infra::topology::NodeName;
 
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::UpOptions;
 use crate::data::backup::rebuild;
 use crate::error::CommandError;
@@ -72,10 +72,15 @@ pub struct UpArgs {
     pub layout: LayoutArgs,
 }
 
-pub(super) async fn run(session: &Session, up: &UpArgs) -> Result<Exit, CommandError> {
+impl UpArgs {
+    /// Whether it deletes data, or puts other data in its place.
+    pub(crate) fn replaces_data(&self) -> bool {
+        !self.dry_run && (self.restore_from.is_some() || self.start_empty || !self.replace_volume.is_empty())
+    }
+}
+
+pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Result<Exit, CommandError> {
     let options = UpOptions {
-        name: up.name.clone(),
-        layout: up.layout.layout(),
         tools: tool_options(&up.engine, &up.ansible),
         kvnode: up.kvnode.clone(),
         dry_run: up.dry_run,
@@ -93,8 +98,8 @@ pub(super) async fn run(session: &Session, up: &UpArgs) -> Result<Exit, CommandE
         timeout: up.timeout,
     };
     match &up.restore_from {
-        Some(source) => Box::pin(rebuild::run(session, &options, source, &up.identity)).await,
-        None => dispatch::up(session, &options).await,
+        Some(source) => Box::pin(rebuild::run(session, target, &options, source, &up.identity)).await,
+        None => dispatch::up(session, target, &options).await,
     }
 }
 

@@ -8,8 +8,9 @@ use std::path::PathBuf;
 
 use infra::comparison::ComparisonOutcome;
 
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::dispatch::Target;
 use crate::cluster::{aws_target, compare};
+pub use crate::compat::commands::run_compare as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -48,18 +49,21 @@ pub struct CompareEnginesArgs {
 ///
 /// # Errors
 /// The command line or a file is wrong (exit 2), or Terraform cannot plan.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let Command::Engines(engines) = command;
-    let result = observe_and_report(session, engines).await;
+    let result = observe_and_report(session, target, engines).await;
     if let Err(error) = &result {
         output::print_failure_event(session, error.exit())?;
     }
     result
 }
 
-async fn observe_and_report(session: &Session, engines: &CompareEnginesArgs) -> Result<Exit, CommandError> {
-    let target =
-        aws_target::resolve(session, engines.name.as_deref(), &LayoutOptions::new(engines.file.as_deref(), None))?;
+async fn observe_and_report(
+    session: &Session,
+    target: &Target,
+    engines: &CompareEnginesArgs,
+) -> Result<Exit, CommandError> {
+    let target = aws_target::resolve(session, &target.request)?;
     let (from, with) = (engines.from.as_deref(), engines.with.as_deref());
     let comparison = compare::engines(session, &target, from, with, engines.terraform.as_deref()).await?;
     let exit = match comparison.outcome() {

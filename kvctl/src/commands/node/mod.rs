@@ -8,6 +8,8 @@ mod change;
 mod list;
 mod shell;
 
+use crate::cluster::dispatch::Target;
+pub use crate::compat::commands::run_node as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -42,7 +44,7 @@ pub enum Command {
 ///
 /// # Errors
 /// No node responds, or the change is refused.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::List => list::run(session).await,
         Command::Drain(args) => change::drain(session, args).await,
@@ -50,6 +52,6 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
         Command::Undrain(args) => change::undrain(session, args).await,
         Command::Decommission(args) => change::decommission(session, args).await,
         Command::Replace(replace) => change::replace(session, replace).await,
-        Command::Shell(shell) => shell::run(session, shell).await,
+        Command::Shell(shell) => shell::run(session, target, shell).await,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It needs no open port and no SSH key. IAM policies control access, and AWS records each session.
 
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -18,6 +18,6 @@ pub struct NodeShellArgs {
 ///
 /// # Errors
 /// The cluster is not in AWS, or its machine cannot be reached.
-pub(super) async fn run(session: &Session, shell: &NodeShellArgs) -> Result<Exit, CommandError> {
-    dispatch::shell(session, &shell.node).await
+pub(super) async fn run(session: &Session, target: &Target, shell: &NodeShellArgs) -> Result<Exit, CommandError> {
+    dispatch::shell(session, target, &shell.node).await
 }

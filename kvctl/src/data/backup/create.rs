@@ -91,7 +91,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let Some(file) = place else { return Ok(None) };
     if options.prefix.is_empty()
         && !head.without_quorum
-        && let Ok(managed) = ClusterHandle::recorded(session, None)
+        && let Ok(managed) = ClusterHandle::of_session(session)
     {
         managed.note_backup(&file, head.micros() / 1_000_000);
     }

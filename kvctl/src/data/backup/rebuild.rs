@@ -9,7 +9,7 @@ use formats::name::BackupSeries;
 
 use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome};
 use crate::advice::quote_path;
-use crate::cluster::dispatch;
+use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::{ApiAccess, UpOptions};
 use crate::data::bulk;
 use crate::error::CommandError;
@@ -19,11 +19,12 @@ use crate::ui::{OutputMode, pluralize};
 
 pub(crate) async fn run(
     session: &Session,
+    target: &Target,
     up: &UpOptions,
     source: &Path,
     identities: &[PathBuf],
 ) -> Result<Exit, CommandError> {
-    let (cluster, mut restoring) = dispatch::restore_session(session, up)?;
+    let (cluster, mut restoring) = dispatch::restore_session(session, target)?;
     // Standard output belongs to the report of `up`.
     restoring.settings.output = OutputMode::Table;
     let options = RestoreOptions {
@@ -41,7 +42,7 @@ pub(crate) async fn run(
     let backup = backup.map_err(|error| error.map_text(without_options))?;
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
-    let exit = Box::pin(dispatch::up(session, up)).await?;
+    let exit = Box::pin(dispatch::up(session, target, up)).await?;
     if up.dry_run {
         return Ok(if exit == Exit::Ok { Exit::Findings } else { exit });
     }

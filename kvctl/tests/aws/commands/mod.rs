@@ -18,6 +18,7 @@ pub(crate) mod safeguards;
 mod saved_plans;
 pub(crate) mod services;
 mod specification;
+mod target;
 mod uploads;
 
 use crate::harness::{AwsTestBed, KvctlRun};

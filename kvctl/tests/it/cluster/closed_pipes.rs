@@ -61,6 +61,7 @@ const CREDENTIALS: &[Row] = &[
 
 const REPORTS: &[Row] = &[
     ("cluster list", 0),
+    ("cluster spec", 0),
     ("cluster init --to new.yaml", 0),
     ("node list", 0),
     ("ring show", 0),

@@ -36,6 +36,7 @@ mod runbook_fixes;
 mod runbooks;
 mod signals;
 mod state;
+mod target;
 mod terraform_state;
 mod token_expiry;
 mod unused_input;

@@ -46,7 +46,7 @@ fn port_options() -> String {
 }
 
 #[test]
-fn no_command_moves_on_to_another_cluster_after_the_selected_one_is_deleted() {
+fn no_data_of_another_cluster_is_lost_after_the_selected_one_is_deleted() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put precious 1");
     let pids = local.pids();
@@ -54,14 +54,12 @@ fn no_command_moves_on_to_another_cluster_after_the_selected_one_is_deleted() {
     local.succeeds("cluster down --delete-data --yes");
     for line in [
         "cluster down --delete-data --yes",
-        "cluster down --provider local",
+        "cluster down --provider local --delete-data --yes",
         "cluster down --provider aws --delete-data --yes",
         "--context stage terraform destroy --yes",
-        "cluster up",
-        "rolling-restart",
-        "drill zone-loss",
-        "token rotate --end-old",
-        "certs rotate-ca",
+        "terraform destroy --delete-data --yes",
+        "cluster up --start-empty",
+        "cluster up --restore-from backups/",
         "node drain a1",
         "kv delete precious",
     ] {
@@ -70,8 +68,12 @@ fn no_command_moves_on_to_another_cluster_after_the_selected_one_is_deleted() {
     assert_eq!((local.pids(), local.succeeds("--context local kv get precious").as_str()), (pids, "1"));
     assert!(local.exits(10, "--context stage cluster down local --dry-run").contains("--context stage is not used"));
     assert!(local.exits(0, "cluster down local").contains("to start it again: kvctl cluster up local"));
-    local.succeeds("context use local");
-    local.succeeds("cluster up");
+
+    // `up` comes last, because it selects the cluster.
+    for line in ["token create app", "cluster down", "cluster up"] {
+        assert!(local.exits(0, line).contains("no cluster is selected, so this command works on local"), "{line}");
+    }
+    assert_eq!(local.succeeds("kv get precious"), "1");
 }
 
 #[test]

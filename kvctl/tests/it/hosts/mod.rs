@@ -94,6 +94,8 @@ fn hosts_cluster_is_created_operated_and_deleted() {
     let again = hosts.exits(0, "cluster up");
     assert!(again.contains("was up already, nothing to do: 3 hosts in 3 zones; any one zone may fail"), "{again}");
     assert!(hosts.exits(0, "cluster plan").contains("NOTHING TO DO  prod: 0 of 3 hosts"));
+    std::fs::write(hosts.home.path().join("printed.yaml"), hosts.exits(0, "cluster spec")).expect("written");
+    assert!(hosts.exits(0, "cluster up -f printed.yaml").contains("prod was up already, nothing to do: 3 hosts"));
 
     let status = hosts.json(0, "cluster status");
     assert_eq!((&status["verdict"], &status["hosts"][0]["service"]), (&json!("healthy"), &json!("active")));

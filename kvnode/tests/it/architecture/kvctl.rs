@@ -79,6 +79,7 @@ const KVCTL: ImportRules = &[
             "bench",
             "cli",
             "cluster",
+            "compat",
             "context",
             "data",
             "drill",
@@ -112,8 +113,23 @@ const KVCTL: ImportRules = &[
             "ui",
         ],
     ),
-    // Released signatures, which `advice` and `provider` only export.
-    ("compat", &["advice", "cli", "error", "provider::aws", "session", "settings", "state", "ui"]),
+    // Released signatures, which `advice`, `provider` and `commands` only export.
+    (
+        "compat",
+        &[
+            "advice",
+            "cli",
+            "cluster::dispatch",
+            "commands",
+            "error",
+            "exit_code",
+            "provider::aws",
+            "session",
+            "settings",
+            "state",
+            "ui",
+        ],
+    ),
     ("main", &["*"]),
     ("lib", &["*"]),
 ];
@@ -122,13 +138,14 @@ const KVCTL: ImportRules = &[
 const COMMANDS: ImportRules = &[("mod", &["*"]), ("properties", &["*"]), ("*", &[])];
 
 /// The modules of `cluster` below the providers' directories.
-const SHARED: &[&str] = &["aws_target", "health", "layout", "lifecycle", "logs", "options", "ring"];
+const SHARED: &[&str] =
+    &["aws_target", "health", "layout", "lifecycle", "logs", "options", "request", "ring", "spec_file"];
 
 /// `local`, `hosts` and `aws` fall under `*`, so they import neither each other nor `dispatch`.
 const CLUSTER: ImportRules = &[
     ("dispatch", &["*"]),
     // These two are called with their input already chosen.
-    ("verify", &["aws", "layout", "local::load_existing", "aws_target"]),
+    ("verify", &["aws", "layout", "local::load_existing", "aws_target", "request", "spec_file"]),
     ("compare", &["aws", "aws_target"]),
     // These work with any provider.
     ("contexts", &["dispatch", "lifecycle::save_context"]),

@@ -8,20 +8,25 @@ use kvnode_api::audit;
 
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::layout::LayoutOptions;
 use crate::cluster::logs::{LogOptions, LogSink, parse_journal, selected_nodes, send_tail};
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::InstanceList;
 use crate::session::Session;
 
 /// Sends the tail of the journals to `sink`. Unreachable nodes are reported after the lines of the others.
-pub(crate) async fn logs(session: &Session, logs: &LogOptions, sink: LogSink<'_>) -> Result<(), CommandError> {
+pub(crate) async fn logs(
+    session: &Session,
+    request: &ClusterRequest,
+    logs: &LogOptions,
+    sink: LogSink<'_>,
+) -> Result<(), CommandError> {
     if logs.follow {
         return Err(CommandError::usage("--follow works only for local clusters")
             .hint("on the machine itself: kvctl node shell NODE, then journalctl --follow --unit kvnode"));
     }
-    let target = resolve(session, logs.name.as_deref(), &LayoutOptions::default())?;
+    let target = resolve(session, request)?;
     let nodes = selected_nodes(logs, target.network.nodes().iter().map(|node| &node.name), &target.name)?;
     let (reported, silent) = fetch_journals(session, &target, &nodes, logs).await?;
     let lines = reported.iter().flat_map(|(node, text)| parse_journal(node.as_str(), text)).collect();

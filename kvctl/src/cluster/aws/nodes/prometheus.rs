@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::credentials::CredentialDelivery;
 use super::sessions;
 use crate::cluster::aws::state::{self, AwsCommand, SecretUse};
-use crate::cluster::layout::LayoutOptions;
 use crate::cluster::options::AffectedCredentials;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::prometheus_token;
@@ -38,8 +38,8 @@ pub(crate) fn terraform_variable(mut binary: Value, dir: &Path) -> Result<Value,
 }
 
 /// Forwards a local port to a Prometheus server until Ctrl-C. Port 0 is any free one.
-pub(crate) async fn open(session: &Session, name: Option<&str>, port: u16) -> Result<Exit, CommandError> {
-    let target = state::resolve_current(session, name, &LayoutOptions::default(), SecretUse::None).await?;
+pub(crate) async fn open(session: &Session, request: &ClusterRequest, port: u16) -> Result<Exit, CommandError> {
+    let target = state::resolve_current(session, request, SecretUse::None).await?;
     if !target.network.has_prometheus() {
         return Err(CommandError::usage(format!("cluster {} runs no Prometheus", target.name))
             .hint("set `prometheus: PATH` in cluster.yaml, and apply it: kvctl cluster up -f cluster.yaml"));

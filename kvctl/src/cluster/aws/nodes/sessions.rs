@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget, resolve};
 use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::{InstanceError, InstanceList};
@@ -120,8 +120,8 @@ impl SessionStarter {
 ///
 /// # Errors
 /// There is no such node, the plugin is missing, or the SSM agent does not respond.
-pub(crate) async fn shell(session: &Session, node: &str) -> Result<Exit, CommandError> {
-    let target = resolve(session, None, &LayoutOptions::default())?;
+pub(crate) async fn shell(session: &Session, request: &ClusterRequest, node: &str) -> Result<Exit, CommandError> {
+    let target = resolve(session, request)?;
     let named = target.network.nodes().iter().find(|one| one.name.as_str() == node);
     let node =
         named.ok_or_else(|| CommandError::usage(format!("there is no node {node} in cluster {}", target.name)))?;
@@ -172,7 +172,7 @@ pub(crate) async fn tunnel_to_some_nodes(
     cluster: &str,
     count: usize,
 ) -> Result<SsmTunnels, CommandError> {
-    let target = resolve(session, Some(cluster), &LayoutOptions::default())?;
+    let target = resolve(session, &ClusterRequest::recorded(cluster))?;
     let starter = SessionStarter::connect(session, &target).await?;
     open_first_responding_group(&starter, &starter.find_instances().await?, &target, count).await
 }
@@ -182,7 +182,7 @@ pub(crate) async fn tunnel_to_some_nodes(
 /// # Errors
 /// The plugin is missing, AWS cannot be asked, or no tunnel opens.
 pub(crate) async fn tunnel_to_each_node(session: &Session, cluster: &str) -> Result<SsmTunnels, CommandError> {
-    let target = resolve(session, Some(cluster), &LayoutOptions::default())?;
+    let target = resolve(session, &ClusterRequest::recorded(cluster))?;
     let starter = SessionStarter::connect(session, &target).await?;
     let instances = starter.find_instances().await?;
     let (mut all, mut silent) = (Vec::new(), Vec::new());

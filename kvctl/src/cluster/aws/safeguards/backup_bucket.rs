@@ -12,8 +12,7 @@ use infra::provider::{CloudFailure, FailureClass};
 
 use crate::cluster::aws::account::connection::resolve;
 use crate::cluster::aws::account::failure::mfa_hint;
-use crate::cluster::layout::LayoutOptions;
-use crate::cluster::options::UpOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -33,13 +32,13 @@ pub(crate) struct BackupBucket {
 fn access_of_context(session: &Session) -> Option<(String, Option<String>)> {
     let (_, context) = session.context().ok()?;
     let region = context.aws?.region;
-    let target = resolve(session, Some(&context.cluster), &LayoutOptions::default()).ok();
+    let target = resolve(session, &ClusterRequest::recorded(&context.cluster)).ok();
     Some((region, target.and_then(|target| target.network.draft().profile.clone())))
 }
 
 /// Returns the name of the cluster that `up` builds, and a session that uses its profile and its future context.
-pub(crate) fn restore_session(session: &Session, up: &UpOptions) -> Result<(String, Session), CommandError> {
-    let target = resolve(session, up.name.as_deref(), &up.layout)?;
+pub(crate) fn restore_session(session: &Session, request: &ClusterRequest) -> Result<(String, Session), CommandError> {
+    let target = resolve(session, request)?;
     let mut session = session.clone();
     session.aws_access = Some((target.network.region().to_owned(), target.network.draft().profile.clone()));
     session.settings.context = Some(target.state_entry.label);

@@ -15,8 +15,9 @@ use super::record::ClusterConfig;
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::state_dir::{load_json, save_json};
 use crate::cluster::aws_target::{read_network, saved_spec_file};
-use crate::cluster::layout::{LayoutOptions, invalid_spec_error};
+use crate::cluster::layout::invalid_spec_error;
 use crate::cluster::lifecycle::save_context;
+use crate::cluster::request::ClusterRequest;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -80,7 +81,7 @@ pub(super) fn lock_cache(dir: &ClusterDir) -> Result<File, state::Error> {
 
 /// Returns the cluster as the directory has it now, which may differ from the specification given to the command.
 pub(super) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Option<AwsTarget>, CommandError> {
-    let saved = || resolve(session, Some(&target.state_entry.label), &LayoutOptions::default());
+    let saved = || resolve(session, &ClusterRequest::recorded(&target.state_entry.label));
     read_network(&saved_spec_file(&target.dir)).is_ok().then(saved).transpose()
 }
 

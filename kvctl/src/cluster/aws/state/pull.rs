@@ -18,7 +18,7 @@ use super::remote::RemoteState;
 use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::state_dir::{self, UNDELIVERED_FILE, load_json, save_json};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::context::{AwsEngine, AwsLocation};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -52,21 +52,20 @@ pub(crate) enum SecretUse {
 /// The credentials are unusable, or required secrets cannot be fetched. Other failures are warnings.
 pub(crate) async fn resolve_current(
     session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
+    request: &ClusterRequest,
     secrets: SecretUse,
 ) -> Result<AwsTarget, CommandError> {
-    let mut remote = RemoteState::connect(session, &resolve(session, name, layout)?).await?;
+    let mut remote = RemoteState::connect(session, &resolve(session, request)?).await?;
     match Box::pin(remote.refresh(secrets)).await {
         Err(error) if secrets != SecretUse::Required => warn_of_stale_cache(session, error.message()),
         other => other?,
     }
-    resolve(session, name, layout)
+    resolve(session, request)
 }
 
 /// Updates the specification in the directory, if AWS responds. The caller's own connection reports bad credentials.
-pub(crate) async fn refresh_specification(session: &Session, name: Option<&str>, layout: &LayoutOptions) {
-    let refresh = Box::pin(resolve_current(session, name, layout, SecretUse::None));
+pub(crate) async fn refresh_specification(session: &Session, request: &ClusterRequest) {
+    let refresh = Box::pin(resolve_current(session, request, SecretUse::None));
     drop(clock::until(clock::monotonic_now() + REFRESH_TIMEOUT, refresh).await);
 }
 

@@ -7,7 +7,7 @@ use super::cache;
 use super::pull::{SecretUse, resolve_current};
 use super::transaction::{AwsCommand, in_transaction};
 use crate::cluster::aws::account::connection::resolve;
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -17,11 +17,11 @@ pub(crate) async fn with_ring_lock<T>(
     cluster: &str,
     change: impl Future<Output = Result<T, CommandError>>,
 ) -> Result<T, CommandError> {
-    let layout = &LayoutOptions::default();
+    let request = &ClusterRequest::recorded(cluster);
     // 0.3.0 shared the specification only together with the secrets.
-    let is_bundled = cache::is_in_parameter_store(&resolve(session, Some(cluster), layout)?.dir);
+    let is_bundled = cache::is_in_parameter_store(&resolve(session, request)?.dir);
     let secrets = if is_bundled { SecretUse::Required } else { SecretUse::IfCached };
-    let target = Box::pin(resolve_current(session, Some(cluster), layout, secrets)).await?;
+    let target = Box::pin(resolve_current(session, request, secrets)).await?;
 
     let locked = async |command: AwsCommand<'_>| {
         // Ctrl-C is the usual way to stop waiting for a rebalance, so it must release the lock.

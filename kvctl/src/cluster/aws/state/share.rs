@@ -10,12 +10,17 @@ use super::pull::SecretUse;
 use super::remote::{LockStatus, RemoteState};
 use crate::cluster::aws::account::connection::resolve;
 use crate::cluster::options::ShareOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-pub(crate) async fn run(session: &Session, options: &ShareOptions) -> Result<Exit, CommandError> {
-    let target = resolve(session, options.name.as_deref(), &options.layout)?;
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &ShareOptions,
+) -> Result<Exit, CommandError> {
+    let target = resolve(session, request)?;
     let mut remote = RemoteState::connect(session, &target).await?;
     let _locks = (cache::lock_cache(&target.dir)?, target.dir.lock()?);
     remote.load().await?;

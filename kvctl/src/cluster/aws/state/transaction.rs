@@ -14,7 +14,7 @@ use super::pull::SecretUse;
 use super::remote::{LockStatus, RemoteState, now_seconds};
 use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget, resolve};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -91,12 +91,8 @@ async fn await_abort(session: &Session, shared: &Mutex<RemoteState>) {
 }
 
 /// Fails if another command holds one of the cluster's locks. It keeps none of them.
-pub(crate) async fn check_unlocked(
-    session: &Session,
-    name: Option<&str>,
-    layout: &LayoutOptions,
-) -> Result<(), CommandError> {
-    let target = resolve(session, name, layout)?;
+pub(crate) async fn check_unlocked(session: &Session, request: &ClusterRequest) -> Result<(), CommandError> {
+    let target = resolve(session, request)?;
     drop(cache::lock_cache(&target.dir)?);
     let mut remote = RemoteState::connect(session, &target).await?;
     remote.load().await?;

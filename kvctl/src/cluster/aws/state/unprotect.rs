@@ -5,13 +5,13 @@
 use super::cache;
 use super::pull::{SecretUse, resolve_current};
 use super::transaction::{AwsCommand, in_transaction};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-pub(crate) async fn run(session: &Session, name: Option<&str>, layout: &LayoutOptions) -> Result<Exit, CommandError> {
-    let target = resolve_current(session, name, layout, SecretUse::None).await?;
+pub(crate) async fn run(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
+    let target = resolve_current(session, request, SecretUse::None).await?;
     let changed = Box::pin(in_transaction(session, &target, SecretUse::None, turn_off)).await?;
     let name = target.name.as_str();
     if session.is_machine_readable() {

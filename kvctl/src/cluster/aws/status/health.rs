@@ -18,7 +18,7 @@ use crate::cluster::aws::safeguards::{backups, lost_data};
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{self, health_checks, token_expiry};
-use crate::cluster::layout::LayoutOptions;
+use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::provider::local::observe::NodeClients;
 use crate::session::Session;
@@ -65,7 +65,7 @@ fn advise_restarts(health: &mut HealthDocument) {
 
 /// The checks of `kvctl doctor` for one cluster. A cluster that is down and has its data has none.
 pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck) -> Vec<DoctorCheck> {
-    let target = match resolve(session, Some(name), &LayoutOptions::default()) {
+    let target = match resolve(session, &ClusterRequest::recorded(name)) {
         Ok(target) => target,
         Err(error) => return vec![unknown_health(&error)],
     };

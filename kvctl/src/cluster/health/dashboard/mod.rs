@@ -23,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 use self::auth::DashboardAuth;
 use self::responses::DashboardBackend;
 use crate::cluster::health::endpoints::EndpointTracker;
-use crate::context::{ClusterContext, Contexts};
+use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::session::Session;
 
@@ -38,14 +38,14 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Serves the dashboard until Ctrl-C. `ready` receives the name of the cluster and the link once the port is bound.
 ///
 /// # Errors
-/// The cluster is unknown, its nodes cannot be queried from this machine, or the port is in use.
+/// The nodes cannot be queried from this machine, or the port is in use.
 pub(crate) async fn run(
     session: &Session,
-    name: Option<&str>,
+    name: String,
+    context: ClusterContext,
     port: Option<u16>,
     ready: impl FnOnce(&str, &str) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let (name, context) = select_context(session, name)?;
     let cluster = DashboardBackend::new(name, EndpointTracker::new(session, context, REQUEST_TIMEOUT)?);
     let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)));
     let bound = async { TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener))) };
@@ -67,20 +67,6 @@ pub(crate) async fn run(
             Some(()) = connections.next() => {}
         }
     }
-}
-
-/// Returns the selected context and its name.
-fn select_context(session: &Session, named: Option<&str>) -> Result<(String, ClusterContext), CommandError> {
-    if let Some(found) = session.api_only(named)? {
-        return Ok(found);
-    }
-    if named.is_none() {
-        return session.context();
-    }
-    let contexts = Contexts::load(&session.settings.state_dir)?;
-    let (name, context) = contexts.find(named)?;
-    session.ui.caller.set_cluster(name);
-    Ok((name.to_owned(), context.clone()))
 }
 
 async fn serve(stream: TcpStream, gate: &DashboardAuth, cluster: &DashboardBackend<'_>, began: Instant) {

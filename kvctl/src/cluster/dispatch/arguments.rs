@@ -1,0 +1,81 @@
+//! The arguments with which a command selects its cluster, as they were typed.
+//!
+//! Nothing is read here. `target` resolves them.
+
+use std::path::Path;
+
+use infra::verify::check::Topic;
+
+use crate::cluster::layout::{LayoutOptions, Provider};
+use crate::cluster::verify::Input;
+
+/// The arguments that select a cluster. By default there are none, and the context decides.
+#[derive(Default)]
+pub(crate) struct ClusterArguments<'a> {
+    pub(super) name: Option<&'a str>,
+    pub(super) file: Option<&'a Path>,
+    pub(super) layout: LayoutOptions,
+    pub(super) scope: ProviderScope,
+    /// Whether the cluster need not exist yet.
+    pub(super) may_create: bool,
+}
+
+/// The providers among which a command looks for its cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum ProviderScope {
+    #[default]
+    Any,
+    /// Any, but only through a context, so there is no default cluster.
+    Api,
+    Only(Provider),
+    /// The default cluster in AWS takes the place of a local one.
+    NotLocal,
+}
+
+impl<'a> ClusterArguments<'a> {
+    pub(crate) fn new(name: Option<&'a str>, file: Option<&'a Path>, provider: Option<Provider>) -> Self {
+        Self { name, file, layout: LayoutOptions { provider, ..LayoutOptions::default() }, ..Self::default() }
+    }
+
+    pub(crate) fn named(name: Option<&'a str>) -> Self {
+        Self { name, ..Self::default() }
+    }
+
+    /// The arguments of `plan` and `up`.
+    pub(crate) fn with_layout(name: Option<&'a str>, file: Option<&'a Path>, layout: LayoutOptions) -> Self {
+        Self { name, file, layout, ..Self::default() }.or_new()
+    }
+
+    /// The arguments of a command that only calls the API.
+    pub(crate) fn of_context() -> Self {
+        Self { scope: ProviderScope::Api, ..Self::default() }
+    }
+
+    /// The arguments of a command that exists only for AWS.
+    pub(crate) fn in_aws(name: Option<&'a str>, file: Option<&'a Path>) -> Self {
+        Self { name, file, scope: ProviderScope::Only(Provider::Aws), ..Self::default() }
+    }
+
+    /// The arguments that select a local cluster.
+    pub(crate) fn local(name: Option<&'a str>) -> Self {
+        Self { name, scope: ProviderScope::Only(Provider::Local), ..Self::default() }
+    }
+
+    /// Allows a cluster that does not exist yet.
+    pub(crate) fn or_new(self) -> Self {
+        Self { may_create: true, ..self }
+    }
+
+    /// Adds what the input and the topic of `verify` imply about the provider.
+    pub(crate) fn verifying(self, input: Option<&Input>, topic: Option<Topic>) -> Self {
+        let is_named = self.name.is_some() || self.file.is_some() || self.layout.provider.is_some();
+        let is_aws_topic = topic.is_some_and(|topic| !infra::verify::local::topics().contains(&topic));
+        let scope = match input {
+            Some(Input::Local) => ProviderScope::Only(Provider::Local),
+            Some(_) => ProviderScope::Only(Provider::Aws),
+            None if is_aws_topic && !is_named => ProviderScope::NotLocal,
+            None => ProviderScope::Any,
+        };
+        Self { scope, ..self }
+    }
+}

@@ -1,0 +1,104 @@
+//! Looks at a target before its provider runs: what are its settings, does it have its token, and is it locked?
+//!
+//! Nothing here changes a cluster.
+
+use std::time::Duration;
+
+use infra::network::Network;
+use infra::spec::Specification;
+use infra::topology::Topology;
+
+use super::target::Target;
+use crate::cluster::layout::Provider;
+use crate::cluster::{aws, aws_target, hosts, local};
+use crate::error::CommandError;
+use crate::provider::local::observe::NodeClients;
+use crate::rolling::driver::LeaseRefused;
+use crate::session::Session;
+use crate::state::{ClusterDir, secrets};
+
+const LEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A cluster of any provider, which need not exist yet.
+pub(super) struct InspectedCluster {
+    /// The name of its context.
+    pub(super) label: String,
+    pub(super) dir: ClusterDir,
+    /// The specification that `up` would apply, with derived values filled in.
+    pub(super) desired: Specification,
+}
+
+pub(super) fn inspect(session: &Session, target: &Target) -> Result<InspectedCluster, CommandError> {
+    let session = &session.detached();
+    let request = &target.request;
+    Ok(match target.provider()? {
+        Provider::Local => {
+            let (dir, desired) = local::desired_layout(session, request)?;
+            InspectedCluster { label: dir.cluster().to_string(), dir, desired: Specification::Local(desired) }
+        }
+        Provider::Hosts => {
+            let target = hosts::resolve(session, request)?;
+            let desired = Specification::Hosts(Box::new(target.desired));
+            InspectedCluster { label: target.dir.cluster().to_string(), dir: target.dir, desired }
+        }
+        Provider::Aws => {
+            let target = aws_target::resolve(session, request)?;
+            let settled = Network::parse_with(target.network.settled_draft(), target.network.existing().clone());
+            let desired = Specification::Aws(Box::new(settled.unwrap_or(target.network)));
+            InspectedCluster { label: target.state_entry.label, dir: target.dir, desired }
+        }
+    })
+}
+
+/// Fails if the cluster's admin token is lost, which would otherwise look like nodes that do not respond. A cluster in
+/// AWS can be repaired without it.
+pub(super) fn require_admin_token(session: &Session, target: &Target) -> Result<(), CommandError> {
+    match inspect(session, target) {
+        Ok(cluster) if !matches!(cluster.desired, Specification::Aws(_)) => {
+            session.ui.caller.set_cluster(&cluster.label);
+            Ok(secrets::check_admin_token(&cluster.dir)?)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The command that holds a cluster's lock.
+#[derive(PartialEq, Eq)]
+pub(crate) struct LockHolder {
+    pub(crate) description: String,
+    /// Whether it holds only the nodes' maintenance lease.
+    pub(crate) is_lease: bool,
+}
+
+/// Describes the command that holds the cluster's lock. Any other problem is left for the waiting command to report.
+pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Option<LockHolder> {
+    let holder_in = |error: CommandError| {
+        error.is_contended().then(|| LockHolder { description: error.message().to_owned(), is_lease: false })
+    };
+    let cluster = inspect(session, target).ok()?;
+    if let Err(error) = cluster.dir.check_unlocked() {
+        return holder_in(error.into());
+    }
+    let refusal = match &cluster.desired {
+        Specification::Aws(_) => {
+            let checked = Box::pin(aws::check_unlocked(&session.detached(), &target.request)).await;
+            return holder_in(checked.err()?);
+        }
+        Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
+        Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
+            // The nodes may be behind a jump host. Their tunnels stay open for the next call.
+            LeaseRefused::TooFew { .. } => {
+                Box::pin(hosts::open_for_context(session, &cluster.label, true)).await;
+                lease_refusal(&cluster.dir, machines.topology()).await?
+            }
+            held @ LeaseRefused::Held { .. } => held,
+        },
+    };
+    let LeaseRefused::Held { holder, .. } = refusal else { return None };
+    Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
+}
+
+/// Only the nodes know of a roll or a drill that runs from another state directory, or that was killed.
+async fn lease_refusal(dir: &ClusterDir, topology: &Topology) -> Option<LeaseRefused> {
+    NodeClients::with_timeout(dir, topology, LEASE_CHECK_TIMEOUT).ok()?.nodes(topology).check_lease().await.err()
+}

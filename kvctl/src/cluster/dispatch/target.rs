@@ -1,0 +1,231 @@
+//! Turns name, file, context and flags into the one cluster that a command works on.
+//!
+//! The name or the file comes first, then `--context`, the current context and the default. The provider comes from
+//! `--provider` or the file, then from the context or the state directories. No cluster is contacted.
+
+use infra::network::{Network, NetworkSpec};
+use infra::spec::Specification;
+use infra::topology::ClusterName;
+
+use super::arguments::{ClusterArguments, ProviderScope};
+use crate::cluster::aws_target::state_dirs::AwsClusterDirs;
+use crate::cluster::hosts;
+use crate::cluster::layout::Provider;
+use crate::cluster::request::ClusterRequest;
+use crate::cluster::spec_file::{SpecFile, described_cluster};
+use crate::context::{ClusterContext, Contexts, DEFAULT_CLUSTER};
+use crate::error::CommandError;
+use crate::provider::hosts::cluster_state;
+use crate::session::{Session, api_only_error};
+
+/// The cluster that a command works on. It stays the same if the file or the current context changes meanwhile.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) request: ClusterRequest,
+    pub(super) source: TargetSource,
+    pub(super) location: Location,
+}
+
+/// The input that has selected a target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TargetSource {
+    Name,
+    File,
+    Endpoint,
+    /// `--context`, `KVCTL_CONTEXT` or the current context.
+    Context,
+    Default,
+}
+
+/// How this machine knows a target.
+#[derive(Debug)]
+pub(super) enum Location {
+    Managed(Provider),
+    ApiOnly(Box<ClusterContext>),
+}
+
+impl Target {
+    /// Resolves the arguments. This reads their file, so a command line is resolved only once.
+    ///
+    /// # Errors
+    /// The file or the contexts cannot be read, or the arguments contradict each other.
+    pub(crate) fn resolve(session: &Session, arguments: &ClusterArguments<'_>) -> Result<Self, CommandError> {
+        // A template may take long, and may run kvctl itself, so the contexts are read after it has ended.
+        let file = arguments.file.map(SpecFile::read).transpose()?;
+        let contexts = Contexts::load(&session.settings.state_dir)?;
+
+        let resolver = Resolver { session, contexts: &contexts, arguments };
+        let mut target = match file {
+            Some(file) => resolver.by_file(file)?,
+            None => resolver.by_name()?,
+        };
+        target.request.layout = arguments.layout.clone();
+        Ok(target)
+    }
+
+    /// Returns the target of a command whose properties declare one.
+    pub(crate) fn declared(target: Option<&Self>) -> &Self {
+        target.expect("invariant: a command that works on a cluster declares it in its properties")
+    }
+
+    /// Returns the provider, for a command that needs the cluster's state directory or its hosts.
+    ///
+    /// # Errors
+    /// This machine knows the cluster only through its API.
+    pub(super) fn provider(&self) -> Result<Provider, CommandError> {
+        match self.location {
+            Location::Managed(provider) => Ok(provider),
+            Location::ApiOnly(_) => Err(api_only_error(&self.request.label)),
+        }
+    }
+
+    /// Returns the context through which the API is called, and its name.
+    ///
+    /// # Errors
+    /// The cluster has no context.
+    pub(crate) fn context(&self, session: &Session) -> Result<(String, ClusterContext), CommandError> {
+        let label = &self.request.label;
+        if let Location::ApiOnly(context) = &self.location {
+            return Ok((label.clone(), (**context).clone()));
+        }
+        if self.source != TargetSource::Name {
+            return session.context();
+        }
+
+        let contexts = Contexts::load(&session.settings.state_dir)?;
+        let (_, context) = contexts.find(Some(label))?;
+        session.ui.caller.set_cluster(label);
+        Ok((label.clone(), context.clone()))
+    }
+}
+
+struct Resolver<'a> {
+    session: &'a Session,
+    contexts: &'a Contexts,
+    arguments: &'a ClusterArguments<'a>,
+}
+
+impl Resolver<'_> {
+    fn by_file(&self, file: SpecFile) -> Result<Target, CommandError> {
+        let provider = self.provider_of_file(&file)?;
+        let cluster = described_cluster(&file.specification).to_owned();
+        let label = match &file.specification {
+            Specification::Aws(network) => self.aws_dirs()?.for_network(network, self.arguments.name)?.label,
+            Specification::Local(_) | Specification::Hosts(_) => cluster.clone(),
+        };
+
+        let source = match self.arguments.name {
+            None => TargetSource::File,
+            Some(name) if name == cluster || name == label => TargetSource::Name,
+            Some(name) => {
+                let message = format!("{} describes cluster {label}, but the command names {name}", file.name());
+                return Err(CommandError::usage(message).hint("nothing was changed; leave out the name or the file"));
+            }
+        };
+        let request = ClusterRequest { label, file: Some(Box::new(file)), ..ClusterRequest::recorded(&cluster) };
+        Ok(Target { request, source, location: Location::Managed(provider) })
+    }
+
+    fn provider_of_file(&self, file: &SpecFile) -> Result<Provider, CommandError> {
+        let provider = match file.specification {
+            Specification::Local(_) => Provider::Local,
+            Specification::Hosts(_) => Provider::Hosts,
+            Specification::Aws(_) => Provider::Aws,
+        };
+        if self.arguments.scope == ProviderScope::Only(Provider::Aws) && provider != Provider::Aws {
+            return Err(CommandError::usage(format!("{} does not describe a cluster in AWS", file.name()))
+                .hint("to create such a file: kvctl cluster init --provider aws"));
+        }
+        if self.arguments.layout.provider.is_some_and(|given| given != provider) {
+            return Err(CommandError::usage("--provider conflicts with the provider in the file")
+                .hint("remove --provider, or change `provider` in the file"));
+        }
+        Ok(provider)
+    }
+
+    fn by_name(&self) -> Result<Target, CommandError> {
+        let ClusterArguments { name, scope, may_create, .. } = *self.arguments;
+        let selected = self.session.settings.context.as_deref().or(self.contexts.current.as_deref());
+        let (label, source) = match (name, selected) {
+            (Some(name), _) => (name, TargetSource::Name),
+            (None, Some(selected)) => (selected, TargetSource::Context),
+            (None, None) => (DEFAULT_CLUSTER, TargetSource::Default),
+        };
+        let given =
+            if let ProviderScope::Only(provider) = scope { Some(provider) } else { self.arguments.layout.provider };
+
+        // `--provider local` must not divert a command from a remote cluster to an existing one on this machine.
+        let may_be_remote = given.is_none() || (given == Some(Provider::Local) && !may_create);
+        if may_be_remote && let Some((label, context)) = self.session.api_only_among(self.contexts, name)? {
+            let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
+            let source = if has_endpoint { TargetSource::Endpoint } else { source };
+            let location = Location::ApiOnly(Box::new(context));
+            return Ok(Target { request: ClusterRequest::recorded(&label), source, location });
+        }
+
+        let provider = match given {
+            Some(provider) => provider,
+            None if source == TargetSource::Default => Provider::Local,
+            None => self.recorded_provider(label),
+        };
+        if provider == Provider::Aws || (provider == Provider::Local && scope == ProviderScope::NotLocal) {
+            return self.in_aws(label, source);
+        }
+
+        let mut request = ClusterRequest::recorded(label);
+        if name.is_none()
+            && let Some(context) = self.contexts.contexts.get(label)
+        {
+            request.cluster.clone_from(&context.cluster);
+        }
+        Ok(Target { request, source, location: Location::Managed(provider) })
+    }
+
+    /// Finds a cluster in AWS. A context of another provider selects none, so the default applies.
+    fn in_aws(&self, name: &str, source: TargetSource) -> Result<Target, CommandError> {
+        let aws_dirs = self.aws_dirs()?;
+        let location = Location::Managed(Provider::Aws);
+        let known = if source == TargetSource::Default { None } else { aws_dirs.find_by_name(name)? };
+        if let Some(entry) = known {
+            let request = ClusterRequest { label: entry.label.clone(), ..ClusterRequest::recorded(name) };
+            return Ok(Target { request, source, location });
+        }
+        if source == TargetSource::Name {
+            return Ok(Target { request: ClusterRequest::recorded(name), source, location });
+        }
+
+        let default = Network::parse(NetworkSpec::default()).expect("invariant: the default network can be built");
+        let label = aws_dirs.for_network(&default, None)?.label;
+        let request = ClusterRequest { label, ..ClusterRequest::recorded(default.cluster()) };
+        Ok(Target { request, source: TargetSource::Default, location })
+    }
+
+    fn recorded_provider(&self, name: &str) -> Provider {
+        match self.contexts.contexts.get(name).map(|context| context.provider.as_str()) {
+            Some("aws") => Provider::Aws,
+            Some(hosts::PROVIDER) => Provider::Hosts,
+            Some(_) => Provider::Local,
+            None => self.provider_from_state_dir(name),
+        }
+    }
+
+    /// Infers the provider of a cluster that has no context, for example after its first `up` was interrupted.
+    fn provider_from_state_dir(&self, name: &str) -> Provider {
+        if let Ok(cluster) = name.parse::<ClusterName>() {
+            if self.session.folder(&cluster).cluster_file().exists() {
+                return Provider::Local;
+            }
+            let dir = cluster_state::cluster_dir(&self.session.settings.state_dir, &cluster);
+            if cluster_state::specification_file(&dir).exists() {
+                return Provider::Hosts;
+            }
+        }
+        // An ambiguous name counts as known, so that it is reported.
+        let is_in_aws = self.aws_dirs().is_ok_and(|aws_dirs| !matches!(aws_dirs.find_by_name(name), Ok(None)));
+        if is_in_aws { Provider::Aws } else { Provider::Local }
+    }
+
+    fn aws_dirs(&self) -> Result<AwsClusterDirs, CommandError> {
+        AwsClusterDirs::load(self.session, self.contexts)
+    }
+}

@@ -1,0 +1,117 @@
+//! Reads specification files: the one that `-f` names, and the copies in the state directory.
+//!
+//! The former may be a pipe, or change while a command runs. So it is read once, and then passed on as a [`SpecFile`].
+
+use std::io::{self, Read};
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+
+use infra::spec::{self, MAX_BYTES, Specification};
+
+use crate::advice::quote_path;
+use crate::error::CommandError;
+use crate::state::read_bounded;
+
+/// The content of the file that `-f` names.
+#[derive(Debug, Clone)]
+pub(crate) struct SpecFile {
+    pub(crate) specification: Specification,
+    path: PathBuf,
+    text: String,
+    /// Whether it came from standard input or a pipe, which no later command can read.
+    is_stream: bool,
+}
+
+impl SpecFile {
+    /// Reads a file, or standard input for `-`.
+    ///
+    /// # Errors
+    /// The file is missing, too large or invalid, or a pipe has delivered no settings.
+    pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
+        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
+        let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
+        let file = Self { specification: parse(path, &text)?, path: path.to_owned(), text, is_stream };
+
+        if is_stream && file.is_empty() {
+            return Err(CommandError::usage(format!("{} is empty", file.name()))
+                .hint("nothing was changed; check the command that prints the specification"));
+        }
+        Ok(file)
+    }
+
+    /// Returns its name for messages.
+    pub(crate) fn name(&self) -> String {
+        describe(&self.path)
+    }
+
+    /// Returns the value of `-f` for a suggested command.
+    pub(crate) fn argument(&self) -> String {
+        if self.is_stream { "FILE".to_owned() } else { quote_path(&self.path) }
+    }
+
+    /// Resolves a path in the specification: relative to the file, or for a stream to the current directory.
+    pub(crate) fn resolve_path(&self, path: impl AsRef<Path>) -> PathBuf {
+        let base = if self.is_stream { PathBuf::new() } else { self.path.with_file_name("") };
+        let path = base.join(path);
+        std::path::absolute(&path).unwrap_or(path)
+    }
+
+    /// Whether it has no key outside its comments. That means the default cluster, but more often results from a failed
+    /// template or copy.
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.text.lines().any(|line| line.split('#').next().is_some_and(|code| code.contains(':')))
+    }
+
+    /// Whether `nodes_per_zone` has no effect, because every zone sets `nodes`.
+    pub(crate) fn overrides_nodes_per_zone(&self) -> bool {
+        spec::overrides_nodes_per_zone(&self.text)
+    }
+}
+
+/// Returns the name of the cluster that a specification describes.
+pub(crate) fn described_cluster(specification: &Specification) -> &str {
+    match specification {
+        Specification::Local(topology) => topology.cluster().as_str(),
+        Specification::Hosts(hosts) => hosts.cluster().as_str(),
+        Specification::Aws(network) => network.cluster(),
+    }
+}
+
+/// Reads a specification in the state directory.
+///
+/// # Errors
+/// The file is missing, too large or invalid. All problems are listed with their line numbers.
+pub(crate) fn read_specification(path: &Path) -> Result<Specification, CommandError> {
+    parse(path, &read_text(path)?)
+}
+
+pub(crate) fn is_stdin(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Reads the text of a specification from standard input.
+pub(crate) fn read_stdin() -> Result<String, CommandError> {
+    let unreadable = |error: io::Error| CommandError::usage("cannot read standard input").because(&error);
+    let mut bytes = Vec::new();
+    io::stdin().lock().take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+    if bytes.len() > MAX_BYTES {
+        return Err(CommandError::usage(format!("standard input is longer than {MAX_BYTES} bytes")));
+    }
+    text_file::normalize(&bytes).and_then(text_file::decode_utf8).map_err(unreadable)
+}
+
+fn read_text(path: &Path) -> Result<String, CommandError> {
+    let bytes = read_bounded(path, MAX_BYTES as u64)?.ok_or_else(|| {
+        CommandError::usage(format!("there is no {}", path.display())).hint("to create one: kvctl cluster init")
+    })?;
+    text_file::decode_utf8(bytes)
+        .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))
+}
+
+fn parse(path: &Path, text: &str) -> Result<Specification, CommandError> {
+    spec::parse(text).map_err(|error| CommandError::usage(format!("{} has {error}", describe(path))))
+}
+
+fn describe(path: &Path) -> String {
+    if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
+}
