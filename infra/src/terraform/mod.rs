@@ -30,6 +30,8 @@ pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourc
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};
 pub use lock::{LockInfo, MAX_LOCK_BYTES};
 pub use orphans::find_orphans;
+#[doc(hidden)]
+pub use orphans::find_replaced_by_hand;
 pub use replacements::instances_to_replace;
 #[doc(hidden)]
 pub use replacements::is_machine_address;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::addresses::{AclAssociationIds, is_in_state, terraform_addresses};
+use super::changes::{ChangeAction, TerraformChanges};
 use crate::observed::ResourceStatus;
 use crate::plan::ResourceComparison;
 use crate::resource::Spec;
@@ -33,6 +34,23 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
     }
     all.sort_unstable();
     all
+}
+
+/// Returns the addresses that Terraform would create, although their resource exists under a new id.
+///
+/// Moving a subnet to another route table does that, and so does revoking a rule and adding it again. AWS refuses the
+/// duplicate, so these addresses must leave the state, and be imported as orphans.
+#[doc(hidden)]
+#[must_use]
+pub fn find_replaced_by_hand(compared: &ResourceComparison<'_>, planned: &TerraformChanges) -> Vec<String> {
+    const TYPES: [&str; 3] =
+        ["aws_route_table_association", "aws_vpc_security_group_ingress_rule", "aws_vpc_security_group_egress_rule"];
+    let existing: BTreeSet<String> = find_orphans(compared, &[]).into_iter().map(|(address, _)| address).collect();
+    let created = planned
+        .changes
+        .iter()
+        .filter(|change| change.deed == ChangeAction::Create && TYPES.contains(&change.kind.as_str()));
+    created.map(|change| change.address.clone()).filter(|address| existing.contains(address)).collect()
 }
 
 /// Whether a part of a resource exists. Importing a missing part would fail the whole plan.

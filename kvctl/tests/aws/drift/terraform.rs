@@ -7,13 +7,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::DriftCall::Ec2;
 use super::{AccountState, DriftCase, firewall, instances, network, services};
 use crate::client::EmulatorClient;
 use crate::harness::ALL_POLICY_PARTS;
 use crate::terraform::kit::{TerraformTestBed, UP};
 
 /// Additions that Terraform does not see, and for which `up` prints a command of the AWS CLI.
-const REMOVED_BY_COMMAND: [&str; 5] = [
+const REMOVED_BY_COMMAND: [&str; 6] = [
+    "the network's own group opened",
     "ssh from everywhere",
     "everything from everywhere, of the other family",
     "a rule for another of our groups",
@@ -30,6 +32,29 @@ const REMOVED_BY_HAND: [&str; 7] = [
     "a second target group",
     "one more rule",
 ];
+
+/// An edit that leaves the rule's old id in Terraform's state.
+const RULE_ADDED_AGAIN: DriftCase = DriftCase {
+    name: "a rule revoked and added again",
+    calls: &[
+        Ec2(
+            "RevokeSecurityGroupIngress",
+            &[("GroupId", "@sg-nodes"), ("SecurityGroupRuleId.1", "@@kvstore-dev-sg-nodes/in/8080-8080/10.0.0.0/16")],
+        ),
+        Ec2(
+            "AuthorizeSecurityGroupIngress",
+            &[
+                ("GroupId", "@sg-nodes"),
+                ("IpPermissions.1.IpProtocol", "tcp"),
+                ("IpPermissions.1.FromPort", "8080"),
+                ("IpPermissions.1.ToPort", "8080"),
+                ("IpPermissions.1.IpRanges.1.CidrIp", "10.0.0.0/16"),
+            ],
+        ),
+    ],
+    steps: &[],
+    recreated: &["kvstore-dev-sg-nodes/in/8080-8080/10.0.0.0/16"],
+};
 
 /// The routing table comes last, because one of its edits deletes what others change.
 fn all_edits() -> impl Iterator<Item = &'static DriftCase> {
@@ -94,6 +119,9 @@ fn run_aws_command(client: EmulatorClient, fix: &str) -> Result<(), String> {
         ["revoke-security-group-ingress", "--group-id", group, "--security-group-rule-ids", rule] => {
             client.ec2("RevokeSecurityGroupIngress", &[("GroupId", group), ("SecurityGroupRuleId.1", rule)])
         }
+        ["revoke-security-group-egress", "--group-id", group, "--security-group-rule-ids", rule] => {
+            client.ec2("RevokeSecurityGroupEgress", &[("GroupId", group), ("SecurityGroupRuleId.1", rule)])
+        }
         ["delete-network-acl-entry", "--network-acl-id", acl, "--rule-number", number, "--ingress"] => {
             client.ec2("DeleteNetworkAclEntry", &[("NetworkAclId", acl), ("RuleNumber", number), ("Egress", "false")])
         }
@@ -123,9 +151,11 @@ fn check_round(lab: &TerraformTestBed, edits: &[&DriftCase]) -> Result<(), Strin
     if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
 }
 
-/// Checks the two kinds of drift that Terraform itself overlooks, on a cluster that is up.
+/// Checks the kinds of drift that Terraform alone does not repair, on a cluster that is up.
 pub(crate) fn check_sample(lab: &TerraformTestBed) {
-    assert_eq!(check_round(lab, &edits_named(&["a machine stopped", "ssh from everywhere"])), Ok(()));
+    let mut edits = edits_named(&["a machine stopped", "ssh from everywhere", "a subnet moved to another table"]);
+    edits.push(&RULE_ADDED_AGAIN);
+    check_round(lab, &edits).unwrap_or_else(|problem| panic!("{problem}"));
 }
 
 #[test]

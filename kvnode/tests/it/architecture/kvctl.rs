@@ -159,7 +159,7 @@ const AWS: ImportRules = &[
     ("account", &[]),
     ("state", &["account"]),
     ("nodes", &["account", "state"]),
-    ("resources", &["account", "state"]),
+    ("resources", &["account", "state", "nodes"]),
     ("change", &["account", "state", "nodes", "resources"]),
     ("observation", &["account", "state", "nodes", "resources", "change"]),
     ("safeguards", &["account", "state", "nodes", "resources"]),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Spec;
-use infra::terraform::{ChangeAction, TerraformChanges, TerraformResourceChange};
+use infra::terraform::{ChangeAction, TerraformChanges};
 
 /// Returns the steps of `plan` that create an alarm with a warm-up, as far as Terraform would create it too.
 pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Option<Plan> {
@@ -21,8 +21,4 @@ pub(super) fn with_warm_up(plan: &Plan, terraform: &TerraformChanges) -> Option<
         }
     }
     if steps.is_empty() { None } else { Some(Plan { steps, notes: Vec::new(), ..plan.clone() }) }
-}
-
-pub(super) fn is_import(change: &TerraformResourceChange) -> bool {
-    change.kind == "aws_cloudwatch_metric_alarm" && change.deed == ChangeAction::Import
 }

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use infra::plan::{Plan, PlanStep, StepAction};
+use infra::plan::{Plan, PlanStep, ResourceComparison, StepAction};
 use infra::resource::Kind;
-use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
+use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange, find_replaced_by_hand};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
@@ -35,6 +35,8 @@ pub(crate) struct TerraformPlan {
     pub(super) repairs: Option<Plan>,
     /// See [`alarms::with_warm_up`]. A saved plan has none.
     pub(super) alarms: Option<Plan>,
+    /// See [`find_replaced_by_hand`].
+    pub(super) stale_addresses: Vec<String>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
     /// A saved plan is applied exactly or not at all.
@@ -51,8 +53,11 @@ impl TerraformPlan {
     ) -> Result<Self, CommandError> {
         let file = driver.plan_desired(&seen.observed, outdated, remote).await?;
         let alarms = alarms::with_warm_up(&seen.plan, &file.changes);
+        let desired = driver.connected.managed_resources();
+        let stale_addresses = find_replaced_by_hand(&ResourceComparison::of(&desired, &seen.observed), &file.changes);
         Ok(Self {
             file,
+            stale_addresses,
             alarms,
             repairs: instance_repairs(&seen.plan, outdated),
             outdated: outdated.to_vec(),
@@ -77,7 +82,10 @@ pub(super) async fn run(
     for steps in plan.repairs.iter().chain(&plan.alarms) {
         apply_plan(command, &driver.connected, steps, driver.time_left(), COMMAND).await?;
     }
-    let planned = if plan.repairs.is_some() || plan.alarms.is_some() {
+    if !plan.stale_addresses.is_empty() {
+        driver.state_rm(command.transaction, &plan.stale_addresses).await?;
+    }
+    let planned = if plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty() {
         &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await?
     } else {
         &plan.file
@@ -139,7 +147,7 @@ async fn plan_again(
     // Terraform replaces a default group whose creation failed, which deletes nothing.
     let is_confirmed = |change: &TerraformResourceChange| {
         let is_harmless =
-            change.kind == DEFAULT_GROUP_TYPE || change.deed == ChangeAction::Update || alarms::is_import(change);
+            change.kind == DEFAULT_GROUP_TYPE || matches!(change.deed, ChangeAction::Update | ChangeAction::Import);
         confirmed
             .changes
             .changes

@@ -66,7 +66,14 @@ impl<'a> TerraformEngine<'a> {
         let file =
             self.driver.workspace().show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
         refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
-        Ok(TerraformPlan { file, repairs: None, alarms: None, outdated: Vec::new(), is_saved: true })
+        Ok(TerraformPlan {
+            file,
+            repairs: None,
+            alarms: None,
+            stale_addresses: Vec::new(),
+            outdated: Vec::new(),
+            is_saved: true,
+        })
     }
 }
 
