@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::observed::{ObservedCluster, ResourceStatus};
 use crate::resource::{DesiredResource, Kind, Spec};
 
 /// The month in which the price table was written.
@@ -105,20 +104,18 @@ pub struct RunningCost {
 /// Estimates what a cluster costs as it is now. Returns `None` if all that exists is free.
 #[doc(hidden)]
 #[must_use]
-pub fn estimate_running(region: &str, observed: &ObservedCluster) -> Option<RunningCost> {
-    let billed = observed.found.iter().filter(|found| {
-        let is_own = found.cluster() == Some(observed.cluster.as_str());
-        let exists = matches!(found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. });
-        let is_stopped = matches!(&found.spec, Spec::Instance(instance) if !instance.running);
-        is_own && exists && !is_stopped && !matches!(price(&found.spec), Price::Free)
+pub fn estimate_running<'a>(region: &str, existing: impl Iterator<Item = &'a Spec> + Clone) -> Option<RunningCost> {
+    let billed = existing.filter(|spec| {
+        let is_stopped = matches!(spec, Spec::Instance(instance) if !instance.running);
+        !is_stopped && !matches!(price(spec), Price::Free)
     });
 
     let mut counts = BTreeMap::new();
-    billed.clone().for_each(|found| *counts.entry(found.kind()).or_default() += 1);
+    billed.clone().for_each(|spec| *counts.entry(spec.kind()).or_default() += 1);
     if counts.is_empty() {
         return None;
     }
-    Some(RunningCost { counts, cost: estimate_specs(region, billed.map(|found| &found.spec)) })
+    Some(RunningCost { counts, cost: estimate_specs(region, billed) })
 }
 
 fn estimate_specs<'a>(region: &str, specs: impl Iterator<Item = &'a Spec>) -> CostEstimate {

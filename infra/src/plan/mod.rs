@@ -8,7 +8,6 @@ mod build;
 mod compare;
 mod comparison;
 mod decide;
-mod manual;
 mod matching;
 mod order;
 mod outage;

@@ -14,6 +14,7 @@ mod backend;
 mod changes;
 mod events;
 mod lock;
+mod manual_fix;
 mod orphans;
 mod replacements;
 mod takeover;

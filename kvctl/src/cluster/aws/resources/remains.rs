@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use infra::observed::ObservedCluster;
+use infra::observed::{ObservedCluster, ResourceStatus};
 use infra::pricing::{self, REGION, S3_GIB_MONTH};
 use infra::resource::Spec;
 use kvnode_runtime::clock;
@@ -81,7 +81,11 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
 
     let mut text = match observed.filter(|observed| observed.unseen.is_empty()) {
         Some(observed) => {
-            let Some(running) = pricing::estimate_running(region, &observed) else { return };
+            let existing = observed.found.iter().filter(|found| {
+                found.cluster() == Some(target.name.as_str())
+                    && matches!(found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. })
+            });
+            let Some(running) = pricing::estimate_running(region, existing.map(|found| &found.spec)) else { return };
             let counts =
                 running.counts.iter().map(|(kind, count)| format!("{count} {}", pluralize_kind(*kind, *count)));
             format!("running  {}\ncost     {}", counts.collect::<Vec<_>>().join(", "), running.cost.sentence())

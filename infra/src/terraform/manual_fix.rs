@@ -2,9 +2,9 @@
 //!
 //! Terraform leaves alone what is not in its configuration, so its `up` prints this for each difference that remains.
 
-use super::{PlanStep, StepAction};
 use crate::network::Network;
 use crate::observed::ObservedResource;
+use crate::plan::{PlanStep, StepAction};
 use crate::resource::{Direction, NetworkAclEntry, Reference, Route, SecurityGroupRule, Spec};
 
 impl PlanStep {
