@@ -494,9 +494,9 @@ variable "prometheus" {
 }
 
 variable "start_retired" {
-  description = "With alerts, whether the nodes' role may start a retired peer and read the age of its image. False keeps the role of release 0.5.0."
+  description = "With alerts, whether the nodes' role may start a retired peer and read the age of its image. Recommended; it is off by default because changing the role needs further permissions."
   type        = bool
-  default     = true
+  default     = false
   nullable    = false
 }
 

@@ -196,7 +196,7 @@ variable "prometheus" {
 variable "start_retired" {
   description = "With metrics, whether the nodes' role may start a retired peer and read the age of its image."
   type        = bool
-  default     = true
+  default     = false
   nullable    = false
 }
 

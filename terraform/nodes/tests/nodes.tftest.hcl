@@ -289,11 +289,22 @@ run "name_within_the_prefix_of_another_cluster" {
 run "metrics_policy_of_release_0_5" {
   command = plan
   variables {
-    metrics       = true
-    start_retired = false
+    metrics = true
   }
   assert {
     condition     = flatten(jsondecode(aws_iam_role_policy.nodes["publish-metrics"].policy).Statement[*].Action) == ["cloudwatch:PutMetricData"]
     error_message = "the role stays as it was"
+  }
+}
+
+run "retired_peers_may_be_started_on_request" {
+  command = plan
+  variables {
+    metrics       = true
+    start_retired = true
+  }
+  assert {
+    condition     = strcontains(aws_iam_role_policy.nodes["publish-metrics"].policy, "ec2:StartInstances")
+    error_message = "the role may start instances"
   }
 }

@@ -18,7 +18,7 @@ use crate::state;
 const VARIABLES: &str = "terraform.tfvars.json";
 /// Variables that hold for one stage of a node change.
 const STAGE_VARIABLES: &str = "stage.auto.tfvars.json";
-/// Release 0.5.0 left its muted alarms in this file, so it must be removed before any plan.
+/// Release 0.5.0 left its muted alarms in this file, so it must be overwritten before any plan.
 const ALERT_VARIABLES: &str = "alarms.auto.tfvars.json";
 const BACKEND: &str = "backend.hcl";
 /// Overrides the S3 backend while the bucket does not exist.
@@ -75,8 +75,10 @@ impl TerraformWorkspace {
         remove(&dir.join(IMPORTS))?;
         remove(&dir.join(REMOVALS))?;
         remove(&dir.join(STAGE_VARIABLES))?;
-        remove(&dir.join(ALERT_VARIABLES))?;
-        Ok(Self { dir: dir.to_owned(), binary })
+
+        let workspace = Self { dir: dir.to_owned(), binary };
+        workspace.set_start_retired(true)?;
+        Ok(workspace)
     }
 
     #[must_use]
