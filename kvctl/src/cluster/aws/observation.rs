@@ -54,6 +54,10 @@ impl<'a> PendingChange<'a> {
         }
     }
 
+    pub(crate) fn print_warnings(&self, session: &Session) {
+        self.preflight.iter().flat_map(|report| &report.warnings).for_each(|warning| session.ui.warn(warning));
+    }
+
     /// Whether nothing is to do besides the engine's plan.
     pub(crate) fn is_settled(&self) -> bool {
         !self.nodes.is_pending() && self.state.is_empty() && self.failed_boots.is_empty()

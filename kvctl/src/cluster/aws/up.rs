@@ -103,7 +103,7 @@ async fn observe_and_check<'a>(
     pending.refuse_blocked(connected.engine)?;
     pending.nodes.choose_strategy(&pending.resources.plan, options.plan.is_some(), options.accept_outage).await?;
     pending.run_preflight(target, connected, options).await;
-    pending.refuse_blocked(connected.engine)?;
+    pending.refuse_blocked(connected.engine).inspect_err(|_| pending.print_warnings(session))?;
     Ok(pending)
 }
 

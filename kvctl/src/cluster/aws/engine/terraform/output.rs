@@ -53,7 +53,7 @@ pub(super) fn is_unchanged(plan: &TerraformPlan, bucket: &StateBucketStatus, pen
 /// Prints what Terraform's plan does not show: the preflight's warnings, and blocked access that it reopens.
 pub(super) fn print_cautions(session: &Session, pending: &PendingChange<'_>) {
     let plan = &pending.resources.plan;
-    pending.preflight.iter().flat_map(|report| &report.warnings).for_each(|warning| session.ui.warn(warning));
+    pending.print_warnings(session);
     plan.openings(plan).iter().for_each(|opening| session.ui.note(format!("opens    {opening}")));
 }
 

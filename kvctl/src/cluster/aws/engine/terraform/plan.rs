@@ -28,7 +28,7 @@ pub(crate) async fn run(
     let driver = TerraformDriver::begin(session, target, TerraformSetup::of_up(options)).await?;
     let mut pending = PendingChange::observe(session, target, &driver.connected, options).await?;
     pending.run_preflight(target, &driver.connected, options).await;
-    pending.refuse_blocked(AwsEngine::Terraform)?;
+    pending.refuse_blocked(AwsEngine::Terraform).inspect_err(|_| pending.print_warnings(session))?;
 
     let bucket_status = driver.bucket_status().await?;
     let remote = bucket_status != StateBucketStatus::Absent;
