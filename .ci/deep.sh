@@ -14,14 +14,14 @@
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   35  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
-#   terraform   each module, terraform/ by hand, between the two engines  50  terraform, infra/src/terraform
+#   terraform   each module, terraform/ by hand, between the two engines 120  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
 #   differential `verify --changes` against what both tools really apply   40 infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS      25  terraform/nodes, kvctl/src/provider/aws
+#   whole-aws   a cluster's life on machines behind the emulated AWS     180  terraform/nodes, kvctl/src/provider/aws
 #   takeover    a cluster that 0.5.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/usage/other-languages.md, docs/operations/load-balancers

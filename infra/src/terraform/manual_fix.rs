@@ -1,4 +1,4 @@
-//! Tells an operator how to carry out a step by hand.
+//! Describes how to carry out a step by hand.
 //!
 //! Terraform leaves alone what is not in its configuration, so its `up` prints this for each difference that remains.
 

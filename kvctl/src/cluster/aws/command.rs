@@ -1,7 +1,7 @@
 //! The commands that run an engine. Each loads the cluster, selects the engine, and opens a transaction if it may change
 //! the cluster.
 //!
-//! Each also ends the event stream of `-o jsonl`, so that a reader can tell a failed command from a killed one.
+//! Each also ends the event stream of `-o jsonl`, so that a reader can distinguish a failure from a kill.
 
 use std::path::Path;
 

@@ -27,7 +27,7 @@ pub(crate) struct Transaction {
     pub(super) remote: Mutex<RemoteState>,
 }
 
-/// What a command needs to change a cluster.
+/// The context of a command that changes a cluster.
 #[derive(Clone, Copy)]
 pub(crate) struct AwsCommand<'a> {
     pub(crate) session: &'a Session,
