@@ -52,31 +52,34 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let boots = BootMonitor::new(session, target, connected, before);
     pending.failed_boots = boots.find_failed(before, &pending.resources.plan).await;
 
-    // The lock is not taken while a prompt is open.
-    let Some(plan) = Box::pin(engine.propose(&pending)).await? else {
-        pending.nodes.end()?;
-        let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
-        return engine.report(&summary, None, &pending.resources.plan);
-    };
-
-    // Record the intent before the first change, so that another machine can resume.
-    transaction.lock().await?;
-    lost_data::mark_if_new(target, before)?;
-    pending.nodes.begin()?;
-    target.save_state_before_change(session, &connected.caller, connected.engine)?;
-    transaction.record_up(connected, pending.state.shares_secrets).await?;
+    // The prompt comes before the lock, which others may be waiting for.
+    let plan = Box::pin(engine.propose(&pending)).await?;
+    if plan.is_some() {
+        // Record the intent before the first change, so that another machine can resume.
+        transaction.lock().await?;
+        lost_data::mark_if_new(target, before)?;
+        pending.nodes.begin()?;
+        target.save_state_before_change(session, &connected.caller, connected.engine)?;
+        transaction.record_up(connected, pending.state.shares_secrets).await?;
+    }
 
     let change = async {
+        let Some(plan) = &plan else {
+            pending.nodes.end()?;
+            let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
+            return engine.report(&summary, None, &pending.resources.plan);
+        };
+
         job_change.stop_disabled(command, connected).await;
         boots.retry_failed(before, &pending.failed_boots).await?;
         let stages = Box::pin(pending.nodes.apply_stages(command, engine, &boots)).await?;
-        let remaining = Box::pin(engine.apply(&plan, stages, &boots)).await?;
+        let remaining = Box::pin(engine.apply(plan, stages, &boots)).await?;
         if stages != StagesOutcome::DeletionsPending {
             pending.nodes.end()?;
         }
 
         let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
-        engine.report(&summary, Some(&plan), &remaining)
+        engine.report(&summary, Some(plan), &remaining)
     };
     let result = change.await;
     if result.is_err() {

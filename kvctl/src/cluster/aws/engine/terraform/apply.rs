@@ -15,7 +15,7 @@ use super::alarms;
 use super::driver::TerraformDriver;
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
-use crate::cluster::aws::resources::observe::ObservedPlan;
+use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -141,7 +141,7 @@ async fn plan_again(
     confirmed: &TerraformPlanFile,
     outdated: &[NodeName],
 ) -> Result<TerraformPlanFile, CommandError> {
-    let observed = driver.observe(AFTER_CHANGES).await?.observed;
+    let observed = observe::read_resources(driver.target, &driver.connected, AFTER_CHANGES).await?;
     let planned = driver.plan_desired(&observed, outdated, true).await?;
 
     // Terraform replaces a default group whose creation failed, which deletes nothing.
