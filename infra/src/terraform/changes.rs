@@ -78,6 +78,11 @@ pub struct TerraformResourceChange {
     pub disruptive: bool,
     /// The arguments that force a replacement.
     pub because: Vec<String>,
+    /// Whether a failed or interrupted creation has tainted the resource, and Terraform would create its successor first.
+    /// AWS refuses that if the two share a name or an address range.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub duplicates_tainted: bool,
 }
 
 /// A plan's changes, sorted by address.
@@ -209,6 +214,7 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
         destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
         disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
         deed,
+        duplicates_tainted: actions == ["create", "delete"] && text("action_reason") == "replace_because_tainted",
         because: paths.into_iter().flatten().filter_map(first_path_segment).collect(),
         kind,
     })

@@ -239,6 +239,11 @@ impl TerraformWorkspace {
         self.run_with_events("state rm", &arguments, &[0], control).await.map(drop)
     }
 
+    /// Makes the next plan complete a resource instead of replacing it.
+    pub(crate) async fn untaint(&self, address: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
+        self.run_with_events("untaint", &["untaint", address], &[0], control).await.map(drop)
+    }
+
     /// Returns the addresses in the state.
     ///
     /// # Errors

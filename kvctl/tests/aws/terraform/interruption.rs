@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::kit::{DOWN, TerraformTestBed, UP, child_pids, wait};
+use crate::commands::reject_rule;
 use crate::network::reference_lines;
 use crate::state::read_record;
 
@@ -67,4 +68,21 @@ fn killed_apply_reports_lock_and_resumes_without_duplicates() {
     let run = lab.kvctl(DOWN);
     run.exits(0);
     lab.inventory().assert_lines(&[], &run);
+}
+
+/// The provider sends these calls after it has created a role, a bucket and a group, so their failure taints them.
+#[test]
+#[ignore = "deep: terraform"]
+fn half_created_resources_with_fixed_names_are_completed() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    let late_calls = ["ListAttachedRolePolicies", "GET bucket?cors", "RevokeSecurityGroupEgress"];
+    lab.bed.proxy.reset(late_calls.map(|action| reject_rule(action, 400, "ValidationError", "failed")).into(), 0);
+    lab.bed.run_to_completion(lab.command(UP)).exits(14);
+
+    let run = lab.kvctl(UP);
+    for kind in ["aws_iam_role.nodes", "aws_s3_bucket.artifacts", "aws_security_group.main"] {
+        assert!(run.stderr.lines().any(|line| line.contains("replace") && line.contains(kind)), "{kind}: {run}");
+    }
+    run.exits(0);
+    lab.inventory().assert_lines(&reference_lines(), &run);
 }

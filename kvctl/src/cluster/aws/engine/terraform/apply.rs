@@ -85,11 +85,12 @@ pub(super) async fn run(
     if !plan.stale_addresses.is_empty() {
         driver.state_rm(command.transaction, &plan.stale_addresses).await?;
     }
-    let planned = if plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty() {
-        &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await?
-    } else {
-        &plan.file
-    };
+    let mut is_stale = plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty();
+    for change in plan.file.changes.changes.iter().filter(|change| change.duplicates_tainted && !plan.is_saved) {
+        driver.untaint(command.transaction, &change.address).await?;
+        is_stale = true;
+    }
+    let planned = if is_stale { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
 
     let mut is_tag_late = false;
     let applied = driver.apply(command.transaction, "apply", planned, |error| is_tag_late = is_late_tag(error)).await;

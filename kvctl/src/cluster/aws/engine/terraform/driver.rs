@@ -304,6 +304,11 @@ impl<'a> TerraformDriver<'a> {
         self.with_progress("state rm", 0, async |watch| self.workspace.state_rm(addresses, watch).await).await
     }
 
+    pub(super) async fn untaint(&self, transaction: &Transaction, address: &str) -> Result<(), CommandError> {
+        transaction.checkpoint().await?;
+        self.with_progress("untaint", 0, async |watch| self.workspace.untaint(address, watch).await).await
+    }
+
     /// Runs a workspace operation on `total` resources and shows its progress.
     pub(super) async fn with_progress<T>(
         &self,
