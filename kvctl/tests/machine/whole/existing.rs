@@ -36,6 +36,7 @@ fn run_as_owner(account: &mut EmulatedAccount, arguments: &[&str]) -> String {
 
 fn in_an_isolated_vpc(engine: &str) {
     let mut account = account_without_internet(1);
+    account.hypervisor.image_has_exporter = true;
     let vpc = run_as_owner(&mut account, &["vpc"]);
     let file = account.kvctl(&format!("cluster init {PROJECT}-dev --vpc {vpc} --to - --quiet"), 0).output;
     let file = file.replace("deletion_protection: true", "");

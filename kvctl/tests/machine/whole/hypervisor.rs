@@ -72,6 +72,8 @@ pub(super) struct Hypervisor {
     pub(super) agentless: BTreeSet<&'static str>,
     /// Per node, a program to replace on new instances and the shell commands that replace it.
     pub(super) overrides: BTreeMap<&'static str, (&'static str, &'static str)>,
+    /// Whether instances start with the node exporter, which Debian cannot install without internet access.
+    pub(super) image_has_exporter: bool,
     /// How many instances have been launched.
     pub(super) launched: usize,
 }
@@ -87,6 +89,7 @@ impl Hypervisor {
             world_file: lab.dir.join("world.json"),
             agentless: BTreeSet::new(),
             overrides: BTreeMap::new(),
+            image_has_exporter: false,
             launched: 0,
         }
     }
@@ -144,6 +147,10 @@ impl Hypervisor {
             "[Unit]\nWants=amazon-ssm-agent.service\n".to_owned(),
         ));
         host.install(&files);
+        if self.image_has_exporter {
+            let install = "dpkg --install /srv/packages/prometheus-node-exporter_*.deb";
+            run(&["chroot", &host.root().to_string_lossy(), "sh", "-c", install]);
+        }
         if let Some((program, commands)) = self.overrides.get(instance.node.as_str()) {
             let path = host.root().join(OVERRIDES).join(program);
             std::fs::write(&path, format!("#!/bin/sh\n{commands}\n")).expect("written");

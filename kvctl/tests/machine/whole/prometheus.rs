@@ -42,6 +42,7 @@ fn two_limited_servers_see_a_stopped_node_without_nat() {
         return;
     }
     let mut account = EmulatedAccount::new(TIME_SCALE);
+    account.hypervisor.image_has_exporter = true;
     write_spec(&account, "nat: none\nalerts: ops@example.com\n");
     let mut command = acceptance_command(&mut account, "sdk", "yes\n");
     command.args(["--short", "--prometheus"]).arg(unpack(&account));
