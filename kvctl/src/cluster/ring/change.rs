@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use kvclient::Client;
-use kvnode_api::types::{ConditionKind, NodeState, Problem, RingChangeRequest, RingChangeResponse, RingDocument};
+use kvnode_api::types::{
+    ConditionKind, NodeState, Problem, RingChangeRequest, RingChangeResponse, RingDocument, Transfer,
+};
 use kvnode_runtime::clock;
 
 use super::receivers::ReceiverObstacle;
@@ -20,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a receiving node may be down before the wait fails. A restart takes less.
 const RECEIVER_DOWN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a wait without a deadline lasts while the change is stalled or no node responds.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// How long a change is retried while the nodes discover each other and adopt the previous epoch.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -55,11 +59,11 @@ impl RingChangeMonitor<'_> {
     /// Waits until the ring is stable, and returns it.
     ///
     /// # Errors
-    /// The deadline passed, the rebalance was aborted, or a receiving node is down.
+    /// The deadline passed, the rebalance was aborted or has long been stalled, or a receiving node is down.
     pub(crate) async fn await_stable(&self, begun: Option<&RingChangeResponse>) -> Result<RingDocument, CommandError> {
         let task = self.progress.task("moving");
         let mut gone_since: Option<Instant> = None;
-        let mut transfers = (clock::monotonic_now(), String::new());
+        let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
             // A failed poll does not end the wait.
@@ -83,12 +87,14 @@ impl RingChangeMonitor<'_> {
                             task.failed(&format!("{node} is gone"));
                             return Err(receiver_down_error(&node));
                         }
-                        describe_progress(&ring, begun) + &self.describe_transfers(&mut transfers).await
+                        transfers.refresh(self.client, now).await;
+                        describe_progress(&ring, begun) + &transfers.text
                     }
                 },
                 Err(error) => error.to_string(),
             };
-            if self.deadline.is_some_and(|deadline| now >= deadline) {
+
+            if now >= self.deadline.unwrap_or(transfers.progressed_at + STALL_TIMEOUT) {
                 task.failed("still running");
                 let message = format!("timed out; still waiting: {awaited}");
                 return Err(CommandError::new(Exit::TimedOut, message).hint(
@@ -98,18 +104,40 @@ impl RingChangeMonitor<'_> {
             wait(&task, &awaited).await;
         }
     }
+}
 
-    /// Describes the slowest or a stalled transfer. `last` caches the text, because the query involves every node.
-    async fn describe_transfers(&self, last: &mut (Instant, String)) -> String {
-        if last.0.elapsed() >= PROGRESS_POLL_INTERVAL {
-            let text = self.client.health().await.ok().and_then(|health| {
-                let stalled = health.conditions.iter().find(|condition| condition.kind == ConditionKind::Stalled);
-                let slowest = health.transfers.iter().max_by_key(|transfer| transfer.remaining_seconds);
-                stalled.map(|condition| condition.summary.clone()).or_else(|| slowest.map(render::transfer_progress))
-            });
-            *last = (clock::monotonic_now(), text.map(|text| format!("; {text}")).unwrap_or_default());
+/// The last known state of the transfers. It is refreshed rarely, because the query involves every node.
+struct TransferWatch {
+    asked_at: Instant,
+    /// When a node last reported on the change without a stall.
+    progressed_at: Instant,
+    /// Describes a stall, or else the slowest transfer.
+    text: String,
+}
+
+impl TransferWatch {
+    fn new(now: Instant) -> Self {
+        Self { asked_at: now, progressed_at: now, text: String::new() }
+    }
+
+    async fn refresh(&mut self, client: &Client, now: Instant) {
+        if now < self.asked_at + PROGRESS_POLL_INTERVAL {
+            return;
         }
-        last.1.clone()
+        let (conditions, transfers) = client.health().await.map(|it| (it.conditions, it.transfers)).unwrap_or_default();
+        let stall = conditions.into_iter().find(|condition| condition.kind == ConditionKind::Stalled);
+        self.record(stall.map(|condition| condition.summary), &transfers, clock::monotonic_now());
+    }
+
+    fn record(&mut self, stall: Option<String>, transfers: &[Transfer], now: Instant) {
+        self.asked_at = now;
+        if stall.is_none() || transfers.iter().any(|transfer| !transfer.stalled) {
+            self.progressed_at = now;
+        }
+
+        let slowest = transfers.iter().max_by_key(|transfer| transfer.remaining_seconds);
+        let text = stall.or_else(|| slowest.map(render::transfer_progress));
+        self.text = text.map(|text| format!("; {text}")).unwrap_or_default();
     }
 }
 
@@ -265,6 +293,17 @@ mod tests {
 
     use super::*;
     use crate::provider::nodes::forecast::tests::{change, ring};
+
+    #[test]
+    fn stall_does_not_extend_the_wait() {
+        let began = clock::monotonic_now();
+        let mut watch = TransferWatch::new(began);
+        watch.record(Some("it is stalled".to_owned()), &[], began + STALL_TIMEOUT);
+        assert_eq!((watch.progressed_at, watch.text.as_str()), (began, "; it is stalled"));
+
+        watch.record(None, &[], began + STALL_TIMEOUT);
+        assert_eq!(watch.progressed_at, began + STALL_TIMEOUT);
+    }
 
     fn begun(shares: &[(&str, usize, usize)], loses: Option<&str>) -> RingChangeResponse {
         let share =

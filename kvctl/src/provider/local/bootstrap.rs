@@ -72,16 +72,25 @@ async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
     assessed.into_iter().flatten().max_by_key(|health| health.epoch)
 }
 
-/// Returns what keeps a node from becoming ready and will not clear by itself. All nodes must be running.
-fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
+/// Fails if a running node has lost its files. Such a node can still be ready, if the others are failing too.
+pub(crate) async fn refuse_lost_files(clients: &NodeClients) -> Result<(), Error> {
+    fetch_health(clients).await.and_then(|health| find_lost_files(&health.conditions)).map_or(Ok(()), Err)
+}
+
+fn find_lost_files(conditions: &[Condition]) -> Option<Error> {
     // Only the summary distinguishes lost files from the failures of a store that end by themselves.
     let nodes: Vec<String> = conditions
         .iter()
         .filter(|it| it.kind == ConditionKind::StoreFailing && it.summary.starts_with("the data files of "))
         .filter_map(|it| it.node.clone())
         .collect();
-    if !nodes.is_empty() {
-        return Some(Error::FilesLost { nodes });
+    if nodes.is_empty() { None } else { Some(Error::FilesLost { nodes }) }
+}
+
+/// Returns what keeps a node from becoming ready and will not clear by itself. All nodes must be running.
+fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
+    if let Some(lost) = find_lost_files(conditions) {
+        return Some(lost);
     }
 
     let is_lost =

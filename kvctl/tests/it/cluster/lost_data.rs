@@ -87,6 +87,18 @@ fn up_stops_early_for_a_running_node_without_files_and_its_advice_works() {
     assert_eq!(local.succeeds("kv get greeting --consistency all"), "hello");
 }
 
+#[test]
+fn change_of_ports_does_not_stop_a_node_without_files() {
+    let local = LocalTestCluster::started();
+    let pids = local.pids();
+    std::fs::remove_dir_all(local.dir().join("a1/data")).expect("a data directory");
+    eventually("a1 is out of service", || local.run("cluster plan").exit == 10);
+
+    let [port, ..] = super::local::free_ports();
+    assert!(local.exits(14, &format!("cluster up --api-port {port}")).contains("the data files of a1 are gone"));
+    assert_eq!(local.pids(), pids);
+}
+
 /// A library that delays each sync while the file in `SLOW_WHILE` exists. A small store then rebuilds like a large one.
 const SLOW_SYNCS: &str = r#"
 #include <stdlib.h>

@@ -16,8 +16,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::launch::{self, StartedNode};
 use crate::provider::local::observe::{self, NodeClients};
-use crate::provider::local::ports;
 use crate::provider::local::process::ProcessRecord;
+use crate::provider::local::{bootstrap, ports};
 
 /// Timeout for a killed process to exit. One that takes longer is blocked on a faulty device.
 const KILL_GRACE: Duration = Duration::from_secs(5);
@@ -35,6 +35,10 @@ impl LocalUpRun<'_> {
         clients: &mut NodeClients,
         started: &mut Vec<StartedNode>,
     ) -> Result<(), CommandError> {
+        if !nodes.is_empty() {
+            bootstrap::refuse_lost_files(clients).await?;
+        }
+
         let mut serving = Vec::new();
         for node in nodes {
             let client = clients.of(&node.name).expect("invariant: every node of the topology has a client");
@@ -44,6 +48,7 @@ impl LocalUpRun<'_> {
                 self.restart_one(node, settings, clients, started).await?;
             }
         }
+
         for node in serving {
             self.await_all_ready(node, clients, started).await?;
             self.restart_one(node, settings, clients, started).await?;
