@@ -89,5 +89,5 @@ bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a 
 bench-scale: ## check what ten times the keys cost; rewrites docs/performance.md (PARTS="small-cache default-cache")
 	python3 -B kvnode/benches/compare/scale.py $(PARTS)
 
-bench-peers: ## compare both engines with etcd and Redis; rewrites docs/performance.md (PARTS="applications small nodes zones distance stalls sizes background many")
+bench-peers: ## compare both engines with etcd and Redis; rewrites docs/performance.md (PARTS="applications retries small nodes zones distance stalls sizes background many")
 	python3 -B kvnode/benches/compare/run.py $(PARTS)

@@ -9,6 +9,7 @@ from typing import Any
 
 BEGIN, END = "<!-- `make bench-peers` writes from here -->", "<!-- to here -->"
 APPLICATIONS = "<!-- `make bench-peers` writes the loads of applications from here -->"
+RETRIES = "<!-- `make bench-peers` writes the puts with an idempotency key from here -->"
 MACHINE = "<!-- `make bench-peers` writes the machine from here -->"
 NODES = "<!-- `make bench-peers` writes the costs of operations from here -->"
 ZONES = "<!-- `make bench-peers` writes the traffic between zones from here -->"
@@ -141,6 +142,15 @@ def write_applications(docs: Path, parts: dict[str, Any]) -> None:
     replace(docs / "performance.md", [APPLICATIONS, rates])
 
 
+def write_retries(docs: Path, parts: dict[str, Any]) -> None:
+    rows = []
+    for keys, rates in parts["retries"].items():
+        cells = [number(rates[name]) for name in ("plain", "keyed", "etcd")]
+        rows.append([number(int(keys), 1), *cells, number(rates["keyed"] / rates["etcd"], 2)])
+    head = ["keys", "puts per second", "with the header", "etcd", "with the header ÷ etcd"]
+    replace(docs / "performance.md", [RETRIES, table(head, rows)])
+
+
 def write_nodes(docs: Path, parts: dict[str, Any]) -> None:
     clusters, rows = parts["nodes"], []
     columns = {"messages": "{:.1f}".format, "bytes": number, "syncs": "{:.1f}".format, "cpu": number}
@@ -190,6 +200,7 @@ def replace(page: Path, blocks: list[str]) -> None:
 
 WRITERS = {
     "applications": write_applications,
+    "retries": write_retries,
     "nodes": write_nodes,
     "zones": write_zones,
     "distance": write_distance,

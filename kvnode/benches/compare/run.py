@@ -101,6 +101,20 @@ def applications() -> list[dict[str, object]]:
     return rows
 
 
+def retries() -> dict[str, dict[str, float]]:
+    """The rates of puts with and without an idempotency key, by the number of keys. etcd has no such keys."""
+    rows: dict[str, dict[str, float]] = {}
+    with running("sled", "etcd") as stores:
+        for keys in (1, 20_000):
+            for store in stores:
+                fill(store, size=256, keys=keys)
+            load = {"connections": 32, "size": 256, "keys": keys, "seconds": 3}
+            plain = compare(stores, ROUNDS, mix="put", **load)["stores"]
+            keyed = compare(stores, ROUNDS, task="keyed-put", **load)["stores"]
+            rows[str(keys)] = {"plain": plain["sled"]["rate"], "keyed": keyed["sled"]["rate"], "etcd": keyed["etcd"]["rate"]}
+    return rows
+
+
 def sizes():
     cases = []
     with running(*STORES) as stores:
@@ -185,7 +199,7 @@ def stalls() -> object:
 
 def main(names):
     # Many keys last: deleting them keeps the disk busy for a while.
-    parts = {part.__name__: part for part in (applications, small, nodes, zones, distance, stalls, sizes, background, many)}
+    parts = {part.__name__: part for part in (applications, retries, small, nodes, zones, distance, stalls, sizes, background, many)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     versions = unpack()

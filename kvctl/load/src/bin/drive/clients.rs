@@ -49,6 +49,11 @@ pub(crate) trait CoordinationClient: BatchClient {
         self.increment_by_swap(key).await
     }
 
+    /// Puts a value with an idempotency key, if the store has such keys.
+    async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
+        self.put(key, value).await
+    }
+
     /// Returns once the watch is established.
     async fn watch(self, key: &str) -> Result<Self::Watch, LoadFailure>;
 }

@@ -89,6 +89,10 @@ impl CoordinationClient for DirectClient {
         self.connection_for(key).await?.swap(key, expected, value).await
     }
 
+    async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
+        self.connection_for(key).await?.put_once(key, value).await
+    }
+
     async fn watch(self, key: &str) -> Result<WatchEvents, LoadFailure> {
         self.entry.watch(key).await
     }

@@ -13,7 +13,9 @@ use http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use kvnode_api::headers::IDEMPOTENCY_KEY;
 use kvnode_api::types::BatchResponse;
+use kvnode_runtime::clock;
 use load::connection::{Connection, LoadFailure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -77,6 +79,17 @@ impl CoordinationClient for Connection {
     async fn increment(&mut self, key: &str) -> Result<(), LoadFailure> {
         let (status, _) = self.exchange(Method::POST, &format!("/v1/kv/{key}?op=increment"), Bytes::new()).await?;
         if status.is_success() { Ok(()) } else { Err(LoadFailure::Status(status.as_u16())) }
+    }
+
+    async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
+        let millis = clock::wall_micros() / 1000;
+        let uuid =
+            format!("{:08x}-{:04x}-7000-8000-{:012x}", millis >> 16, millis & 0xffff, rand::random::<u64>() >> 16);
+        let header = (IDEMPOTENCY_KEY, HeaderValue::try_from(uuid).map_err(to_load_failure)?);
+
+        let (status, headers, _) =
+            self.exchange_with(Method::PUT, &format!("/v1/kv/{key}"), Some(header), value).await?;
+        extract_etag(status, headers).map(drop)
     }
 
     async fn watch(self, key: &str) -> Result<WatchEvents, LoadFailure> {

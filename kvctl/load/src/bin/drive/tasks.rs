@@ -21,6 +21,8 @@ pub(crate) enum BenchmarkTask {
     ListNames,
     /// 100 puts in one request.
     Batch,
+    /// A put of a random key, with an idempotency key.
+    KeyedPut,
     /// A compare-and-set of the connection's own key.
     Swap,
     /// Creates a new key, on condition that it is absent.
@@ -102,6 +104,9 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
                 let first = rand::random_range(0..self.plan.keys - 100);
                 let items: Vec<_> = (first..first + 100).map(|number| (self.plan.key(number), value.clone())).collect();
                 self.client.put_all(&items).await
+            }
+            BenchmarkTask::KeyedPut => {
+                self.client.put_once(&self.plan.key(rand::random_range(0..self.plan.keys)), value).await
             }
             BenchmarkTask::Swap => {
                 self.version = self.client.swap(&self.own_key, self.version.as_ref(), value).await?;
