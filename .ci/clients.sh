@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 part=$1
 folder=$PWD/target/clients/$part
 sources=kvnode/tests/clients
-page=docs/usage/other-languages.md
+example=docs/examples/kvstore
 
 give_up() {
     echo "LEFT OUT: HTTP clients ($part): $1" >&2
@@ -15,11 +15,8 @@ give_up() {
     exit 0
 }
 
-# Prints the manual's code in this language.
-code_of_page() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" "$page" | sed '1d;$d'; }
-
 wanted=$(cat "$sources/$part.txt" "$0" | cksum)
-[ "$part" = python ] || wanted=$(cat "$sources/$part.txt" "$0" "$sources"/typescript/* "$sources/manual.go" "$page" docs/openapi.json | cksum)
+[ "$part" = python ] || wanted=$(cat "$sources/$part.txt" "$0" "$sources"/typescript/* "$sources/manual.go" "$example".* docs/openapi.json | cksum)
 if [ "$(cat "$folder/made-from" 2>/dev/null)" = "$wanted" ]; then
     echo "$folder"
     exit 0
@@ -35,10 +32,10 @@ if [ "$part" = all ]; then
     PATH=$folder/venv/bin:$PATH openapi-python-client generate --path docs/openapi.json --meta none \
         --output-path "$packages/kvnode_client" >&2
     cp -r "$sources/typescript" "$folder/typescript"
-    code_of_page typescript >"$folder/typescript/page.ts"
-    code_of_page go >"$folder/page.go"
-    cp "$sources/manual.go" "$folder"
-    go build -o "$folder/manual-go" "$folder/page.go" "$folder/manual.go" >&2
+    cp "$example.ts" "$folder/typescript"
+    cp "$example.go" "$sources/manual.go" "$folder"
+    go vet "$folder/kvstore.go" "$folder/manual.go" >&2
+    go build -o "$folder/manual-go" "$folder/kvstore.go" "$folder/manual.go" >&2
     (
         cd "$folder/typescript"
         npm ci --silent --no-audit --no-fund >&2 || exit 3

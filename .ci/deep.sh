@@ -24,7 +24,7 @@
 #   whole-aws   a cluster's life on machines behind the emulated AWS     180  terraform/nodes, kvctl/src/provider/aws
 #   takeover    a cluster that 0.5.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
-#   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/usage/other-languages.md, docs/operations/load-balancers
+#   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard

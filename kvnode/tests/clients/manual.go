@@ -1,4 +1,4 @@
-// Drives the Go code of docs/usage/other-languages.md, as described in kvnode/tests/it/clients/manual.rs.
+// Drives docs/examples/kvstore.go, as described in kvnode/tests/it/clients/manual.rs.
 package main
 
 import (
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"net/http/httptrace"
+	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -46,7 +48,53 @@ func takeTurn(int) {
 	}))
 }
 
+const crowd = 100
+
+func together(step func(number int)) {
+	var running sync.WaitGroup
+	running.Add(crowd)
+	for number := 0; number < crowd; number++ {
+		go func(number int) { step(number); running.Done() }(number)
+	}
+	running.Wait()
+}
+
+func callTogether() {
+	var connections atomic.Int64
+	ctx := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{TLSHandshakeStart: func() { connections.Add(1) }})
+	for round := 0; round < 10; round++ {
+		together(func(int) {
+			_, err := Send(ctx, "POST", "/v1/kv/calls?op=increment", "", http.Header{})
+			check(err)
+		})
+	}
+	// Each failover needs new connections.
+	if connections.Load() > (2+current.Load())*crowd {
+		log.Fatalf("%d callers opened %d connections", crowd, connections.Load())
+	}
+}
+
+func shutDownWhileHolding() {
+	ctx, shutdown := context.WithCancel(context.Background())
+	defer shutdown()
+	check(WithLock(ctx, "lock", func(work context.Context, _ string) error {
+		shutdown()
+		<-work.Done()
+		return nil
+	}))
+	if held := call("GET", "lock", ""); held.Status != 404 {
+		log.Fatalf("%s still holds the lock", held.Body)
+	}
+}
+
 func main() {
+	if len(os.Args) > 1 {
+		callTogether()
+		together(takeTurn)
+		shutDownWhileHolding()
+		return
+	}
+
 	var watched atomic.Value
 	go func() {
 		check(Watch(context.Background(), "go app/", func(event Event) {

@@ -1,11 +1,11 @@
-// Drives the TypeScript code of docs/usage/other-languages.md, as described in kvnode/tests/it/clients/manual.rs. It then
+// Drives docs/examples/kvstore.ts, as described in kvnode/tests/it/clients/manual.rs. It then
 // reads the result through the generated client, whose types must compile without casts.
 import { strict as assert } from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { listKeys, watchKeys } from "./client";
 import { client } from "./client/client.gen";
-import { send, watch, withLock } from "./page";
+import { send, watch, withLock } from "./kvstore";
 
 const prefix = "ts app/";
 const call = (method: string, key: string, body?: string) => send(method, `/v1/kv/${key}`, body);
@@ -59,4 +59,10 @@ async function main() {
   process.exit(0);
 }
 
-void main();
+async function crowd() {
+  const together = (step: () => Promise<unknown>) => Promise.all(Array.from({ length: 100 }, step));
+  for (let round = 0; round < 10; round++) await together(() => call("POST", "calls?op=increment"));
+  await together(takeTurn);
+}
+
+void (process.argv[2] === "crowd" ? crowd() : main());

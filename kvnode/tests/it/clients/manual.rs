@@ -1,7 +1,8 @@
-//! Runs the Go and TypeScript code of `docs/usage/other-languages.md` while each node is restarted, killed and paused.
+//! Runs the Go and TypeScript code of `docs/examples` while each node is restarted, killed and paused.
 //!
 //! Until the key `stop` exists, each program holds a lock of its own, checks every increment of its counter, and watches
 //! that counter. Both also add to the key `turns` by a read and a put under a shared lock, and print how often they did.
+//! With the argument `crowd`, each has 100 concurrent callers instead, which increment `calls` ten times and take one turn.
 
 use std::process::Stdio;
 
@@ -75,4 +76,24 @@ async fn go_and_typescript_examples_survive_a_rolling_restart() {
         turns += String::from_utf8_lossy(&output.stdout).trim().parse::<u64>().expect("a number");
     }
     assert_eq!(read_number(&cluster, 0, "turns").await, turns);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: clients"]
+async fn go_and_typescript_examples_serve_a_hundred_waiters_and_callers() {
+    let Some(made) = super::prepare_client_dir("all") else { return };
+    let cluster = ProcessCluster::start().await;
+    cluster.client(0).put(b"turns", "0".into(), &put_options()).await.expect("a put");
+
+    let mut typescript = Command::new("node");
+    typescript.arg(made.join("typescript/built/manual.js"));
+    for mut command in [Command::new(made.join("manual-go")), typescript] {
+        let program = start_program(&cluster, command.arg("crowd"));
+        let ended = clock::until(clock::monotonic_now() + 3 * WAIT_TIMEOUT, program.wait_with_output()).await;
+        let output = ended.expect("every waiter gets the lock").expect("its output");
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    assert_eq!(read_number(&cluster, 0, "calls").await, 2000);
+    assert_eq!(read_number(&cluster, 0, "turns").await, 200);
 }
