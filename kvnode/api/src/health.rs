@@ -67,7 +67,9 @@ pub fn assess_with_failures(
     let mut conditions = failures::store_conditions(facts, failures);
     conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
     // Failing requests are named only if no known cause explains them.
-    let mut failing = without_repeats(failures::request_conditions(facts, failures), &conditions);
+    let failing = failures::request_conditions(facts, failures);
+    let has_failing_requests = !failing.is_empty();
+    let mut failing = without_repeats(failing, &conditions);
     failing.retain(|_| availability.unwritable == 0);
     conditions.extend_from_slice(&failing);
     conditions.extend(work::conditions(facts));
@@ -79,6 +81,7 @@ pub fn assess_with_failures(
     conditions.extend_from_slice(&slow);
     conditions
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
+
     let verdict = if facts.epoch == 0 || availability.unwritable > 0 {
         Verdict::Unavailable
     } else if credentials.lock_out_clients() {
@@ -87,11 +90,16 @@ pub fn assess_with_failures(
     } else if failures::lock_out_clients(facts, failures) {
         "requests fail through every node".clone_into(&mut availability.summary);
         Verdict::Unavailable
+    } else if has_failing_requests {
+        // The other nodes may only be idle, so nothing shows that writes continue.
+        "every partition has a quorum of running replicas".clone_into(&mut availability.summary);
+        Verdict::Degraded
     } else if conditions.iter().any(|condition| condition.severity == Severity::Warning) {
         Verdict::Degraded
     } else {
         Verdict::Healthy
     };
+
     let mut health = HealthDocument {
         verdict,
         summary: String::new(),

@@ -69,7 +69,7 @@ pub struct RunHistory {
     pub newest_version: Option<u64>,
     /// Whether the last run to take the lock has saved a version.
     pub has_saved_version: bool,
-    /// Fingerprints of the lock ids of the last runs that ended, newest first.
+    /// Fingerprints of the locks of the last runs that ended, newest first.
     pub ended: Vec<u64>,
 }
 

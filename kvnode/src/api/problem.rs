@@ -254,6 +254,9 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
         FailureKind::WrongClock => {
             Cow::Borrowed("the other nodes do not confirm this node's clock, so it cannot set an expiry time")
         }
+        FailureKind::Overloaded if required == 0 => {
+            Cow::Borrowed("the replica that coordinates this key has more work than it can finish in time")
+        }
         _ => {
             let total = failed.replicas_total;
             let of = failed.partition.map(|partition| format!(" of partition {partition}")).unwrap_or_default();
@@ -266,7 +269,7 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
 fn error_hint(kind: ApiErrorKind, unknown: bool) -> &'static str {
     match kind {
         NO_RING => "form the ring once with 'kvctl cluster up', or start a single node with 'kvnode --bootstrap'",
-        DISK_FULL => "free some space on the nodes' data volumes; deletes are still accepted",
+        DISK_FULL => "free some space on the nodes' data volumes, or delete keys that you no longer need under /v1/kv",
         STORE_FAILED => "check the nodes' logs: kvctl logs",
         OLD_REPLICA => "finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release",
         WRONG_CLOCK => "use another node, and correct this node's clock; writes without a ttl are still accepted",

@@ -91,7 +91,7 @@ pub struct UpdateWrite {
     pub issued: Option<u32>,
     pub condition: Option<CasCondition>,
     pub effect: UpdateEffect,
-    /// The TTL of a renewed value, or of a key that the update creates.
+    /// The TTL of a renewed or written value, or of a key that the update creates.
     pub ttl: Option<Duration>,
 }
 

@@ -154,6 +154,8 @@ pub enum Safeguard {
     ReadsSpareGc,
     /// After a slow self-test, commits count as failing until one is prompt again.
     SlowCommitsFail,
+    /// Health counts the results of conditional writes and updates, and not only those of plain writes.
+    VotedWritesCount,
 }
 
 impl Safeguard {

@@ -247,6 +247,11 @@ impl Storage {
         self.shared().busy_for()
     }
 
+    /// Returns the duration of the last sync, or of the running one if that is longer.
+    pub(crate) fn sync_duration(&self) -> Duration {
+        self.shared().counters.last_sync().max(self.committer_stuck_for().unwrap_or_default())
+    }
+
     /// Whether client values are refused because the disk is below its free-space floor.
     #[must_use]
     pub fn disk_full(&self) -> bool {

@@ -269,7 +269,7 @@ fn find_unhealthy(release: &Release, observed: &ObservedRelease, except: &str) -
     release.nodes.iter().filter(|name| *name != except).find_map(unready).or_else(|| {
         find_condition(observed, |condition| {
             matches!(condition.kind, NodeDown | NodeUnreachable | DataLost | Rebuilding | StoreFailing | DiskFull)
-                && condition.node.as_deref() != Some(except)
+                && condition.node.as_deref().is_some_and(|node| node != except)
         })
     })
 }

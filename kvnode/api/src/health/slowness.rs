@@ -32,10 +32,12 @@ pub(super) fn conditions(facts: &Facts, measured: &BTreeMap<String, Slowness>) -
     };
     let mut conditions = Vec::new();
     let slow_disks = reporting(&|slowness| slowness.disk);
-    // If most disks are slow, the cluster is overloaded and no node is to blame.
-    if slow_disks.len() * 2 <= running().count() {
+    if slow_disks.len() > 1 && slow_disks.len() * 2 > running().count() {
+        conditions.push(shared_slowness_condition(facts, &format_names(slow_disks)));
+    } else {
         conditions.extend(slow_disks.into_iter().map(|member| slow_disk_condition(facts, member)));
     }
+
     for member in running() {
         let observers = reporting(&|slowness| slowness.peers.contains(&member.id));
         if observers.len() >= MIN_OBSERVERS {
@@ -50,6 +52,13 @@ fn slow_disk_condition(facts: &Facts, member: &Member) -> Condition {
     let texts = (format!("the disk of {name} is slow"), "its recent syncs took 250 ms or more".to_owned());
     let advice = advice(format!("check the disk of {name} for errors, throttling and other users, or replace it"), &[]);
     facts.warning(ConditionKind::StoreFailing, Some(member), texts, advice)
+}
+
+/// The condition belongs to no node, because replacing one would not help.
+fn shared_slowness_condition(facts: &Facts, names: &str) -> Condition {
+    let texts = (format!("the disks of {names} are slow"), "their recent syncs took 250 ms or more".to_owned());
+    let advice = advice("lower the write rate, or check the storage that they share for throttling", &[]);
+    facts.warning(ConditionKind::StoreFailing, None, texts, advice)
 }
 
 fn repeated_stalls_condition(facts: &Facts, member: &Member, observers: &str) -> Condition {

@@ -95,7 +95,7 @@ fn missing_nodes_degrade_and_then_stop_the_cluster() {
 }
 
 #[test]
-fn a_slow_node_is_named_if_it_stands_out() {
+fn slow_nodes_are_named() {
     let assessed = |facts: &Facts, observers: &[&str], slowness: &Slowness| {
         let measured = observers.iter().map(|name| (format!("id of {name}"), slowness.clone())).collect();
         let health = assess_with_details(facts, &measured, &BTreeMap::new());
@@ -106,7 +106,7 @@ fn a_slow_node_is_named_if_it_stands_out() {
         (Slowness { disk: true, peers: vec![] }, Slowness { disk: false, peers: vec!["id of a1".into()] });
     let (up, hung) = (three_node_facts(|_| {}), three_node_facts(|it| report_mut(it, 0).disk_hangs = true));
     assert_eq!(assessed(&up, &["a1"], &disk), "Degraded, slow, store_failing: the disk of a1 is slow");
-    assert_eq!(assessed(&up, &["a1", "b1"], &disk), "Healthy, alive");
+    assert_eq!(assessed(&up, &["a1", "b1"], &disk), "Degraded, alive, store_failing: the disks of a1 and b1 are slow");
     assert_eq!(assessed(&hung, &["a1"], &disk), "Degraded, failing, store_failing: the disk of a1 hangs");
     assert_eq!(assessed(&up, &["b1", "c1"], &stalls), "Degraded, slow, node_unreachable: a1 stalls repeatedly");
     assert_eq!(assessed(&up, &["b1"], &stalls), "Healthy, alive");
@@ -158,7 +158,7 @@ fn failing_requests_are_named_unless_a_known_cause_explains_them() {
     let requests = WorkFailures { requests: Some("odd error".to_owned()), ..WorkFailures::default() };
     assert_eq!(
         describe_failures(&up, &["a1"], &requests),
-        "Degraded, failing: requests through a1 fail; reads and writes continue [node_unreachable: odd error]"
+        "Degraded, failing: requests through a1 fail; every partition has a quorum of running replicas [node_unreachable: odd error]"
     );
     let all = describe_failures(&up, &["a1", "b1", "c1"], &requests);
     assert!(all.starts_with("Unavailable") && all.contains("requests fail through every node"), "{all}");

@@ -43,10 +43,17 @@ pub(super) struct Fingerprint {
 
 impl Fingerprint {
     pub(super) fn of_write(write: &CasWrite) -> Self {
-        match &write.content {
-            _ if !is_named_by_client(write.issued) => Self::default(),
-            Content::Value(value) => Self::new(b"put", Some(&write.condition), Some(value), value.expires_at),
-            Content::Tombstone => Self::new(b"delete", Some(&write.condition), None, None),
+        if is_named_by_client(write.issued) {
+            Self::of_content(&write.content, &write.condition)
+        } else {
+            Self::default()
+        }
+    }
+
+    fn of_content(content: &Content, condition: &CasCondition) -> Self {
+        match content {
+            Content::Value(value) => Self::new(b"put", Some(condition), Some(value), value.expires_at),
+            Content::Tombstone => Self::new(b"delete", Some(condition), None, None),
         }
     }
 
@@ -54,6 +61,9 @@ impl Fingerprint {
         let condition = update.condition.as_ref();
         match &update.effect {
             _ if !is_named_by_client(update.issued) => Self::default(),
+            // Release 0.5.0 gives a plain write a condition, and its attempts must match. The name of such a write is a
+            // hash of the request anyway.
+            UpdateEffect::Write(content) => condition.map_or_else(Self::default, |it| Self::of_content(content, it)),
             UpdateEffect::Renew => Self::new(b"renew", condition, None, update.expires_at),
             UpdateEffect::Replace(value) => Self::new(b"replace", condition, Some(value), update.expires_at),
             UpdateEffect::Increment(by) => {

@@ -30,8 +30,8 @@ const MIN_HISTORY_ENTRIES: usize = 16;
 /// The granularity of eviction times, which lengthens the window by as much.
 const SPAN_SECONDS: u32 = 15;
 const MAX_SPANS: usize = 6;
-/// How far an issue time can be ahead of the proposer's clock: the entry node allows one second, and their clocks
-/// differ.
+/// How far `Kv-Issued` can be ahead of the proposer's clock: the entry node allows one second, and their clocks differ. A
+/// UUID may be further ahead, but no release that drops issue times is in a cluster that reads one.
 const MAX_ISSUE_LEAD_SECONDS: u32 = 2;
 /// The value of `untimed_until` for a key that no older release has written. 0 means that the field is missing.
 const ALWAYS_TIMED: u32 = EARLIEST_SECONDS - 1;

@@ -5,7 +5,7 @@
 //! has a version of its own, while every proposal on one record still gets the same stamp, which tombstone GC relies
 //! on.
 
-use super::super::record::Value;
+use super::super::record::{Content, Value};
 use super::super::stamp::Stamp;
 use super::cas::CasCondition;
 use super::retries::IssueTime;
@@ -31,6 +31,9 @@ pub enum UpdateEffect {
     Renew,
     /// Replaces the value and keeps its expiry time.
     Replace(Value),
+    /// Puts a value with its own expiry time, or deletes the key.
+    #[doc(hidden)]
+    Write(Content),
 }
 
 /// One atomic update of a key.
@@ -103,7 +106,7 @@ impl UpdateResult {
 /// The state of a key while a batch is applied to it.
 #[derive(Debug)]
 pub(super) struct BatchKeyState {
-    /// The key's live value, if any.
+    /// The key's live value, if any. A batch that does not read it starts from an empty one.
     pub(super) value: Option<Value>,
     /// The stamp of the record that was read.
     pub(super) read: Stamp,
@@ -118,17 +121,19 @@ impl BatchKeyState {
         match self.next(update) {
             Ok((value, number)) => {
                 let ending = if self.value.is_some() { UpdateStatus::Replaced } else { UpdateStatus::Created };
-                let expires_at = value.expires_at;
-                self.value = Some(value);
+                let expires_at = value.as_ref().and_then(|value| value.expires_at);
+                self.value = value;
                 self.steps += 1;
                 UpdateResult { ending, stamp: self.base, step: self.steps, number, expires_at }
             }
+            Err(ending) if self.value.is_none() => UpdateResult::of(ending, Stamp::ZERO),
             Err(ending) if self.steps > 0 => UpdateResult { step: self.steps, ..UpdateResult::of(ending, self.base) },
-            Err(ending) => UpdateResult::of(ending, if self.value.is_some() { self.read } else { Stamp::ZERO }),
+            Err(ending) => UpdateResult::of(ending, self.read),
         }
     }
 
-    fn next(&self, update: &AtomicUpdate) -> Result<(Value, i64), UpdateStatus> {
+    /// Returns the key's next value, and the result of an increment.
+    fn next(&self, update: &AtomicUpdate) -> Result<(Option<Value>, i64), UpdateStatus> {
         let current = self.value.as_ref();
         let is_met = match &update.condition {
             None => true,
@@ -136,17 +141,22 @@ impl BatchKeyState {
             Some(CasCondition::Present) => current.is_some(),
             Some(CasCondition::OneOf(stamps)) => current.is_some() && self.steps == 0 && stamps.contains(&self.read),
         };
+
         let kept_expiry = current.map_or(update.expires_at, |value| value.expires_at);
         match (&update.effect, current) {
             (UpdateEffect::Renew, None) => Err(UpdateStatus::Absent),
             _ if !is_met => Err(UpdateStatus::NotMet),
-            (UpdateEffect::Renew, Some(value)) => Ok((Value { expires_at: update.expires_at, ..value.clone() }, 0)),
-            (UpdateEffect::Replace(value), _) => Ok((Value { expires_at: kept_expiry, ..value.clone() }, 0)),
+            (UpdateEffect::Renew, Some(value)) => {
+                Ok((Some(Value { expires_at: update.expires_at, ..value.clone() }), 0))
+            }
+            (UpdateEffect::Replace(value), _) => Ok((Some(Value { expires_at: kept_expiry, ..value.clone() }), 0)),
+            (UpdateEffect::Write(Content::Value(value)), _) => Ok((Some(value.clone()), 0)),
+            (UpdateEffect::Write(Content::Tombstone), _) => Ok((None, 0)),
             (UpdateEffect::Increment(by), _) => {
                 let before = current.map_or(Some(0), parse_counter).ok_or(UpdateStatus::NotANumber)?;
                 let sum = before.checked_add(*by).ok_or(UpdateStatus::Overflow)?;
                 let content_type = current.map_or_else(|| Some("text/plain".into()), |it| it.content_type.clone());
-                Ok((Value { bytes: sum.to_string().into(), content_type, expires_at: kept_expiry }, sum))
+                Ok((Some(Value { bytes: sum.to_string().into(), content_type, expires_at: kept_expiry }), sum))
             }
         }
     }

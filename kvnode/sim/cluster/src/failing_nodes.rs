@@ -1,8 +1,10 @@
 //! Checks health and readiness against what the clients saw, whatever the cause.
 //!
 //! If a node's reads or its writes have failed for 30 s, no member may report HEALTHY. If its reads have, while another
-//! node serves writes, it must fail `/readyz`. A wrong report counts only once a later request has failed too, because
-//! the node may have recovered since the last one. That request proves nothing if a new fault has begun in between.
+//! node serves writes, it must fail `/readyz`. If the writes of all have, none may say that writes continue.
+//!
+//! A wrong report counts only once a later request has failed too, because the node may have recovered since the last
+//! one. That request proves nothing if a new fault has begun in between.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -128,6 +130,11 @@ async fn find_wrong_report(sim: &Sim, node: usize, kind: RequestKind, observer: 
     if health.verdict == Verdict::Healthy {
         return Some(format!("{} says HEALTHY", NODE_NAMES[observer]));
     }
+    let failing_writers = lasting_streaks(sim).iter().filter(|((_, kind), _)| *kind == RequestKind::Writes).count();
+    if failing_writers == sim.plan.hosts && health.summary.contains("writes continue") {
+        return Some(format!("{} says: {}", NODE_NAMES[observer], health.summary));
+    }
+
     // Elsewhere the failures may be those of a few partitions, and the node may serve the others.
     let holds_all_keys = health.nodes.len() == health.replicas && health.transfers.is_empty();
     let others_serve = sim.client_results.last_write.get().is_some_and(|at| at.elapsed() <= MAX_GAP);

@@ -83,10 +83,6 @@ impl SimRequest {
         !self.is_update() && !self.headers.contains("match: ")
     }
 
-    pub(crate) fn has_standard_key(&self) -> bool {
-        self.headers.contains("idempotency-key: ")
-    }
-
     /// Whether two writes of one key differ in more than their query.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         self.line.split('?').next() != other.line.split('?').next()

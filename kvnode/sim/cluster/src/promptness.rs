@@ -57,9 +57,7 @@ pub(crate) fn check(
         409 | 422 | 504 => request.may_be_forgotten(sim),
         _ => response.is_decided(),
     });
-    // A plain write with an idempotency key is two conditional writes if its key has no value.
-    let bound = if request.is_plain() && request.has_standard_key() { 2 * BOUND } else { BOUND };
-    if !is_decided || took > bound {
+    if !is_decided || took > BOUND {
         let (result, at) = (
             result.as_ref().map(|it| (it.status, it.json::<Problem>().map(|it| (it.kind, it.detail)))),
             time::age().as_secs_f64(),

@@ -122,7 +122,7 @@ impl Caller {
             NameForm::Operation
         };
         let errors: &[i64] = match self.timing {
-            Timing::Wrong => &[-3600, -45, -20, -3, 0, 1, 2, 30, 3600],
+            Timing::Wrong => &[-3600, -45, -20, -3, 0, 1, 2, 5, 30, 3600],
             Timing::Behind => &[-20],
             Timing::Untimed | Timing::Right => &[0],
         };

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 74] = [
+const ALL_SAFEGUARDS: [Safeguard; 75] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -82,6 +82,7 @@ const ALL_SAFEGUARDS: [Safeguard; 74] = [
     Safeguard::OrphanedVotesDropped,
     Safeguard::ReadsSpareGc,
     Safeguard::SlowCommitsFail,
+    Safeguard::VotedWritesCount,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

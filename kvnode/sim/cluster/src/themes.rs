@@ -11,6 +11,9 @@ use rand::rngs::StdRng;
 use crate::plan::ScenarioStep::{self, *};
 use crate::plan::{NODE_NAMES, Plan, Workload, pick};
 
+/// A plain write finishes in time on such disks, and a conditional one does not.
+pub(crate) const TOO_SLOW_FOR_VOTES: Fault = Fault::SlowSyncs(1100);
+
 /// Harms one node at a time, while clients contend for a few keys through all nodes.
 pub(crate) fn one_faulty_node(random: &mut StdRng, plan: &Plan) -> Plan {
     let workload = Workload {
@@ -110,6 +113,7 @@ pub(crate) fn lasting_fault(random: &mut StdRng, plan: &Plan) -> Plan {
         most_pause_millis: 1000,
         read_percent: 50,
         all_percent: 0,
+        conditional_percent: pick(random, &[plan.workload.conditional_percent, 100]),
         held_percent: 0,
         watchers: 0,
         key_watchers: 0,
@@ -117,7 +121,8 @@ pub(crate) fn lasting_fault(random: &mut StdRng, plan: &Plan) -> Plan {
     };
     let first = random.random_range(0..plan.members);
     let victims = (0..pick(random, &[1, 2, plan.members])).map(|offset| (first + offset) % plan.members);
-    let disk = pick(random, &[None, None, Some(Fault::OutOfInodes), Some(Fault::OutOfInodes), Some(Fault::HungSyncs)]);
+    let disks = [Fault::OutOfInodes, Fault::OutOfInodes, Fault::HungSyncs, TOO_SLOW_FOR_VOTES];
+    let disk = if random.random_ratio(1, 3) { None } else { Some(pick(random, &disks)) };
     let mut steps = vec![WaitMillis(random.random_range(0..5000))];
     steps.extend(victims.clone().map(|node| disk.map_or(CutStreams(node), |fault| Disk(node, fault))));
     steps.extend([WaitMillis(38_000), Heal]);

@@ -57,6 +57,8 @@ pub enum Fault {
     IgnoredSyncs,
     /// Each disk access takes 11 to 15 s, so the disk seems to hang and to recover in turn.
     Crawling,
+    /// Each sync of the log takes about this many milliseconds.
+    SlowSyncs(u16),
 }
 
 impl Fault {
@@ -273,10 +275,12 @@ pub fn fault(host: Host) -> Fault {
     with_disk(host, |disk| disk.fault)
 }
 
-pub(crate) fn latency(host: Host) -> Duration {
+pub(crate) fn latency(host: Host, is_reader: bool) -> Duration {
+    let is_sync = !is_reader && with_disk(host, |disk| disk.has_unsynced_log);
     let micros = match fault(host) {
         Fault::Crawling => 11_000_000..15_000_000,
         Fault::Slow => 50..300_000,
+        Fault::SlowSyncs(millis) if is_sync => 900 * u64::from(millis)..1100 * u64::from(millis),
         _ => 50..2_000,
     };
     Duration::from_micros(crate::random(|random| random.random_range(micros)))

@@ -57,7 +57,8 @@ pub(crate) fn schedule_steps(host: Host) {
     };
     while let Some(index) = with_slots(host, |slots| slots.iter().position(is_due)).filter(|_| !host.is_paused()) {
         with_slots(host, |slots| slots[index].is_armed = true);
-        time::schedule(time::now() + disk::latency(host), move || {
+        let is_reader = with_slots(host, |slots| slots[index].is_reader);
+        time::schedule(time::now() + disk::latency(host, is_reader), move || {
             with_slots(host, |slots| slots[index].is_armed = false);
             if !host.is_paused() && !disk::is_thread_blocked(host, with_slots(host, |slots| slots[index].is_reader)) {
                 host.enter(|| step(host, index));

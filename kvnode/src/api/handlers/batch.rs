@@ -343,7 +343,10 @@ async fn write<S: NodeService>(
     let (key, value) = (kv::parse_key(key)?, value?);
     let is_put = value.is_some();
     let wrote = match (conditional::parse(conditions, options.consistency)?, value) {
-        (Some(conditional), value) => Box::pin(conditional::write(api, key, conditional, value, options)).await?,
+        (Some(conditional), value) => {
+            let applied = Box::pin(conditional::write(api, key, conditional, value, options)).await?;
+            return Ok(BatchResult { etag: Some(applied.etag), ..put_or_delete_result(&applied.receipt, is_put) });
+        }
         (None, Some(value)) => {
             let wrote = api.node.put(key, value, options).await;
             wrote.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?

@@ -1,8 +1,8 @@
 //! Conditional writes over HTTP: `If-Match`, `If-None-Match: *` and the idempotency key (RFC 9110 section 13).
 //!
 //! A failed condition returns 412 with the current ETag. A condition that cannot be evaluated atomically with the write
-//! is rejected, never ignored. This file parses conditions; the node evaluates them. Only votes recognize a retry, so a
-//! plain write with an `Idempotency-Key` runs as conditional writes too.
+//! is rejected, never ignored. This file parses conditions; the node evaluates them. A plain write with an
+//! `Idempotency-Key` is parsed here too, and applied by `keyed_write`.
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -12,20 +12,20 @@ use protocol::quorum::Consistency;
 use protocol::stamp::Stamp;
 use sha2::{Digest as _, Sha256};
 
-use super::idempotency_key::{self, IdempotencyKey};
+use super::idempotency_key::IdempotencyKey;
 use super::issue_time::{self, Issued};
-use super::outcome::{self, format_etag, record_failure};
+use super::keyed_write::KeyedWrite;
+use super::outcome::{self, AppliedWrite, format_etag, record_failure};
 use super::query::DataQuery;
 use super::state::Api;
-use crate::api::problem::{ApiError, CONDITIONAL_WRITE, DEADLINE, INVALID_HEADER, RATE_LIMITED, UNCONFIRMED};
+use crate::api::problem::{ApiError, CONDITIONAL_WRITE, INVALID_HEADER, RATE_LIMITED, UNCONFIRMED};
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
 use crate::node::operation::{
-    CasCondition, ConditionalResult, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId, WriteReceipt,
+    CasCondition, ConditionalResult, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId,
 };
 use crate::node::service::NodeService;
-use crate::runtime::clock;
 
 pub use kvnode_api::headers::KV_OPERATION;
 
@@ -248,33 +248,20 @@ pub(super) async fn write<S: NodeService>(
     conditional: ParsedCondition,
     value: Option<PutValue>,
     options: OperationOptions,
-) -> Result<WriteReceipt, ApiError> {
-    write_returning_expiry(api, key, conditional, value, options).await.map(|(wrote, _)| wrote)
-}
-
-/// Like `write`, but also returns the value's expiry time.
-pub(super) async fn write_returning_expiry<S: NodeService>(
-    api: &Api<S>,
-    key: Key,
-    conditional: ParsedCondition,
-    value: Option<PutValue>,
-    options: OperationOptions,
-) -> Result<(WriteReceipt, Option<u64>), ApiError> {
+) -> Result<AppliedWrite, ApiError> {
     let ParsedCondition { condition, mut id, mut issued, standard_key, session, has_weak } = conditional;
     if let Some(standard_key) = standard_key {
         id = Some(standard_key.with_part(value.as_ref().map_or(&[][..], |value| &value.bytes)).id);
         issued = standard_key.issued;
     }
     let issued = issue_time::check(&api.node, &api.shared.time, issued)?;
-    let is_plain = condition.is_none();
-    let write = ConditionalWrite { condition: condition.unwrap_or(CasCondition::Present), id, issued, session, value };
-    let result = if is_plain {
-        Box::pin(replace_or_create(api, key, write, options)).await
-    } else {
-        submit(api, key, write, options).await
-    };
-    match result? {
-        (ConditionalResult::Wrote(wrote), expires_at) => Ok((wrote, expires_at)),
+    let Some(condition) = condition else { return KeyedWrite { id, issued, value }.apply(api, key, options).await };
+
+    let operation = if value.is_some() { Operation::Put } else { Operation::Delete };
+    let result =
+        api.node.write_if_until(key, ConditionalWrite { condition, id, issued, session, value }, options).await;
+    match result.map_err(|failed| record_failure(api, operation, &failed))? {
+        (ConditionalResult::Wrote(receipt), expires_at) => Ok(AppliedWrite::new(receipt, expires_at)),
         (ConditionalResult::KeyReused, _) => Err(outcome::reused_key_error()),
         (ConditionalResult::NotMet { current, epoch }, _) => {
             let detail = current.map_or("the key has no value", |_| "the key has another value");
@@ -285,40 +272,6 @@ pub(super) async fn write_returning_expiry<S: NodeService>(
             })
         }
     }
-}
-
-async fn submit<S: NodeService>(
-    api: &Api<S>,
-    key: Key,
-    write: ConditionalWrite,
-    options: OperationOptions,
-) -> Result<(ConditionalResult, Option<u64>), ApiError> {
-    let operation = if write.value.is_some() { Operation::Put } else { Operation::Delete };
-    api.node.write_if_until(key, write, options).await.map_err(|failed| record_failure(api, operation, &failed))
-}
-
-/// Applies a plain write at most once, by alternating between the conditions "present" and "absent" until one holds.
-///
-/// Each step has an id of its own, and its refusal is as final as its success. All attempts therefore take the same
-/// steps, and end at the one that was applied.
-async fn replace_or_create<S: NodeService>(
-    api: &Api<S>,
-    key: Key,
-    mut step: ConditionalWrite,
-    options: OperationOptions,
-) -> Result<(ConditionalResult, Option<u64>), ApiError> {
-    while clock::monotonic_now() < options.deadline {
-        let result = submit(api, key.clone(), step.clone(), options).await?;
-        if !matches!(result, (ConditionalResult::NotMet { .. }, _)) {
-            return Ok(result);
-        }
-        step.id = step.id.map(|id| idempotency_key::derive_id(id, b"next step"));
-        step.condition =
-            if step.condition == CasCondition::Present { CasCondition::Absent } else { CasCondition::Present };
-    }
-    Err(ApiError::new(DEADLINE, "the write did not finish in time")
-        .with_outcome(Outcome::Unknown)
-        .with_hint("send the same request again, to any node"))
 }
 
 fn etag_header(stamp: Stamp) -> HeaderValue {

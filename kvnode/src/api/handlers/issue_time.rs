@@ -19,6 +19,9 @@ use crate::runtime::safeguard::Safeguard;
 const MICROS_PER_SECOND: u64 = 1_000_000;
 /// The time may come from another node, whose clock has already reached the next second.
 const MAX_AHEAD_SECONDS: u64 = 1;
+/// How far a client's own clock may be ahead. Its times are stored as they are, because all attempts must agree. If a busy
+/// key loses its cached results, the writes of other clients can therefore have an unknown outcome for this much longer.
+const MAX_CLIENT_LEAD_SECONDS: u64 = 5;
 
 /// Caches the value of `Kv-Time` until its second ends, because reading the node's clock takes locks.
 #[derive(Default)]
@@ -85,21 +88,27 @@ pub(super) fn check(
 }
 
 fn check_range(Issued { seconds, source }: Issued, now: u64) -> Result<(), ApiError> {
-    let (subject, fix) = match source {
-        TimeSource::Header => ("kv-issued", "send the request again with this response's kv-time"),
-        TimeSource::Uuid => {
-            ("the time in the UUID of idempotency-key", "correct the client's clock and use a new UUID")
-        }
+    let (subject, max_ahead) = match source {
+        TimeSource::Header => ("kv-issued", MAX_AHEAD_SECONDS),
+        TimeSource::Uuid => ("the time in the UUID of idempotency-key", MAX_AHEAD_SECONDS + MAX_CLIENT_LEAD_SECONDS),
     };
-    let detail = if seconds > now + MAX_AHEAD_SECONDS {
+    let detail = if seconds > now + max_ahead {
         format!("{subject} is {} s ahead of this node's clock", seconds - now)
     } else if now > seconds + u64::from(MAX_ISSUE_AGE_SECONDS) {
         format!("{subject} is {} s old; the limit is {MAX_ISSUE_AGE_SECONDS} s", now - seconds)
     } else {
         return Ok(());
     };
-    let hint =
+
+    let fix = match source {
+        TimeSource::Header => "send the request again with this response's kv-time",
+        TimeSource::Uuid => "correct the client's clock and use a new UUID",
+    };
+    let mut hint =
         format!("this attempt changed nothing; if every attempt got this error, {fix}, and otherwise read the key");
+    if source == TimeSource::Uuid && seconds < now {
+        hint += "; to use the id of a job, send it as job-ID, whose retries are recognized for 60 s";
+    }
     Err(ApiError::new(STALE_REQUEST, detail).with_outcome(Outcome::Unknown).with_hint(hint))
 }
 

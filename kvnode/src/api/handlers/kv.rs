@@ -19,7 +19,7 @@ use protocol::stamp::Stamp;
 use super::action::KEY_PREFIX;
 #[cfg(test)]
 use super::openapi;
-use super::outcome::{self, format_etag, record_failure};
+use super::outcome::{self, AppliedWrite, format_etag, record_failure};
 use super::query::{self, DataQuery};
 use super::state::Api;
 use super::{conditional, idempotency_key, issue_time, media, plus_sign};
@@ -178,17 +178,21 @@ pub(super) async fn put<S: NodeService>(
         let write = prepare_update(api, headers, effect, query.ttl)?;
         return Box::pin(execute_update(api, parts, key, write, options)).await;
     }
-    let (value, failed) =
-        (PutValue { bytes, content_type, ttl: query.ttl }, |failed| record_failure(api, Operation::Put, &failed));
-    let (receipt, expires_at) = match conditional {
-        None if query.ttl.is_none() => (api.node.put(key, value, options).await.map_err(failed)?, None),
-        None => Box::pin(api.node.put_until(key, value, options)).await.map_err(failed)?,
-        Some(conditional) => {
-            Box::pin(conditional::write_returning_expiry(api, key, conditional, Some(value), options)).await?
+
+    let value = PutValue { bytes, content_type, ttl: query.ttl };
+    let failed = |failed| record_failure(api, Operation::Put, &failed);
+    let applied = match conditional {
+        None if query.ttl.is_none() => {
+            AppliedWrite::new(api.node.put(key, value, options).await.map_err(failed)?, None)
         }
+        None => {
+            let (receipt, expires_at) = Box::pin(api.node.put_until(key, value, options)).await.map_err(failed)?;
+            AppliedWrite::new(receipt, expires_at)
+        }
+        Some(conditional) => Box::pin(conditional::write(api, key, conditional, Some(value), options)).await?,
     };
-    let status = if receipt.replaced { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
-    Ok(write_response(&receipt, (format_etag(receipt.stamp), expires_at), status, query.consistency))
+    let status = if applied.receipt.replaced { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
+    Ok(write_response(applied, status, query.consistency))
 }
 
 /// Gives an update its id, and checks its issue time. Call it after all waits for admission.
@@ -203,6 +207,7 @@ pub(super) fn prepare_update<S: NodeService>(
         UpdateEffect::Increment(_) => (1, &[]),
         UpdateEffect::Replace(value) => (2, &value.bytes),
         UpdateEffect::Renew => (3, &[]),
+        UpdateEffect::Write(_) => unreachable!("invariant: `keyed_write` names its own updates"),
     };
     if let Some(standard_key) = standard_key {
         name = Some(UpdateId { slot: standard_key.with_part(value).id.0, sequence: 0 });
@@ -234,7 +239,8 @@ pub(super) async fn execute_update<S: NodeService>(
         _ if is_increment => StatusCode::OK,
         _ => StatusCode::NO_CONTENT,
     };
-    let mut response = write_response(&receipt, (etag, verdict.expires_at), status, options.consistency);
+    let applied = AppliedWrite { receipt, etag, expires_at: verdict.expires_at };
+    let mut response = write_response(applied, status, options.consistency);
     if is_increment {
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         *response.body_mut() = Full::new(verdict.number.to_string().into());
@@ -263,24 +269,21 @@ pub(super) async fn delete<S: NodeService>(
         .await
         .map_err(shed)?;
     let options = operation_options(&query, started);
-    let receipt = match conditional {
+    let applied = match conditional {
         None => {
-            api.node.delete(key, options).await.map_err(|failed| record_failure(api, Operation::Delete, &failed))?
+            let deleted = api.node.delete(key, options).await;
+            AppliedWrite::new(deleted.map_err(|failed| record_failure(api, Operation::Delete, &failed))?, None)
         }
         Some(conditional) => Box::pin(conditional::write(api, key, conditional, None, options)).await?,
     };
-    Ok(write_response(&receipt, (format_etag(receipt.stamp), None), StatusCode::NO_CONTENT, query.consistency))
+    Ok(write_response(applied, StatusCode::NO_CONTENT, query.consistency))
 }
 
-fn write_response(
-    receipt: &WriteReceipt,
-    (etag, expires_at): (String, Option<u64>),
-    status: StatusCode,
-    consistency: Consistency,
-) -> HttpResponse {
+fn write_response(applied: AppliedWrite, status: StatusCode, consistency: Consistency) -> HttpResponse {
+    let AppliedWrite { receipt, etag, expires_at } = applied;
     let mut response = Response::new(Full::default());
     *response.status_mut() = status;
-    response.headers_mut().insert(KV_ACKS, header_value(format_acks(receipt)));
+    response.headers_mut().insert(KV_ACKS, header_value(format_acks(&receipt)));
     if let Some(expiry) = expires_at.and_then(times::moment) {
         response.headers_mut().insert(KV_EXPIRES, header_value(expiry));
     }

@@ -4,7 +4,7 @@
 //! calls a handler: `kv`, `update`, `conditional`, `list`, `batch` and `events` for keys; `cluster`, `ring`, `repair`
 //! and `load` for operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` writes the audit log.
 //! Handlers share `state`, and key handlers get a ticket on the token's account (`accounts`). `terraform` is the state
-//! backend. Retries rely on `idempotency_key` and `issue_time`, and `locate` leads clients to a replica.
+//! backend. Retries rely on `idempotency_key`, `keyed_write` and `issue_time`, and `locate` leads clients to a replica.
 //! `relay` passes a request on to another node. `internal_keys` keeps our own keys out of listings and watches.
 
 mod accounts;
@@ -26,6 +26,7 @@ mod idempotency_key;
 mod internal_keys;
 mod issue_time;
 mod key_in_query;
+mod keyed_write;
 mod kv;
 mod list;
 mod load;

@@ -12,8 +12,22 @@ use crate::api::problem::{
 use crate::api::response::header_value;
 use crate::api::types::Outcome;
 use crate::metrics::Operation;
-use crate::node::operation::{FailedOperation, FailureKind, UpdateResult, UpdateStatus};
+use crate::node::operation::{FailedOperation, FailureKind, UpdateResult, UpdateStatus, WriteReceipt};
 use crate::node::service::NodeService;
+
+/// The facts about an applied write that its response shows.
+pub(super) struct AppliedWrite {
+    pub(super) receipt: WriteReceipt,
+    pub(super) etag: String,
+    pub(super) expires_at: Option<u64>,
+}
+
+impl AppliedWrite {
+    /// Describes a write that has a record of its own.
+    pub(super) fn new(receipt: WriteReceipt, expires_at: Option<u64>) -> Self {
+        Self { etag: format_etag(receipt.stamp), receipt, expires_at }
+    }
+}
 
 /// Counts a failed operation in the metrics, and converts it to an API error.
 pub(super) fn record_failure<S: NodeService>(api: &Api<S>, operation: Operation, failed: &FailedOperation) -> ApiError {

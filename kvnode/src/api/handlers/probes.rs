@@ -19,7 +19,7 @@ use crate::node::service::{ClusterView, NodeService, NodeView, ProbeCheck};
 const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Liveness probe; does not depend on peers.
+/// Liveness probe; never fails because of a peer.
 #[cfg_attr(test, utoipa::path(get, path = "/livez", operation_id = "livez", tag = "probes", params(super::openapi::Verbose), security(()),
     responses(
     (status = 200, description = "`ok`, or one line per check", body = String),

@@ -107,6 +107,23 @@ async fn uuid_from_a_wrong_clock_is_stale() {
 }
 
 #[tokio::test]
+async fn uuid_may_be_five_seconds_ahead_and_an_old_one_works_as_the_id_of_a_job() {
+    let api = api(&FakeNode::default(), Limits::default());
+    let put = async |text: &str| send_request(&api, "PUT /v1/kv/k", &[("idempotency-key", text)], "").await;
+    let uuid_at = |seconds: u64| {
+        let millis = seconds * 1000;
+        format!("{:08x}-{:04x}-7000-8000-000000000001", millis >> 16, millis & 0xffff)
+    };
+    // The sixth second is for the clocks of the nodes, which differ too.
+    assert_eq!(put(&uuid_at(1_700_000_006)).await.status, 201);
+    assert_eq!(put(&uuid_at(1_700_000_007)).await.status, 409);
+
+    let old = uuid_at(1_600_000_000);
+    assert!(String::from_utf8_lossy(&put(&old).await.body).contains("send it as job-ID"));
+    assert_eq!(put(&format!("job-{old}")).await.status, 204);
+}
+
+#[tokio::test]
 async fn advanced_headers_take_precedence_over_the_uuid() {
     let uuid = ("idempotency-key", "018bcfe5-6000-7000-8000-000000000001");
     for (headers, issued) in [

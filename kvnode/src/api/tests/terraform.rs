@@ -97,7 +97,10 @@ async fn retries_succeed_and_late_ones_change_nothing() {
 #[tokio::test]
 async fn a_late_lock_does_not_lock_the_state_of_a_finished_run() {
     let api = api(&node(), Limits::default());
-    let runs: Vec<_> = (0..64).map(|run| lock_info_json(&format!("9db590f1-b6fe-c5f2-2678-{run:012x}"))).collect();
+    let id = |number: u32| format!("9db590f1-b6fe-c5f2-2678-{number:012x}");
+    let dated = |id: &str, day: u32| format!(r#"{{"ID":"{id}","Who":"me","Created":"2030-01-0{day}T02:00:00Z"}}"#);
+    // Runs share their id or their time, but not both.
+    let runs: Vec<_> = (0..64).map(|run| dated(&id(run / 8), 1 + run % 8)).collect();
     for (number, info) in runs.iter().enumerate() {
         // Every other run is ended by force-unlock.
         let unlock = if number % 2 == 0 { info.as_str() } else { "" };
@@ -106,9 +109,11 @@ async fn a_late_lock_does_not_lock_the_state_of_a_finished_run() {
     for info in &runs {
         assert_statuses(&api, &[("LOCK", "", info, 409)]).await;
     }
-    // A script may use one id for all its runs.
-    let script = &*lock_info_json("nightly");
-    assert_statuses(&api, &[("LOCK", "", script, 200), ("UNLOCK", "", script, 200), ("LOCK", "", script, 200)]).await;
+
+    // A script may send the same lock for all its runs.
+    for script in &[dated("nightly", 1), lock_info_json(&id(0))] {
+        assert_statuses(&api, &[("LOCK", "", script.as_str(), 200), ("UNLOCK", "", script, 200)].repeat(2)).await;
+    }
 }
 
 #[tokio::test]

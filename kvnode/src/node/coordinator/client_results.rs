@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use protocol::quorum::Consistency;
 
-use crate::node::operation::{FailedOperation, OperationOptions};
+use crate::node::operation::{FailedOperation, FailureKind, OperationOptions};
 use crate::runtime::recent_results::RecentResults;
 
 /// A healthy cluster decides every operation within this time.
@@ -29,6 +29,8 @@ pub(super) fn record(
 ) {
     match failed {
         None if options.consistency != Consistency::One => results.record_success(),
+        // Only the last failure is kept, so the refusals of a stuck queue would hide its timeouts.
+        Some(failed) if failed.failure.kind == FailureKind::Overloaded => {}
         Some(failed) if options.consistency == Consistency::Quorum && began + MIN_TIMEOUT <= options.deadline => {
             results.record_failure(failed.clone());
         }

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use protocol::id::NodeId;
@@ -32,6 +33,8 @@ use crate::runtime::safeguard::Safeguard;
 
 /// How long no work is forwarded to a replica that did not respond to some.
 const SILENT_PROPOSER_BACKOFF: Duration = Duration::from_secs(2);
+/// With longer syncs, a healthy proposer can take longer than the hedge delay.
+const SLOW_SYNC: Duration = Duration::from_millis(15);
 
 /// Returns an issue time from this node's clock. It is too early if the time is unknown, which [`submit`] corrects.
 pub(super) fn current_issue_time(coordinator: &Coordinator, issuer: Issuer) -> IssueTime {
@@ -138,19 +141,39 @@ impl Submission<'_> {
         peer: NodeId,
         result: impl Future<Output = HandoverResult>,
     ) -> HandoverResult {
-        let (mut result, delay) = (pin!(result), self.coordinator.forward_delay(route));
-        let sent_at = clock::monotonic_now();
-        let mut hedge_at = Some(sent_at + delay);
-        while let Some(at) = hedge_at {
-            if let Some(result) = clock::until(at, result.as_mut()).await {
-                return result;
-            }
-            hedge_at = Some(self.active.hedge_at(peer, sent_at, delay)).filter(|later| *later > at);
+        if let Either::Left((result, _)) = select(pin!(result), pin!(self.await_silence(route, peer))).await {
+            return result;
         }
+
         self.coordinator.silent_proposers.insert(peer, SILENT_PROPOSER_BACKOFF);
         self.active.note_silence(peer);
         self.coordinator.metrics.hedged.inc();
         HandoverResult::Lost
+    }
+
+    /// Returns when the peer seems to have stopped working on the key.
+    async fn await_silence(&self, route: &KeyRoute, peer: NodeId) {
+        let delay = self.coordinator.forward_delay(route);
+        let sent_at = clock::monotonic_now();
+        let mut check_at = sent_at + delay;
+        loop {
+            clock::sleep_until(check_at).await;
+            let hedge_at = self.active.hedge_at(peer, sent_at, delay);
+            if hedge_at > check_at {
+                check_at = hedge_at;
+                continue;
+            }
+
+            // The peer's disk is probably as slow as this one. A second proposer would then only compete with it, and both
+            // would take longer and cause more hedges.
+            if self.coordinator.storage.sync_duration() < SLOW_SYNC {
+                return;
+            }
+            check_at = clock::monotonic_now() + delay;
+            if !handover::responds(self.coordinator, peer, check_at).await {
+                return;
+            }
+        }
     }
 
     /// Gives work without an idempotency key one of this node's.

@@ -7,13 +7,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use kvnode_api::limits::DEFAULT_TIMEOUT;
 use parking_lot::Mutex;
 use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::register::update::UpdateId;
 
-/// How long a key stays contended after the last sign of it.
-const CONTENTION_DURATION: Duration = Duration::from_secs(1);
+/// How long a key stays contended after the last sign of it. A write can wait this long in the proposer's queue.
+const CONTENTION_DURATION: Duration = DEFAULT_TIMEOUT;
 
 /// A proposer's treatment of work whose key becomes contended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_work_of_two_nodes_makes_a_key_contended_for_a_second() {
+    fn overlapping_work_of_two_nodes_makes_a_key_contended_for_a_while() {
         let (activities, key, now) = setup();
         drop(activities.start(&key, id(1), now));
         let second = activities.start(&key, id(2), now);

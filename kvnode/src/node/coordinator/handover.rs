@@ -8,9 +8,11 @@ use std::time::Instant;
 use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::register::ReplicaRefusal;
+use protocol::register::result_cache::ResultQuery;
 use protocol::register::update::UpdateStatus;
 
 use super::contention::OnContention;
+use super::key_queue::ProposedWrite;
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::{failure, forward, queued_writes};
@@ -55,6 +57,7 @@ async fn send_to_peer(
     work: QueuedWrite,
     options: OperationOptions,
 ) -> HandoverResult {
+    let is_plain_write = matches!(work, QueuedWrite::Update(_)) && work.content().is_some();
     let run = ForwardedWrite {
         until: forward::wall_micros_at(options.deadline),
         epoch: route.epoch_number(),
@@ -65,6 +68,7 @@ async fn send_to_peer(
     let Ok(request) = UpdateMessage::Run(run).encode().map(PeerRequest::Update) else {
         return HandoverResult::NotStarted;
     };
+
     let reply = coordinator.peers.request(node, &request, TrafficClass::Client, options.deadline).await;
     let (verdict, acked) = match reply {
         Ok(PeerReply::Update(body)) => match UpdateMessage::decode(body) {
@@ -76,12 +80,20 @@ async fn send_to_peer(
             _ => return HandoverResult::Lost,
         },
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) => {
+            // Otherwise this node would propose its next write itself, and compete with the full queue.
+            if failure.kind == FailureKind::Overloaded {
+                coordinator.activities.mark_contended(key, clock::monotonic_now());
+            }
             let is_local = matches!(failure.kind, FailureKind::NotReplica | FailureKind::QuorumUnavailable);
             let failed = failure::with_context(route, failure);
             return if is_local { HandoverResult::Declined(failed) } else { HandoverResult::Finished(Err(failed)) };
         }
         Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
+        }
+        // The peer could not decode the write. Another replica would compete with it for a contended key.
+        Ok(PeerReply::Refused(ReplicaRefusal::StoreFailed)) if is_plain_write => {
+            return HandoverResult::Finished(Err(failure::from_kind(route, FailureKind::OldReplica, false)));
         }
         Ok(PeerReply::Refused(refusal)) => {
             coordinator.record_refusal(refusal);
@@ -92,6 +104,13 @@ async fn send_to_peer(
     };
     let wrote = forward::build_receipt(route, verdict.stamp, verdict.ending == UpdateStatus::Replaced, acked);
     HandoverResult::Finished(Ok(UpdateReceipt { verdict, wrote }))
+}
+
+/// Whether a peer replies in time to an empty query, which takes the path of a write but needs no disk.
+pub(super) async fn responds(coordinator: &Coordinator, peer: NodeId, deadline: Instant) -> bool {
+    let query = UpdateMessage::Recall(ResultQuery { lineage: 0, range: (0, 0), slots: Vec::new() });
+    let Ok(request) = query.encode().map(PeerRequest::Update) else { return false };
+    coordinator.peers.request(peer, &request, TrafficClass::Client, deadline).await.is_ok()
 }
 
 /// Proposes a conditional write or an update that a peer handed over.
@@ -135,14 +154,7 @@ async fn coordinate(
     on_contention: OnContention,
 ) -> Result<UpdateReceipt, FailedOperation> {
     coordinator.check_reachable(&route, options.consistency)?;
-    match work {
-        QueuedWrite::Change(change) => {
-            queued_writes::run_conditional_write(coordinator, route, key, change, options, on_contention).await
-        }
-        QueuedWrite::Update(update) => {
-            queued_writes::run_update(coordinator, &route, &key, update, options, on_contention).await
-        }
-    }
+    queued_writes::run(coordinator, &route, &key, ProposedWrite { write: work, on_contention }, options).await
 }
 
 #[cfg(test)]

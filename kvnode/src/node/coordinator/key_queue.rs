@@ -1,27 +1,26 @@
-//! A FIFO queue per key, so that this node runs one conditional write of a key at a time.
+//! A queue per key, so that this node runs one proposal for a key at a time.
 //!
 //! Writes that queue do not outbid each other. The queue only improves speed and fairness; correctness comes from the
-//! votes. The state that one turn leaves for the next is here too: the kept ballots, and the work that arrived
-//! meanwhile.
+//! votes. `turns` orders the waiting writes, and the key's guard keeps them apart from reads that settle an expired value.
+//! The ballot that one turn leaves for the next is here too.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use protocol::id::EpochNumber;
 use protocol::key::Key;
 use protocol::register::acceptor::Ballot;
 use protocol::register::cas::{CasWrite, KeptBallot};
-use protocol::register::update::AtomicUpdate;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::contention::OnContention;
-use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt};
+use super::turns::{MAX_WAITING, Turn, TurnQueue, Waiting};
+use crate::node::operation::{FailedOperation, UpdateReceipt};
+use crate::peer::wire::update::QueuedWrite;
 
-/// Maximum number of queued writes per key. At a few milliseconds each, more would outlast client timeouts.
-const MAX_WAITING: usize = 1024;
 /// The size of each of the two generations of kept ballots. A key that falls out of both needs a prepare again.
 const BALLOT_GENERATION_BYTES: usize = 12 << 20;
 /// The low bits of a round 0 proposer number, which count within one process. The high bits count node starts.
@@ -33,8 +32,8 @@ type KeySemaphores = Arc<Mutex<HashMap<Key, Arc<Semaphore>>>>;
 #[derive(Default)]
 pub(super) struct KeyQueues {
     keys: KeySemaphores,
-    /// Updates that wait for the next batch.
-    pub(super) updates: WorkByKey<(AtomicUpdate, OnContention)>,
+    /// Conditional writes and updates that wait for a proposal.
+    pub(super) writes: WorkByKey<ProposedWrite>,
     /// Conditional writes that are known to fail, and wait for a shared read of the current ETag.
     pub(super) refusals: WorkByKey<()>,
     ballots: Mutex<BallotCache>,
@@ -55,43 +54,83 @@ impl BallotCache {
     }
 }
 
-/// Work that waits to be done together with other work on its key.
+/// A write that this node is to propose.
+pub(super) struct ProposedWrite {
+    pub(super) write: QueuedWrite,
+    pub(super) on_contention: OnContention,
+}
+
+/// The way in which work leaves its queue.
+pub(super) enum TurnResult {
+    Finished(Result<UpdateReceipt, FailedOperation>),
+    /// The work was not started, because it could not have finished in time.
+    TooLate,
+    /// The write was not started, because the key's last proposal shows that its condition fails.
+    RuledOut,
+}
+
+/// Work, and the channel to the request that waits for it.
 pub(super) struct QueuedWork<T> {
+    /// Identifies the work for [`WorkByKey::withdraw`].
+    pub(super) ticket: u64,
     pub(super) work: T,
-    pub(super) options: OperationOptions,
-    pub(super) result_tx: oneshot::Sender<Result<UpdateReceipt, FailedOperation>>,
+    pub(super) result_tx: oneshot::Sender<TurnResult>,
+}
+
+/// The place that new work got in its queue.
+pub(super) enum QueuePlace {
+    /// The caller must start the task that serves the key.
+    First,
+    Behind,
+    Refused,
 }
 
 /// Waiting work by key. A key has an entry while a task serves it.
-pub(super) struct WorkByKey<T>(Mutex<HashMap<Key, Vec<QueuedWork<T>>>>);
+pub(super) struct WorkByKey<T> {
+    keys: Mutex<HashMap<Key, TurnQueue<QueuedWork<T>>>>,
+    tickets: AtomicU64,
+}
 
 impl<T> Default for WorkByKey<T> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self { keys: Mutex::default(), tickets: AtomicU64::new(0) }
     }
 }
 
 impl<T> WorkByKey<T> {
-    /// Adds work, and returns whether the caller must start the task that serves the key; `None` if too much waits.
-    pub(super) fn push(&self, key: &Key, waiting: QueuedWork<T>) -> Option<bool> {
-        let mut keys = self.0.lock();
-        let is_first = !keys.contains_key(key);
-        let queue = keys.entry(key.clone()).or_default();
-        (queue.len() < MAX_WAITING).then(|| queue.push(waiting)).map(|()| is_first)
+    pub(super) fn next_ticket(&self) -> u64 {
+        self.tickets.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the oldest work of one consistency level, with its latest deadline. After `None` the task must end.
-    pub(super) fn take(&self, key: &Key, limit: usize) -> Option<(Vec<QueuedWork<T>>, OperationOptions)> {
-        let mut keys = self.0.lock();
+    pub(super) fn push(&self, key: &Key, waiting: Waiting<QueuedWork<T>>) -> QueuePlace {
+        let mut keys = self.keys.lock();
+        let place = if keys.contains_key(key) { QueuePlace::Behind } else { QueuePlace::First };
+        // A new queue refuses nothing, so no entry is left without a task.
+        if keys.entry(key.clone()).or_default().push(waiting) { place } else { QueuePlace::Refused }
+    }
+
+    /// Removes work, and returns false if it has already left the queue.
+    pub(super) fn withdraw(&self, key: &Key, ticket: u64) -> bool {
+        self.keys.lock().get_mut(key).is_some_and(|queue| queue.remove(|queued| queued.ticket == ticket))
+    }
+
+    pub(super) fn record_turn(&self, key: &Key, duration: Duration) {
+        if let Some(queue) = self.keys.lock().get_mut(key) {
+            queue.record_turn(duration);
+        }
+    }
+
+    /// Takes the work of the next turn. After `None` the task must end.
+    pub(super) fn next_turn(&self, key: &Key, now: Instant) -> Option<Turn<QueuedWork<T>>> {
+        let mut keys = self.keys.lock();
         let queue = keys.get_mut(key)?;
-        queue.retain(|waiting| !waiting.result_tx.is_closed());
-        let Some(first) = queue.first().map(|waiting| waiting.options) else {
+        queue.remove(|queued| queued.result_tx.is_closed());
+
+        let turn = queue.next_turn(now, |late| drop(late.result_tx.send(TurnResult::TooLate)));
+        if turn.is_none() {
             keys.remove(key);
-            return None;
-        };
-        let count = queue.iter().take(limit).take_while(|it| it.options.consistency == first.consistency).count();
-        let deadline = queue[..count].iter().map(|waiting| waiting.options.deadline).fold(first.deadline, Instant::max);
-        Some((queue.drain(..count).collect(), OperationOptions { deadline, ..first }))
+        }
+        turn
     }
 }
 

@@ -6,7 +6,7 @@
 //! `key_queue` support them, and `client_results` collects how they ended.
 //!
 //! Conditional writes and updates enter at `updates`. `conditional` chooses their proposer with the help of
-//! `contention`, and `handover` brings them there. `queued_writes` queues them for `proposer`, which uses
+//! `contention`, and `handover` brings them there. `queued_writes` queues them in `turns` for `proposer`, which uses
 //! `deciding_vote`, and `result_lookup` with `result_cache`.
 
 pub(super) mod batch;
@@ -37,5 +37,6 @@ mod schedule;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
+mod turns;
 pub(super) mod updates;
 mod write;

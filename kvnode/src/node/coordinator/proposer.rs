@@ -27,6 +27,7 @@ use super::{failure, forward, hedging, result_lookup};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt, WriteReceipt};
 use crate::peer::FailureKind;
+use crate::peer::wire::update::QueuedWrite;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -68,8 +69,8 @@ pub(super) struct Proposer {
     key: Key,
     options: OperationOptions,
     on_contention: OnContention,
-    /// Whether the work depends on the key's value, and not only on its version.
-    needs_value: bool,
+    has_proposed: bool,
+    has_retried: bool,
     reads_of_all: u32,
     /// The replicas that granted the last vote.
     voters: Vec<ReplicaIndex>,
@@ -93,7 +94,8 @@ impl Proposer {
             key,
             options,
             on_contention,
-            needs_value: false,
+            has_proposed: false,
+            has_retried: false,
             reads_of_all: 0,
             voters: Vec::new(),
             wrote: None,
@@ -101,12 +103,29 @@ impl Proposer {
         }
     }
 
-    pub(super) async fn run_conditional_write(mut self, change: CasWrite) -> Result<UpdateReceipt, FailedOperation> {
+    /// Decides the writes of one turn, and returns their results in the same order.
+    pub(super) async fn run_writes(&mut self, writes: Vec<QueuedWrite>) -> Result<Vec<UpdateReceipt>, FailedOperation> {
+        if let [QueuedWrite::Change(change)] = writes.as_slice() {
+            return Ok(vec![self.run_conditional_write(change).await?]);
+        }
+        let updates = writes.into_iter().map(|write| match write {
+            QueuedWrite::Change(change) => change.into_update(),
+            QueuedWrite::Update(update) => update,
+        });
+        self.run_batch(updates.collect()).await
+    }
+
+    /// Whether the writes took one undisturbed proposal, whose duration predicts that of the next.
+    pub(super) fn was_typical(&self) -> bool {
+        self.has_proposed && !self.has_retried
+    }
+
+    async fn run_conditional_write(&mut self, change: &CasWrite) -> Result<UpdateReceipt, FailedOperation> {
         let (mut cas, step) = Cas::start(change.clone(), self.ballot(), self.route.epoch.floor());
         match self.run(&mut cas, step).await? {
             CasOutcome::Applied { stamp, replaced } => {
                 self.spread_over_zones(stamp).await?;
-                let mut verdict = applied_result(&change, stamp, replaced);
+                let mut verdict = applied_result(change, stamp, replaced);
                 verdict.expires_at = verdict.expires_at.or_else(|| cas.expires_at());
                 Ok(UpdateReceipt { verdict, wrote: self.receipt(stamp, replaced) })
             }
@@ -115,27 +134,34 @@ impl Proposer {
                 Ok(UpdateReceipt { verdict: UpdateResult::KEY_REUSED, wrote: self.receipt(Stamp::ZERO, false) })
             }
             CasOutcome::Forgotten | CasOutcome::Failed => {
-                let verdict = cas
-                    .verdict_below_mark()
-                    .ok_or_else(|| failure::from_kind(&self.route, FailureKind::Deadline, true))?;
+                let verdict =
+                    cas.verdict_below_mark().unwrap_or(UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO));
                 Ok(UpdateReceipt { verdict, wrote: self.receipt(Stamp::ZERO, false) })
             }
         }
     }
 
-    pub(super) async fn run_batch(mut self, updates: Vec<AtomicUpdate>) -> Result<Vec<UpdateReceipt>, FailedOperation> {
-        self.needs_value = true;
+    async fn run_batch(&mut self, updates: Vec<AtomicUpdate>) -> Result<Vec<UpdateReceipt>, FailedOperation> {
         let id = OperationId(rand::random());
         let (mut cas, step) = Cas::start_batch(updates, id, self.ballot(), self.route.epoch.floor());
         self.run(&mut cas, step).await?;
         let verdicts = cas.verdicts().ok_or_else(|| failure::timed_out(&self.route, true))?;
+
         let stamps = verdicts.iter().filter(|verdict| verdict.ending.is_applied()).map(|verdict| verdict.stamp);
         let newest = stamps.max();
         if let Some(stamp) = newest {
             self.spread_over_zones(stamp).await?;
         }
-        let wrote = self.receipt(newest.unwrap_or_default(), true);
-        Ok(verdicts.iter().map(|verdict| UpdateReceipt { verdict: *verdict, wrote: wrote.clone() }).collect())
+
+        let shared = self.receipt(newest.unwrap_or_default(), true);
+        let receipts = verdicts.iter().map(|verdict| {
+            let replaced = verdict.ending == UpdateStatus::Replaced;
+            UpdateReceipt {
+                verdict: *verdict,
+                wrote: WriteReceipt { stamp: verdict.stamp, replaced, ..shared.clone() },
+            }
+        });
+        Ok(receipts.collect())
     }
 
     fn ballot(&self) -> Ballot {
@@ -193,6 +219,7 @@ impl Proposer {
                     self.on_written(cas, written)
                 }
                 CasStep::Pause => {
+                    self.has_retried = true;
                     self.yield_if_contended(cas)?;
                     clock::sleep_until(backoff.next_attempt_at(clock::monotonic_now(), rand::random())).await;
                     self.follow_ring(cas);
@@ -314,7 +341,7 @@ impl Proposer {
         let is_quorum_read = voters.versions_agree || !Safeguard::AgreeingPromises.is_on();
         if step == CasStep::Read
             && is_quorum_read
-            && let Some(found) = self.record_of(newest).await
+            && let Some(found) = self.record_of(cas, newest).await
         {
             return self.on_read(cas, found).await;
         }
@@ -322,17 +349,18 @@ impl Proposer {
     }
 
     /// Completes a read whose version the promises gave. Only updates need the value, which any one replica can supply.
-    async fn record_of(&self, version: Version) -> Option<VersionedRecord> {
+    async fn record_of(&self, cas: &Cas, version: Version) -> Option<VersionedRecord> {
         if clocks::is_expiry_unconfirmed(&self.coordinator.members, version) {
             return None;
         }
-        if !self.needs_value || !version.is_value {
+        if !cas.needs_value() || !version.is_value {
             return Some((None, version));
         }
         self.read_with(Consistency::One).await.ok().filter(|(record, _)| version_of(record.as_ref()) == version)
     }
 
     async fn accept(&mut self, cas: &mut Cas, ballot: Ballot, proposal: Proposal) -> CasStep {
+        self.has_proposed = true;
         let target = OperationContext::new(&self.coordinator, self.route.clone(), self.key.clone(), self.options);
         match deciding_vote::propose(target, ballot, proposal).await {
             AcceptOutcome::Decided(written) => {

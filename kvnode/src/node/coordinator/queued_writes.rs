@@ -1,125 +1,173 @@
 //! Queues conditional writes and updates on the replica that proposes them, one proposal for each key at a time.
 //!
-//! A conditional write takes a turn of its own, unless the key's last proposal already rules it out: all such writes
-//! share one read, which gives them the current ETag. Updates gather while a proposal is under way, and the next turn
-//! takes them all.
+//! One task serves each key, and continues if a client disconnects. `turns` decides which writes share a proposal. Writes
+//! that the key's last proposal already rules out need none: they share one read, which gives them the current ETag.
 
 use std::sync::Arc;
 
 use protocol::key::Key;
 use protocol::quorum::Consistency;
-use protocol::record::version_of;
-use protocol::register::cas::CasWrite;
-use protocol::register::update::{AtomicUpdate, MAX_BATCH_UPDATES};
+use protocol::record::{Content, version_of};
+use protocol::register::cas::{CasCondition, PriorAttempt};
 use tokio::sync::oneshot;
 
 use super::contention::OnContention;
-use super::key_queue::{QueuedWork, WorkByKey};
+use super::key_queue::{ProposedWrite, QueuePlace, QueuedWork, TurnResult, WorkByKey};
 use super::proposer::{self, Proposer};
 use super::route::KeyRoute;
 use super::state::Coordinator;
+use super::turns::{Turn, TurnKind, Waiting};
 use super::{expired, failure};
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt};
 use crate::peer::FailureKind;
+use crate::peer::wire::update::QueuedWrite;
 use crate::runtime::clock;
 
-/// Queues a conditional write, then runs it in a task that continues if the client disconnects.
-pub(super) async fn run_conditional_write(
+/// Queues a write, and waits for its result.
+pub(super) async fn run(
     coordinator: &Arc<Coordinator>,
-    route: KeyRoute,
-    key: Key,
-    change: CasWrite,
+    route: &KeyRoute,
+    key: &Key,
+    proposed: ProposedWrite,
     options: OperationOptions,
-    on_contention: OnContention,
 ) -> Result<UpdateReceipt, FailedOperation> {
     let queues = &coordinator.key_queues;
-    let is_stale = || queues.rules_out(&key, route.epoch_number(), &change);
-    if is_stale() {
-        return refuse(coordinator, &route, &key, options).await;
-    }
-    let Some(key_guard) = clock::until(options.deadline, queues.acquire(&key)).await else {
-        return Err(failure::timed_out(&route, false));
+    let mut result = if is_ruled_out(coordinator, route, key, &proposed.write) {
+        TurnResult::RuledOut
+    } else {
+        let request = TurnRequest { route, key, kind: turn_kind(&proposed.write), options };
+        let start = || coordinator.tasks.spawn_to_end("proposals", serve_writes(Arc::clone(coordinator), key.clone()));
+        request.wait_in(&queues.writes, proposed, start).await
     };
-    let Some(key_guard) = key_guard else { return Err(failure::from_kind(&route, FailureKind::Overloaded, false)) };
-    if is_stale() {
-        drop(key_guard);
-        return refuse(coordinator, &route, &key, options).await;
+
+    // The version in a refusal must come from a read that starts after the write was ruled out.
+    if matches!(result, TurnResult::RuledOut) {
+        let options = OperationOptions { consistency: Consistency::Quorum, ..options };
+        let request = TurnRequest { route, key, kind: TurnKind::Refusals, options };
+        let start = || coordinator.tasks.spawn_to_end("refusals", serve_refusals(Arc::clone(coordinator), key.clone()));
+        result = request.wait_in(&queues.refusals, (), start).await;
     }
-    // A replica may have become unreachable while the write was queued.
-    coordinator.check_reachable(&route, options.consistency)?;
-    let (result_tx, result_rx) = oneshot::channel();
-    let unknown = failure::timed_out(&route, true);
-    let proposer = Proposer::new(coordinator, route, key, options, on_contention);
-    coordinator.tasks.spawn_to_end("conditional write", async move {
-        let result = proposer.run_conditional_write(change).await;
-        drop(key_guard);
-        drop(result_tx.send(result));
-    });
-    // The task ends without a result only when the process is going down.
-    result_rx.await.unwrap_or(Err(unknown))
+
+    match result {
+        TurnResult::Finished(result) => result,
+        _ if clock::monotonic_now() >= options.deadline => Err(failure::timed_out(route, false)),
+        _ => Err(failure::from_kind(route, FailureKind::Overloaded, false)),
+    }
 }
 
-/// Refuses a change with the version from a read that starts after this call.
-async fn refuse(
-    coordinator: &Arc<Coordinator>,
-    route: &KeyRoute,
-    key: &Key,
+fn is_ruled_out(coordinator: &Coordinator, route: &KeyRoute, key: &Key, write: &QueuedWrite) -> bool {
+    matches!(write, QueuedWrite::Change(change) if coordinator.key_queues.rules_out(key, route.epoch_number(), change))
+}
+
+fn turn_kind(write: &QueuedWrite) -> TurnKind {
+    let is_delete = matches!(write.content(), Some(Content::Tombstone));
+    let QueuedWrite::Change(change) = write else {
+        return if is_delete { TurnKind::Deletes } else { TurnKind::Updates };
+    };
+
+    match (&change.condition, change.earlier) {
+        (CasCondition::OneOf(_), _) | (CasCondition::Absent, PriorAttempt::None) => TurnKind::Racing,
+        // Without an issue time, only the lists of a write's own proposal recognize its retry.
+        (CasCondition::Absent, PriorAttempt::Perhaps) if !is_delete && change.issued.is_some() => TurnKind::Creates,
+        (CasCondition::Absent | CasCondition::Present, _) => TurnKind::Single,
+    }
+}
+
+/// A request's wait for its turn.
+struct TurnRequest<'a> {
+    route: &'a KeyRoute,
+    key: &'a Key,
+    kind: TurnKind,
     options: OperationOptions,
-) -> Result<UpdateReceipt, FailedOperation> {
-    let options = OperationOptions { consistency: Consistency::Quorum, ..options };
-    let start = || coordinator.tasks.spawn_to_end("refusals", read_for_refusals(Arc::clone(coordinator), key.clone()));
-    enqueue_and_wait(&coordinator.key_queues.refusals, (route, key), (), options, start, false).await
 }
 
-async fn read_for_refusals(coordinator: Arc<Coordinator>, key: Key) {
-    while let Some((waiting, options)) = coordinator.key_queues.refusals.take(&key, usize::MAX) {
+impl TurnRequest<'_> {
+    /// Joins a key's waiting work, and calls `start` if no task serves it yet.
+    async fn wait_in<T>(self, queues: &WorkByKey<T>, work: T, start: impl FnOnce()) -> TurnResult {
+        let Self { route, key, kind, options } = self;
+        let ticket = queues.next_ticket();
+        let (result_tx, mut result_rx) = oneshot::channel();
+        let work = QueuedWork { ticket, work, result_tx };
+        match queues.push(key, Waiting { work, kind, options, since: clock::monotonic_now() }) {
+            QueuePlace::First => start(),
+            QueuePlace::Behind => {}
+            QueuePlace::Refused => return TurnResult::TooLate,
+        }
+
+        let result = match clock::until(options.deadline, &mut result_rx).await {
+            Some(result) => result.ok(),
+            None if queues.withdraw(key, ticket) => return TurnResult::TooLate,
+            // A turn of its own ends at the same deadline, and knows whether the write was proposed.
+            None if kind.capacity() == 1 => result_rx.await.ok(),
+            None => None,
+        };
+        result.unwrap_or_else(|| TurnResult::Finished(Err(failure::timed_out(route, kind != TurnKind::Refusals))))
+    }
+}
+
+async fn serve_refusals(coordinator: Arc<Coordinator>, key: Key) {
+    while let Some(turn) = coordinator.key_queues.refusals.next_turn(&key, clock::monotonic_now()) {
         let read = async {
             let route = own_route(&coordinator, &key)?;
-            let record = expired::read(&coordinator, route.clone(), key.clone(), options).await?;
+            let record = expired::read(&coordinator, route.clone(), key.clone(), turn.options).await?;
             Ok(proposer::not_met_result(&coordinator, &route, version_of(record.as_ref())))
         };
-        let result: Result<UpdateReceipt, FailedOperation> = read.await;
-        waiting.into_iter().for_each(|one| drop(one.result_tx.send(result.clone())));
+        let result = read.await;
+        finish_all(turn.work.into_iter().map(|queued| queued.result_tx), &result);
     }
 }
 
-/// Applies an update with the next batch of its key.
-pub(super) async fn run_update(
-    coordinator: &Arc<Coordinator>,
-    route: &KeyRoute,
-    key: &Key,
-    update: AtomicUpdate,
-    options: OperationOptions,
-    on_contention: OnContention,
-) -> Result<UpdateReceipt, FailedOperation> {
-    let start = || coordinator.tasks.spawn_to_end("updates", apply_batches(Arc::clone(coordinator), key.clone()));
-    enqueue_and_wait(&coordinator.key_queues.updates, (route, key), (update, on_contention), options, start, true).await
-}
-
-async fn apply_batches(coordinator: Arc<Coordinator>, key: Key) {
+async fn serve_writes(coordinator: Arc<Coordinator>, key: Key) {
     let queues = &coordinator.key_queues;
     loop {
         let key_guard = queues.acquire(&key).await;
-        let Some((waiting, options)) = queues.updates.take(&key, MAX_BATCH_UPDATES) else { return };
-        // Forwarded work is never passed on, so it keeps its whole batch here.
-        let may_yield = waiting.iter().all(|one| one.work.1 == OnContention::Yield);
-        let on_contention = if may_yield { OnContention::Yield } else { OnContention::Retry };
-        let (updates, result_txs): (Vec<_>, Vec<_>) =
-            waiting.into_iter().map(|one| (one.work.0, one.result_tx)).unzip();
-        let apply = async {
-            let route = own_route(&coordinator, &key)?;
+        let Some(turn) = queues.writes.next_turn(&key, clock::monotonic_now()) else { return };
+
+        // A replica may have become unreachable while the work was queued.
+        let route = own_route(&coordinator, &key).and_then(|route| {
             if key_guard.is_none() {
                 return Err(failure::from_kind(&route, FailureKind::Overloaded, false));
             }
-            coordinator.check_reachable(&route, options.consistency)?;
-            Proposer::new(&coordinator, route, key.clone(), options, on_contention).run_batch(updates).await
-        };
-        match apply.await {
-            Ok(results) => {
-                result_txs.into_iter().zip(results).for_each(|(result_tx, result)| drop(result_tx.send(Ok(result))));
-            }
-            Err(failed) => result_txs.into_iter().for_each(|result_tx| drop(result_tx.send(Err(failed.clone())))),
+            coordinator.check_reachable(&route, turn.options.consistency).map(|()| route)
+        });
+        match route {
+            Ok(route) => run_turn(&coordinator, route, &key, turn).await,
+            Err(failed) => finish_all(turn.work.into_iter().map(|queued| queued.result_tx), &Err(failed)),
         }
+    }
+}
+
+async fn run_turn(coordinator: &Arc<Coordinator>, route: KeyRoute, key: &Key, turn: Turn<QueuedWork<ProposedWrite>>) {
+    let began = clock::monotonic_now();
+    if turn.work.iter().all(|queued| is_ruled_out(coordinator, &route, key, &queued.work.write)) {
+        return turn.work.into_iter().for_each(|queued| drop(queued.result_tx.send(TurnResult::RuledOut)));
+    }
+
+    // Forwarded work is never passed on, so it keeps its whole turn here.
+    let may_yield = turn.work.iter().all(|queued| queued.work.on_contention == OnContention::Yield);
+    let on_contention = if may_yield { OnContention::Yield } else { OnContention::Retry };
+    let (writes, result_txs): (Vec<_>, Vec<_>) =
+        turn.work.into_iter().map(|queued| (queued.work.write, queued.result_tx)).unzip();
+    let mut proposer = Proposer::new(coordinator, route, key.clone(), turn.options, on_contention);
+    let receipts = match proposer.run_writes(writes).await {
+        Ok(receipts) => receipts,
+        Err(failed) => return finish_all(result_txs, &Err(failed)),
+    };
+
+    if proposer.was_typical() {
+        coordinator.key_queues.writes.record_turn(key, clock::monotonic_now() - began);
+    }
+    for (result_tx, receipt) in result_txs.into_iter().zip(receipts) {
+        drop(result_tx.send(TurnResult::Finished(Ok(receipt))));
+    }
+}
+
+fn finish_all(
+    result_txs: impl IntoIterator<Item = oneshot::Sender<TurnResult>>,
+    result: &Result<UpdateReceipt, FailedOperation>,
+) {
+    for result_tx in result_txs {
+        drop(result_tx.send(TurnResult::Finished(result.clone())));
     }
 }
 
@@ -127,22 +175,4 @@ async fn apply_batches(coordinator: Arc<Coordinator>, key: Key) {
 fn own_route(coordinator: &Coordinator, key: &Key) -> Result<KeyRoute, FailedOperation> {
     let route = coordinator.route(key)?;
     if route.includes_self() { Ok(route) } else { Err(failure::unreachable_replicas(&route, false)) }
-}
-
-/// Joins a key's waiting work, and calls `start` if no task serves it yet.
-async fn enqueue_and_wait<T>(
-    gathered: &WorkByKey<T>,
-    (route, key): (&KeyRoute, &Key),
-    work: T,
-    options: OperationOptions,
-    start: impl FnOnce(),
-    may_be_applied: bool,
-) -> Result<UpdateReceipt, FailedOperation> {
-    let (result_tx, result_rx) = oneshot::channel();
-    let is_first = gathered.push(key, QueuedWork { work, options, result_tx });
-    if is_first.ok_or_else(|| failure::from_kind(route, FailureKind::Overloaded, false))? {
-        start();
-    }
-    let result = clock::until(options.deadline, result_rx).await.and_then(Result::ok);
-    result.unwrap_or_else(|| Err(failure::timed_out(route, may_be_applied)))
 }

@@ -14,7 +14,7 @@ use protocol::register::ReplicaRefusal;
 use protocol::register::acceptor::OperationId;
 use protocol::register::cas::{CasWrite, PriorAttempt};
 use protocol::register::retries::{EARLIEST_SECONDS, IssueTime, Issuer};
-use protocol::register::update::{AtomicUpdate, UpdateResult, UpdateStatus};
+use protocol::register::update::{AtomicUpdate, UpdateEffect, UpdateResult, UpdateStatus};
 use protocol::stamp::Stamp;
 
 use super::state::Coordinator;
@@ -103,12 +103,15 @@ fn issue_time(coordinator: &Coordinator, from_client: Option<u32>) -> IssueTime 
 pub(in crate::node) async fn update(
     coordinator: &Arc<Coordinator>,
     key: Key,
-    UpdateWrite { name, issued, condition, effect, ttl }: UpdateWrite,
+    UpdateWrite { name, issued, condition, mut effect, ttl }: UpdateWrite,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
     let timed = write::to_stored_value(coordinator, PutValue { bytes: Bytes::new(), content_type: None, ttl });
     let issued = name.map(|_| issue_time(coordinator, issued));
     let work = timed.map(|timed| {
+        if let UpdateEffect::Write(Content::Value(value)) = &mut effect {
+            value.expires_at = timed.expires_at;
+        }
         QueuedWrite::Update(AtomicUpdate { name, issued, condition, effect, expires_at: timed.expires_at })
     });
     run_with_retries(coordinator, &key, work, name.is_some(), options).await
@@ -133,12 +136,10 @@ async fn run_with_retries(
         Ok(work) => conditional::submit(coordinator, key, work, options).await,
         Err(failed) => Err(failed),
     };
-    // A refused condition needs no write, and contention for one key can use up the deadline.
-    let is_telling = match &result {
-        Ok(updated) => updated.verdict.ending.is_applied(),
-        Err(failed) => failed.failure.kind != FailureKind::Deadline,
-    };
-    if is_telling {
+
+    // A refused condition needs no write, so it does not show that writes work.
+    let is_refusal = result.as_ref().is_ok_and(|updated| !updated.verdict.ending.is_applied());
+    if !is_refusal && Safeguard::VotedWritesCount.is_on() {
         client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
     }
     result.map_err(|mut failed: FailedOperation| {
@@ -155,7 +156,7 @@ async fn submit_to_all(
     work: QueuedWrite,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
-    let is_delete = matches!(work, QueuedWrite::Change(CasWrite { content: Content::Tombstone, .. }));
+    let is_delete = matches!(work.content(), Some(Content::Tombstone));
     let check_replicas = || async {
         let route = coordinator.route(key)?;
         coordinator.check_reachable(&route, Consistency::All)?;

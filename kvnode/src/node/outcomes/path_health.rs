@@ -48,7 +48,7 @@ impl Streak {
 /// The recent failures of one path, which carries `KINDS` kinds of work.
 pub(super) struct PathHealth<const KINDS: usize> {
     self_tests: Option<Streak>,
-    /// The failures of real work that a self-test did not reproduce.
+    /// The failures of each kind of real work.
     work: [Option<Streak>; KINDS],
     succeeded_at: Instant,
 }
@@ -68,6 +68,11 @@ impl<const KINDS: usize> PathHealth<KINDS> {
     pub(super) fn record(&mut self, work: [Outcome; KINDS], self_test: Outcome, now: Instant) {
         let has_succeeded = self_test == Outcome::Succeeded || work.contains(&Outcome::Succeeded);
         if has_succeeded {
+            // Only a path that was broken for long explains the work that failed. A lost large packet, for example, also
+            // fails the self-test behind it, until the connection is replaced.
+            if self.self_test_failure().is_some() {
+                self.work = [const { None }; KINDS];
+            }
             self.self_tests = None;
             self.succeeded_at = now;
         } else if let Outcome::Failed(error) = self_test {
@@ -76,12 +81,13 @@ impl<const KINDS: usize> PathHealth<KINDS> {
             // A time with a known cause must not count once that cause has ended.
             streak.last_at = now;
         }
+
         for (streak, outcome) in self.work.iter_mut().zip(work) {
             streak.take_if(|streak| now - streak.last_at >= WORK_FAILURE_LIFETIME);
             match outcome {
                 Outcome::Succeeded | Outcome::Explained => *streak = None,
-                Outcome::Failed(error) if has_succeeded => Streak::extend(streak, error, now),
-                Outcome::Failed(_) | Outcome::Unknown => {}
+                Outcome::Failed(error) => Streak::extend(streak, error, now),
+                Outcome::Unknown => {}
             }
         }
     }
@@ -160,11 +166,13 @@ mod tests {
         assert_eq!(changes(".-+", "+.+"), [11, 69], "reads say nothing about writes");
         let sparse = run(1..100, |second| if second % 14 == 0 { ".-+" } else { "..+" });
         assert_eq!(sparse.changes, [42]);
+        let with_the_self_test = run(1..100, |second| if second % 6 == 0 { ".--" } else { "..+" });
+        assert_eq!(with_the_self_test.changes, [18]);
     }
 
     #[test]
     fn slow_moments_and_known_causes_are_no_failure() {
-        assert!(run(1..100, |second| if second % 10 == 0 { ".++" } else { "---" }).changes.is_empty());
+        assert!(run(1..100, |second| if second % 10 == 0 { "+++" } else { "---" }).changes.is_empty());
         assert!(run([1, 3600, 3601], |_| "---").changes.is_empty(), "a suspended process");
         let restart = |second| if (5..50).contains(&second) { "eee" } else { "---" };
         assert!(run(1..55, restart).changes.is_empty(), "failures before peers are declared dead, and as they start");

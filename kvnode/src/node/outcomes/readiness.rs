@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use kvnode_api::limits::DEFAULT_TIMEOUT;
 use protocol::ring::epoch::RingEpoch;
 
 use super::state::Outcomes;
@@ -17,6 +18,8 @@ use crate::runtime::clock;
 pub(super) const STORE_FAILING_LOAD: u8 = 255;
 /// The load of a node that reaches no quorum, or that clients cannot reach.
 const REQUESTS_FAILING_LOAD: u8 = 254;
+/// The load of a node whose running sync has outlasted a request. Peers get it before their own disks count as hung.
+const DISK_STALLED_LOAD: u8 = 253;
 /// How long a failing node stays in service. Its peers may need this much longer to notice a shared fault.
 const NOTICE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -39,7 +42,16 @@ pub(super) fn advertise(outcomes: &Outcomes) {
         0
     };
     *since = (load > 0).then(|| since.unwrap_or_else(clock::monotonic_now));
-    outcomes.members.gossip.set_load(load);
+
+    let is_stalled = outcomes.storage.committer_stuck_for().is_some_and(|stuck| stuck >= DEFAULT_TIMEOUT);
+    outcomes.members.gossip.set_load(if load == 0 && is_stalled { DISK_STALLED_LOAD } else { load });
+}
+
+/// Whether the running peers are failing too, so that neither a restart of this node nor another node would help clients.
+pub(in crate::node) fn is_fault_shared(outcomes: &Outcomes) -> bool {
+    let is_failing_peer =
+        |record: &MemberRecord| record.member.id != outcomes.id && record.state.is_present() && record.member.load > 0;
+    outcomes.members.gossip.members().iter().any(is_failing_peer) && !has_working_peer(outcomes)
 }
 
 /// Returns the reasons for which this node is out of service now.

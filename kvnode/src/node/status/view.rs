@@ -15,7 +15,7 @@ use crate::node::admin::{ClusterView, LocalView, NodeView, ProbeCheck, RingChang
 use crate::node::membership::clocks;
 use crate::node::membership::gossip::MemberRecord;
 use crate::node::operation::MemberState;
-use crate::node::outcomes::readiness::out_of_service;
+use crate::node::outcomes::readiness::{is_fault_shared, out_of_service};
 use crate::node::ring::adoption;
 use crate::node::ring::rebuild::{self, CopyProgress};
 use crate::peer::claim::NodeIdClaim;
@@ -213,7 +213,12 @@ pub(super) fn stuck_sync_duration(status: &StatusState) -> Option<Duration> {
 
 /// Runs the `/livez` checks. Reaching this function proves that the event loop responds.
 pub(in crate::node) fn liveness(status: &StatusState) -> Vec<ProbeCheck> {
-    let committer = stuck_sync_duration(status).map(|stuck| format!("no sync has finished for {} s", stuck.as_secs()));
+    let committer = match stuck_sync_duration(status) {
+        Some(stuck) if !is_fault_shared(&status.outcomes) => {
+            Some(format!("no sync has finished for {} s", stuck.as_secs()))
+        }
+        _ => None,
+    };
     vec![ProbeCheck { name: "event-loop", failure: None }, ProbeCheck { name: "committer", failure: committer }]
 }
 

@@ -110,10 +110,18 @@ pub(super) fn put_change(out: &mut BytesMut, change: &CasWrite) -> Result<(), To
         PriorAttempt::Unanswered => 2,
     });
     put_condition(out, &change.condition)?;
-    match &change.content {
+    put_content(out, &change.content)
+}
+
+pub(super) fn put_content(out: &mut BytesMut, content: &Content) -> Result<(), TooLarge> {
+    match content {
         Content::Value(value) => put_optional_value(out, Some(value)),
         Content::Tombstone => put_optional_value(out, None),
     }
+}
+
+pub(super) fn decode_content(reader: &mut Reader) -> Result<Content, Malformed> {
+    Ok(decode_optional_value(reader)?.map_or(Content::Tombstone, Content::Value))
 }
 
 pub(super) fn decode_change(reader: &mut Reader) -> Result<CasWrite, Malformed> {
@@ -125,7 +133,7 @@ pub(super) fn decode_change(reader: &mut Reader) -> Result<CasWrite, Malformed> 
         _ => return Err(Malformed { what: "retry flag" }),
     };
     let condition = decode_condition(reader)?;
-    let content = decode_optional_value(reader)?.map_or(Content::Tombstone, Content::Value);
+    let content = decode_content(reader)?;
     Ok(CasWrite { id, earlier, condition, content, issued: None, session: None })
 }
 

@@ -6,13 +6,14 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use protocol::id::{EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
+use protocol::record::Content;
 use protocol::register::cas::CasWrite;
 use protocol::register::history::{EvictedResults, HistoryEntry};
 use protocol::register::result_cache::{CachedResults, ResultQuery};
 use protocol::register::retries::{IssueTime, Issuer};
 use protocol::register::update::{AtomicUpdate, UpdateEffect, UpdateId, UpdateResult};
 
-use super::proposal::{decode_change, decode_condition, put_change, put_condition};
+use super::proposal::{decode_change, decode_condition, decode_content, put_change, put_condition, put_content};
 use super::record::{decode_key, decode_name, decode_optional_value, put_key, put_name, put_value};
 use super::{Malformed, Reader, TooLarge, decode_all};
 
@@ -31,6 +32,8 @@ const CHANGE: u8 = 1;
 const INCREMENT: u8 = 2;
 const RENEW: u8 = 3;
 const REPLACE: u8 = 4;
+/// Releases up to 0.5.0 reply to this with `StoreFailed`, as to any body that they cannot decode, and keep the connection.
+const WRITE: u8 = 5;
 
 /// A write that goes through its key's queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +48,15 @@ impl QueuedWrite {
         match self {
             Self::Change(change) => change.issued,
             Self::Update(update) => update.issued,
+        }
+    }
+
+    /// Returns what a put or a delete writes; `None` for other updates.
+    pub(crate) fn content(&self) -> Option<&Content> {
+        match self {
+            Self::Change(CasWrite { content, .. })
+            | Self::Update(AtomicUpdate { effect: UpdateEffect::Write(content), .. }) => Some(content),
+            Self::Update(_) => None,
         }
     }
 
@@ -198,6 +210,10 @@ fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLar
             out.put_u8(REPLACE);
             put_value(out, value)?;
         }
+        UpdateEffect::Write(content) => {
+            out.put_u8(WRITE);
+            put_content(out, content)?;
+        }
     }
     out.put_u64(update.expires_at.unwrap_or(0));
     put_request_name(out, update.name);
@@ -211,6 +227,7 @@ fn decode_queued_write(reader: &mut Reader) -> Result<QueuedWrite, Malformed> {
         CHANGE => return decode_change(reader).map(QueuedWrite::Change),
         INCREMENT => UpdateEffect::Increment(i64::from_be_bytes(reader.array(what)?)),
         RENEW => UpdateEffect::Renew,
+        WRITE => UpdateEffect::Write(decode_content(reader)?),
         REPLACE => UpdateEffect::Replace(decode_optional_value(reader)?.ok_or(Malformed { what })?),
         _ => return Err(Malformed { what }),
     };
@@ -295,7 +312,7 @@ pub use self::{ForwardedWrite as Run, QueuedWrite as Work, UpdateMessage as Mess
 
 #[cfg(test)]
 mod tests {
-    use protocol::record::{Content, Value};
+    use protocol::record::Value;
     use protocol::register::acceptor::OperationId;
     use protocol::register::cas::{CasCondition, PriorAttempt};
     use protocol::register::update::UpdateStatus;
@@ -303,7 +320,7 @@ mod tests {
 
     use super::*;
 
-    fn samples() -> [UpdateMessage; 7] {
+    fn samples() -> [UpdateMessage; 9] {
         let (name, verdict) =
             (UpdateId { slot: 1, sequence: 2 }, UpdateResult::of(UpdateStatus::Overflow, Stamp::ZERO));
         let entries = vec![HistoryEntry {
@@ -338,6 +355,8 @@ mod tests {
             UpdateMessage::Learn(EvictedResults { lineage: 8, covers: (1, 3), entries: entries.clone(), mark: None }),
             UpdateMessage::Recall(ResultQuery { lineage: 8, range: (1, 3), slots: vec![1] }),
             UpdateMessage::Recalled(CachedResults { covered: vec![(1, 3)], entries, marks: Vec::new() }),
+            run(UpdateEffect::Write(Content::Value(Value { bytes: "v".into(), content_type: None, expires_at: None }))),
+            run(UpdateEffect::Write(Content::Tombstone)),
         ]
     }
 
@@ -352,6 +371,8 @@ mod tests {
         0300000000000000080000000000000001000000000000000300010000000000000000000000000000000100000000000000020000000000000003000000040600000000000000000000000000000000000000000000000000000000000000000000000000
         04000000000000000800000000000000010000000000000003000100000000000000000000000000000001
         0500010000000000000001000000000000000300010000000000000000000000000000000100000000000000020000000000000003000000040600000000000000000000000000000000000000000000000000000000000000000000000000
+        01000000000000000600000000000000070100016b050100000001760000000000000005010000000000000000000000000000000100000000000000020102
+        01000000000000000600000000000000070100016b05000000000000000005010000000000000000000000000000000100000000000000020102
         ");
     }
 
@@ -375,6 +396,7 @@ mod tests {
             UpdateMessage::Learn(news),
             _,
             UpdateMessage::Recalled(recalled),
+            ..,
         ] = samples()
         else {
             panic!("the samples changed");

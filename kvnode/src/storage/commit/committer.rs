@@ -62,6 +62,8 @@ pub(in crate::storage) struct Committer {
 
 /// A batch that is visible in the engine but not yet durable.
 struct UnsyncedBatch {
+    /// The sync is timed from here, because the simulator's disk takes its time between two steps.
+    written_at: Instant,
     /// `None` for a self-test, which leaves no entry in the log.
     number: Option<u64>,
     bytes: usize,
@@ -180,7 +182,13 @@ impl Committer {
                 if !Safeguard::SyncBeforeAck.is_on() {
                     self.complete(std::mem::take(&mut completions));
                 }
-                self.unsynced = Some(UnsyncedBatch { number: Some(tally.batch), bytes, published, completions });
+                self.unsynced = Some(UnsyncedBatch {
+                    written_at: clock::monotonic_now(),
+                    number: Some(tally.batch),
+                    bytes,
+                    published,
+                    completions,
+                });
             }
             Err(error) => self.abort_batch(&error, completions),
         }
@@ -204,7 +212,13 @@ impl Committer {
             Some(disk) if has_self_test => match disk.wal.write_test_page() {
                 Ok(()) => {
                     let published = BatchEffects::default();
-                    self.unsynced = Some(UnsyncedBatch { number: None, bytes: 0, published, completions });
+                    self.unsynced = Some(UnsyncedBatch {
+                        written_at: clock::monotonic_now(),
+                        number: None,
+                        bytes: 0,
+                        published,
+                        completions,
+                    });
                 }
                 Err(error) => self.abort_batch(&error, completions),
             },
@@ -212,13 +226,12 @@ impl Committer {
         }
     }
 
-    fn sync(&mut self, UnsyncedBatch { number, bytes, published, completions }: UnsyncedBatch) {
-        let started = clock::monotonic_now();
+    fn sync(&mut self, UnsyncedBatch { written_at, number, bytes, published, completions }: UnsyncedBatch) {
         if let Err(error) = self.shared.store.sync() {
             return self.abort_batch(&error, completions);
         }
         let operations = completions.iter().map(|(it, _)| it.mutation.operations()).sum();
-        self.shared.counters.committed(operations, bytes, started.elapsed());
+        self.shared.counters.committed(operations, bytes, written_at.elapsed());
         if let Some(number) = number {
             self.shared.acknowledged.record(number);
             self.publish(published);

@@ -3,6 +3,8 @@
 //! A batch takes the same steps as a conditional write and counts as one in the key's outcomes. Each attempt has an id
 //! of its own, because two attempts can read different values and so give different results.
 
+use bytes::Bytes;
+
 use super::results::NewResult;
 use super::{Cas, CasCondition, CasStep, CasWrite, PriorAttempt, ProposalPurpose};
 use crate::record::{Content, Record, Value, Version};
@@ -10,7 +12,9 @@ use crate::register::acceptor::{Ballot, OperationId, Proposal, RecordedOutcome};
 use crate::register::fingerprint::Fingerprint;
 use crate::register::gc_horizon::GcHorizon;
 use crate::register::retries::{Issuer, KnownResults, Lookup};
-use crate::register::update::{AtomicUpdate, BatchKeyState, MAX_BATCH_UPDATES, UpdateId, UpdateResult, UpdateStatus};
+use crate::register::update::{
+    AtomicUpdate, BatchKeyState, MAX_BATCH_UPDATES, UpdateEffect, UpdateId, UpdateResult, UpdateStatus,
+};
 use crate::stamp::Stamp;
 
 const UNKNOWN_RESULT: UpdateResult = UpdateResult::of(UpdateStatus::Forgotten, Stamp::ZERO);
@@ -29,6 +33,18 @@ pub(super) struct UpdateBatch {
 }
 
 impl UpdateBatch {
+    fn needs_value(&self) -> bool {
+        self.updates.iter().any(|update| !matches!(update.effect, UpdateEffect::Write(_)))
+    }
+
+    /// Returns the value of a live key, or an empty one if the updates only need to know that there is one.
+    fn live_value(&self) -> Option<Value> {
+        if self.needs_value() {
+            return self.value.clone();
+        }
+        Some(Value { bytes: Bytes::new(), content_type: None, expires_at: None })
+    }
+
     /// Returns the outcome and results of the attempt that `proposal` includes, if any.
     pub(super) fn decided_in(&self, proposal: &Proposal) -> Option<(RecordedOutcome, &[UpdateResult])> {
         self.attempts.iter().find_map(|(id, verdicts)| Some((proposal.outcome_of(*id)?, verdicts.as_slice())))
@@ -79,6 +95,21 @@ impl UpdateBatch {
     }
 }
 
+impl CasWrite {
+    /// Returns this write as an update. Both forms find each other's result, so the attempts of a request may use either.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_update(self) -> AtomicUpdate {
+        AtomicUpdate {
+            name: self.history_name(),
+            issued: self.issued,
+            condition: Some(self.condition),
+            effect: UpdateEffect::Write(self.content),
+            expires_at: None,
+        }
+    }
+}
+
 impl Cas {
     /// Starts a batch of at most [`MAX_BATCH_UPDATES`] updates. `id` must be random. After [`CasStep::Read`], pass the
     /// record to [`Cas::set_record`] and look up [`Cas::sought`] before calling [`Cas::on_read`].
@@ -104,6 +135,13 @@ impl Cas {
         (Self { batch: Some(batch), ..cas }, CasStep::Prepare(ballot))
     }
 
+    /// Whether [`Cas::set_record`] needs the key's value. Otherwise its version suffices.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_value(&self) -> bool {
+        self.batch.as_ref().is_some_and(UpdateBatch::needs_value)
+    }
+
     /// Supplies the record that [`CasStep::Read`] found.
     pub fn set_record(&mut self, record: Option<Record>) {
         if let Some(batch) = &mut self.batch {
@@ -126,26 +164,33 @@ impl Cas {
         if batch.decided_in(&latest).is_some() {
             return self.accept(ProposalPurpose::Settle, Proposal { record: None, ..latest });
         }
-        let (is_live, (base, stamp)) = (version.is_live(now_micros), self.stamps_after(version, now_micros));
-        let mut state =
-            BatchKeyState { value: batch.value.clone().filter(|_| is_live), read: version.stamp, base, steps: 0 };
+
+        let is_live = version.is_live(now_micros);
+        let (base, stamp) = self.stamps_after(version, now_micros);
+        let value = if is_live { batch.live_value() } else { None };
+        let mut state = BatchKeyState { value, read: version.stamp, base, steps: 0 };
         let history = self.history_of(&latest, now_micros);
         let may_be_applied = self.proposed.is_some() && self.lists_may_lack_attempt(&latest);
         let (mut verdicts, named) =
             batch.apply(&mut state, &self.known_results(&history), may_be_applied, self.confirmed_seconds);
+
+        // The last state becomes the record.
         for verdict in verdicts.iter_mut().filter(|it| state.steps > 0 && (it.stamp, it.step) == (base, state.steps)) {
             (verdict.stamp, verdict.step) = (stamp, 0);
         }
+
         let id = OperationId(self.change.id.0.wrapping_add(batch.attempts.len() as u128));
         let is_only_attempt =
             |update: &AtomicUpdate| update.name.is_none() || update.issued.is_some_and(|it| it.issuer == Issuer::Node);
         let is_plain_refusal =
             batch.updates.iter().all(is_only_attempt) && !verdicts.iter().any(|it| it.ending.is_applied());
-        let content = state.value.filter(|_| state.steps > 0).map(Content::Value);
+        let content =
+            if state.steps == 0 { None } else { Some(state.value.map_or(Content::Tombstone, Content::Value)) };
         let needs_no_vote = is_plain_refusal && !self.is_unsettled && !version.ended_by(now_micros);
         if content.as_ref().is_some_and(|content| self.needs_promise(version, content, now_micros)) {
             return self.fall_back_to_prepare();
         }
+
         let results: Vec<_> = named
             .into_iter()
             .map(|(name, position)| NewResult {
@@ -160,6 +205,7 @@ impl Cas {
             batch.unvoted = Some(verdicts);
             return CasStep::Done(super::CasOutcome::NotMet(version));
         }
+
         batch.attempts.push((id, verdicts));
         let mut proposal = match content {
             Some(content) => latest.followed_by(Record { stamp, content }, id, is_live, self.retained_outcomes),

@@ -89,7 +89,13 @@ impl Cas {
     pub fn predict_first_step(&mut self, own: Version, now_micros: u64) -> Option<CasStep> {
         self.expects_match = self.change.condition.is_met_by(own, now_micros) || own.ended_by(now_micros);
         let outlives_value = match &self.batch {
-            Some(batch) => own.expires_at.is_some() && batch.updates.iter().any(|it| it.effect == UpdateEffect::Renew),
+            Some(batch) => batch.updates.iter().any(|update| match &update.effect {
+                UpdateEffect::Renew => own.expires_at.is_some(),
+                UpdateEffect::Write(content) => {
+                    update.condition.is_none() && self.needs_promise(own, content, now_micros)
+                }
+                UpdateEffect::Increment(_) | UpdateEffect::Replace(_) => false,
+            }),
             None => self.expects_match && self.needs_promise(own, &self.change.content, now_micros),
         };
         // A stamp of a conditional write shows that the key has votes, which rules out round 0.

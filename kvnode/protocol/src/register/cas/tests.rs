@@ -3,6 +3,7 @@
 mod batches;
 mod retries;
 mod reused_keys;
+mod shared_writes;
 mod single_replica;
 
 use super::super::acceptor::{AcceptedProposal, MAX_PINNED_OUTCOMES};

@@ -4,6 +4,7 @@ use kvsim_daemon::Safeguard;
 
 use super::safeguards::{SECOND, check_refuted};
 use super::*;
+use crate::themes::TOO_SLOW_FOR_VOTES;
 
 const CLIENTS: Workload = Workload { clients: 4, hot_keys: 8, most_pause_millis: 600, conditional_percent: 0, ..IDLE };
 /// Long enough for the bound of 30 s, and for the checks after it.
@@ -28,6 +29,23 @@ fn refuted_healthy_between_the_hangs_of_two_disks() {
     let plan = scripted_plan(writers, &steps);
     check_refuted(Safeguard::SlowCommitsFail, Rule::Health, &plan);
     assert_passes(plan);
+}
+
+#[test]
+fn refuted_writes_continue_while_all_votes_time_out() {
+    let steps = [&[SECOND][..], &all_disks(TOO_SLOW_FOR_VOTES), &[LASTING, ExpectReady([true; 3])]].concat();
+    let writers = Workload { clients: 12, read_percent: 0, conditional_percent: 100, named_percent: 100, ..CLIENTS };
+    check_refuted(Safeguard::VotedWritesCount, Rule::Health, &scripted_plan(writers, &steps));
+}
+
+#[test]
+fn stall_takes_a_node_out_only_while_another_disk_works() {
+    let always_ready = [SECOND, ExpectReady([true; 3])].repeat(30);
+    let one_left = [Disk(B1, Fault::None), Disk(C1, Fault::None), WaitMillis(10_000), ExpectReady([false, true, true])];
+    let steps = [&[SECOND][..], &all_disks(Fault::HungSyncs), &always_ready, &one_left].concat();
+    for workload in [IDLE, CLIENTS] {
+        assert_passes(scripted_plan(workload, &steps));
+    }
 }
 
 #[test]

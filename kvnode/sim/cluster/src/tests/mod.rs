@@ -1,5 +1,6 @@
 //! A sample of seeds, determinism, the background jobs, and a test of the checks themselves.
 
+mod busy_keys;
 mod churn;
 mod corruption;
 mod health;

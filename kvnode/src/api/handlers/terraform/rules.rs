@@ -4,6 +4,7 @@
 //! recognises a request that has already taken effect, and reports it as a success.
 
 use kvnode_api::terraform::{Header, Lock, WriteInfo};
+use sha2::{Digest as _, Sha256};
 
 use super::stored::StoredState;
 use super::upload::UploadedState;
@@ -48,9 +49,9 @@ pub(super) enum TerraformDecision {
 pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Result<TerraformDecision, ApiError> {
     match (change, stored.header.lock.take()) {
         // An attempt that was stuck in a paused node can arrive after its run has ended. Nobody would release its lock.
-        (TerraformChange::Lock(lock), None) if has_ended(&stored.header, &lock.id) => {
+        (TerraformChange::Lock(lock), None) if has_ended(&stored.header, lock) => {
             let refused = ApiError::new(LOCK_NOT_HELD, "the lock with this ID has already been released");
-            return Err(refused.with_hint("use a new ID for each run"));
+            return Err(refused.with_hint("give each run a new ID, or a new time in Created"));
         }
         (TerraformChange::Lock(lock), None) => {
             stored.header.lock = Some(lock.clone());
@@ -58,9 +59,9 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         }
         (TerraformChange::Lock(lock), Some(held)) if lock.id == held.id => return Ok(TerraformDecision::Done),
         (TerraformChange::Unlock(_) | TerraformChange::ForceUnlock, None) => return Ok(TerraformDecision::Done),
-        (TerraformChange::ForceUnlock, Some(held)) => record_end(&mut stored.header, &held.id),
+        (TerraformChange::ForceUnlock, Some(held)) => record_end(&mut stored.header, &held),
         (TerraformChange::Unlock(id), Some(held)) if *id == held.id => {
-            record_end(&mut stored.header, &held.id);
+            record_end(&mut stored.header, &held);
             stored.header.released.insert(0, held.id);
             stored.header.released.truncate(MAX_RELEASED_LOCK_IDS);
         }
@@ -103,27 +104,27 @@ pub(super) fn needs_version(stored: &StoredState, next: Option<&StoredState>) ->
     }
 }
 
-/// Shortens a lock id that is a UUID, as Terraform's are. Other ids have no fingerprint, because a script may use the
-/// same one for every run.
-fn fingerprint(id: &str) -> Option<u64> {
-    let digits = id.replace('-', "");
-    let (high, low) = digits.split_at_checked(16)?;
-    if low.len() != 16 {
+/// Identifies a run whose lock has a UUID and a time of creation, as Terraform's have. Other locks have no fingerprint,
+/// because a script may send the same one for every run.
+fn fingerprint(lock: &Lock) -> Option<u64> {
+    let digits = lock.id.replace('-', "");
+    if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }
-    Some(u64::from_str_radix(high, 16).ok()? ^ u64::from_str_radix(low, 16).ok()?.rotate_left(1))
+    let created = lock.info["Created"].as_str()?;
+    let digest = Sha256::new().chain_update(digits).chain_update(created).finalize();
+    digest.first_chunk().copied().map(u64::from_be_bytes)
 }
 
-fn record_end(header: &mut Header, id: &str) {
-    if let Some(fingerprint) = fingerprint(id) {
+fn record_end(header: &mut Header, lock: &Lock) {
+    if let Some(fingerprint) = fingerprint(lock) {
         header.runs.ended.insert(0, fingerprint);
         header.runs.ended.truncate(MAX_ENDED_RUNS);
     }
 }
 
-/// `released` also has the runs that ended through a node of release 0.4.0.
-fn has_ended(header: &Header, id: &str) -> bool {
-    fingerprint(id).is_some_and(|it| header.runs.ended.contains(&it) || header.released.iter().any(|other| other == id))
+fn has_ended(header: &Header, lock: &Lock) -> bool {
+    fingerprint(lock).is_some_and(|fingerprint| header.runs.ended.contains(&fingerprint))
 }
 
 fn lock_not_held_error(has_id: bool, held: Option<Lock>) -> ApiError {
