@@ -14,7 +14,8 @@ fn value(text: &'static str) -> Content {
 
 fn conditional(id: u128, condition: CasCondition, content: Content) -> CasWrite {
     let issued = Some(IssueTime { seconds: 2, issuer: Issuer::Client });
-    CasWrite { id: OperationId(id), earlier: PriorAttempt::Perhaps, condition, content, issued, session: None }
+    // `SingleReplica` gives small ids to its batches.
+    CasWrite { id: OperationId(id << 64), earlier: PriorAttempt::Perhaps, condition, content, issued, session: None }
 }
 
 fn plain(id: u128, content: Content) -> AtomicUpdate {
