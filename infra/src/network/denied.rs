@@ -17,6 +17,8 @@ use crate::topology::layout::validation_error;
 
 /// Maximum number of `denied` rows, which keeps them reviewable.
 pub const MAX_DENIED: usize = 50;
+/// Maximum number of ports and ranges in one list.
+const MAX_LISTED_PORTS: usize = 20;
 const MAX_REASON_LENGTH: usize = 255;
 
 /// Traffic to one group that no rule may allow. A row for `*` gives one for each group.
@@ -52,7 +54,8 @@ fn named_groups(name: &str) -> Vec<ClusterGroup> {
 /// Parses the `denied` rows, and records an error for each invalid one.
 pub(super) fn parse(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) -> Vec<DeniedTraffic> {
     let mut all = Vec::new();
-    for (index, row) in parse_rows(draft, errors, parse_row).into_iter().enumerate() {
+    let written = parse_rows(draft, errors, parse_row).into_iter().enumerate();
+    for (index, row) in written.flat_map(|(index, rows)| rows.into_iter().map(move |row| (index, row))) {
         let from = rules::parse_peer(&row.from.to_string()).unwrap_or(RulePeer::Cidr(Ipv4Net::default()));
         for to in named_groups(&row.to) {
             all.push(DeniedTraffic {
@@ -83,7 +86,7 @@ pub(super) fn parse_rows<T>(
 }
 
 /// A cluster's row may name only the cluster's own groups, and IPv4 blocks.
-fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedRow> {
+fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedRow>> {
     let first_error = errors.len();
     let exceptions = spec.except.iter().enumerate();
     let exceptions = exceptions.map(|(index, one)| (format!("{path}.except[{index}]"), &one.from, &one.to));
@@ -119,13 +122,14 @@ pub(super) fn parse_reason(spec: &DeniedSpec, refuse: &mut dyn FnMut(&str, Strin
     Some(reason.to_owned())
 }
 
+/// Parses a protocol with its ports and ranges, which commas separate.
 pub(super) fn parse_packets(
     protocol: &str,
     text: &str,
     refuse: &mut dyn FnMut(&str, String, &str),
-) -> Option<ProtocolPorts> {
+) -> Option<Vec<ProtocolPorts>> {
     let make: fn(PortRange) -> ProtocolPorts = match protocol {
-        "all" if text.is_empty() => return Some(ProtocolPorts::All),
+        "all" if text.is_empty() => return Some(vec![ProtocolPorts::All]),
         "all" => {
             refuse(
                 "ports",
@@ -141,12 +145,24 @@ pub(super) fn parse_packets(
             return None;
         }
     };
-    let ports = rules::parse_ports(text);
-    if ports.is_none() {
-        let reason = format!("{text:?} is not a port or a range of ports");
-        refuse("ports", reason, "for example 22 or 9200-9300");
+
+    let count = text.split(',').count();
+    if count > MAX_LISTED_PORTS {
+        refuse("ports", format!("found {count} ports; the limit is {MAX_LISTED_PORTS}"), "merge them into ranges");
+        return None;
     }
-    ports.map(make)
+
+    let mut all = Vec::new();
+    for item in text.split(',') {
+        let Some(packets) = rules::parse_ports(item).map(make) else {
+            refuse("ports", format!("{item:?} is not a port or a range of ports"), "for example 22 or 9200-9300");
+            return None;
+        };
+        if !all.contains(&packets) {
+            all.push(packets);
+        }
+    }
+    Some(all)
 }
 
 /// Returns an error for each `denied` row that a rule contradicts.
@@ -215,6 +231,14 @@ mod tests {
             ("203.0.113.0/24", "nodes", "all", "", "1 kept"),
             ("10.1.0.0/16", "monitoring", "tcp", "9090", "1 kept"),
             ("lb", "nodes", "tcp", "7946", "1 kept"),
+            ("lb", "nodes", "tcp", "22,7946,22", "2 kept"),
+            (
+                "lb",
+                "nodes",
+                "tcp",
+                "22,8080",
+                "denied[0]: rule \"REST from the network\" of group nodes allows this traffic",
+            ),
             ("internet", "*", "tcp", "7946", "3 kept"),
             ("internet", "*", "all", "", "denied[0]: rule \"REST from clients\" of group lb allows this traffic"),
             ("10.0.0.99/32", "nodes", "tcp", "7946", "1 kept"),

@@ -81,7 +81,7 @@ impl GroupPolicy {
     /// Every row and waiver that is not valid.
     pub fn parse(draft: &NetworkSpec) -> Result<Self, Vec<ValidationError>> {
         let mut errors = Vec::new();
-        let denied = denied::parse_rows(draft, &mut errors, parse_row);
+        let denied = denied::parse_rows(draft, &mut errors, parse_row).concat();
         let waivers = waivers::parse(draft, &mut errors);
         if errors.is_empty() { Ok(Self { denied, waivers }) } else { Err(errors) }
     }
@@ -89,7 +89,7 @@ impl GroupPolicy {
     /// The policy in a cluster's specification, with its three groups under their names in AWS.
     #[must_use]
     pub fn of(network: &Network) -> Self {
-        let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row);
+        let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row).concat();
         for row in &mut denied {
             let mut names = vec![&mut row.to];
             let mut sources = vec![&mut row.from];
@@ -110,7 +110,8 @@ impl GroupPolicy {
     }
 }
 
-pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedRow> {
+/// A row with a list of ports gives one row for each.
+pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<Vec<DeniedRow>> {
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
     let from = parse_source(&spec.from, &mut refuse);
@@ -123,13 +124,21 @@ pub(super) fn parse_row(spec: &DeniedSpec, path: &str, errors: &mut Vec<Validati
         let reason = format!("found {} exceptions; the limit is {MAX_EXCEPTIONS}", spec.except.len());
         refuse("except", reason, "merge them into wider port or address ranges");
     }
+
+    // All exceptions are parsed before the first error ends the row, so that each is reported.
     let parse = |(index, one)| parse_exception(one, &format!("{path}.except[{index}]"), errors);
-    let except: Vec<Option<DeniedException>> = spec.except.iter().enumerate().map(parse).collect();
-    let except = except.into_iter().collect::<Option<_>>()?;
-    Some(DeniedRow { from: from?, to: spec.to.clone(), packets: packets?, reason: reason?, except })
+    let except: Vec<Option<Vec<DeniedException>>> = spec.except.iter().enumerate().map(parse).collect();
+    let except = except.into_iter().collect::<Option<Vec<_>>>()?.concat();
+
+    let row = DeniedRow { from: from?, to: spec.to.clone(), packets: ProtocolPorts::All, reason: reason?, except };
+    Some(packets?.into_iter().map(|packets| DeniedRow { packets, ..row.clone() }).collect())
 }
 
-fn parse_exception(spec: &ExceptionSpec, path: &str, errors: &mut Vec<ValidationError>) -> Option<DeniedException> {
+fn parse_exception(
+    spec: &ExceptionSpec,
+    path: &str,
+    errors: &mut Vec<ValidationError>,
+) -> Option<Vec<DeniedException>> {
     if spec.from.is_empty() && spec.to.is_empty() && spec.protocol == "all" && spec.ports.is_empty() {
         errors.push(validation_error(path, "the exception allows everything", "give it ports, a protocol, from or to"));
         return None;
@@ -138,14 +147,17 @@ fn parse_exception(spec: &ExceptionSpec, path: &str, errors: &mut Vec<Validation
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
     let from = if spec.from.is_empty() { Some(None) } else { parse_source(&spec.from, &mut refuse).map(Some) };
     let packets = match spec.protocol.as_str() {
-        "icmp" if spec.ports.is_empty() => ProtocolPorts::Icmp(PortRange { from: -1, to: -1 }),
+        "icmp" if spec.ports.is_empty() => vec![ProtocolPorts::Icmp(PortRange { from: -1, to: -1 })],
         "icmp" => {
             refuse("ports", "ICMP has no ports".to_owned(), "remove ports");
             return None;
         }
         protocol => denied::parse_packets(protocol, &spec.ports, &mut refuse)?,
     };
-    Some(DeniedException { from: from?, to: (!spec.to.is_empty()).then(|| spec.to.clone()), packets })
+
+    let from = from?;
+    let to = (!spec.to.is_empty()).then(|| spec.to.clone());
+    Some(packets.into_iter().map(|packets| DeniedException { from: from.clone(), to: to.clone(), packets }).collect())
 }
 
 fn parse_source(text: &str, refuse: &mut dyn FnMut(&str, String, &str)) -> Option<DeniedSource> {

@@ -179,7 +179,7 @@ pub struct DeniedSpec {
     pub to: String,
     /// The denied protocol: `tcp`, `udp` or `all`.
     pub protocol: String,
-    /// One port or a range; empty for all packets.
+    /// Ports and ranges, separated by commas; empty for all packets.
     pub ports: String,
     pub reason: String,
     /// The traffic that stays allowed. It is omitted if empty, so that earlier releases can read a stored row.

@@ -18,7 +18,7 @@ mod tree;
 use std::fmt;
 
 #[doc(hidden)]
-pub use parse::overrides_nodes_per_zone;
+pub use parse::{overrides_nodes_per_zone, policy_warnings};
 pub use parse::{parse, parse_policy};
 pub use render::render;
 

@@ -79,6 +79,11 @@ impl YamlReader {
         self.root.get(list).and_then(Value::as_sequence).is_some_and(|items| items.iter().all(overrides))
     }
 
+    /// The whole document, for searches that report no errors.
+    pub(super) const fn document(&self) -> &Value {
+        &self.root
+    }
+
     pub(super) fn add_problem(&mut self, path: &str, reason: impl Into<String>, fix: impl Into<String>) {
         self.problem_paths.insert(path.to_owned());
         let line = self.lines.line(path);
@@ -242,6 +247,25 @@ impl YamlReader {
     /// Reads a string that may be absent or null.
     pub(super) fn optional_text(&mut self, section: &YamlSection, key: &str) -> Option<String> {
         if section.map.get(key)?.is_null() { None } else { self.text(section, key) }
+    }
+
+    /// Like [`Self::optional_text`], but also reads a list of strings and numbers, which it joins with commas.
+    pub(super) fn joined_text(&mut self, section: &YamlSection, key: &str, fix: &str) -> Option<String> {
+        let Value::Sequence(items) = section.map.get(key)? else { return self.optional_text(section, key) };
+
+        let word = |item: &Value| match item {
+            Value::String(text) if !text.is_empty() => Some(text.clone()),
+            Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        };
+        match items.iter().map(word).collect::<Option<Vec<String>>>() {
+            Some(words) if !words.is_empty() => Some(words.join(",")),
+            _ => {
+                self.add_problem(&join_path(&section.path, key), "the list is empty or has an invalid item", fix);
+                // An empty text would cause further errors, as if the key were absent.
+                Some("?".to_owned())
+            }
+        }
     }
 
     pub(super) fn number<N: TryFrom<u64>>(&mut self, section: &YamlSection, key: &str) -> Option<N> {

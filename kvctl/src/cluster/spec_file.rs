@@ -66,6 +66,11 @@ impl SpecFile {
     pub(crate) fn overrides_nodes_per_zone(&self) -> bool {
         spec::overrides_nodes_per_zone(&self.text)
     }
+
+    /// Describes the empty values in the exceptions of `denied` rows.
+    pub(crate) fn policy_warnings(&self) -> Vec<String> {
+        if self.is_empty() { Vec::new() } else { spec::policy_warnings(&self.text) }
+    }
 }
 
 /// Returns the name of the cluster that a specification describes.

@@ -92,7 +92,7 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "DIR", requires = "any_groups")]
     #[doc(hidden)]
     pub source_dir: Option<PathBuf>,
-    /// Also check the rules that a plan lacks, if their `count` cannot be evaluated and -target may have left them out
+    /// Report what a plan does not show as unknown: security groups of other stacks, and rules that -target may have left out
     #[arg(long, requires = "any_groups")]
     #[doc(hidden)]
     pub strict: bool,

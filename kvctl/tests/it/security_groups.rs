@@ -58,6 +58,31 @@ fn comment_lists_new_openings_and_all_changes() {
 }
 
 #[test]
+fn plan_that_changes_no_rule_exposes_forwarded_and_ipv6_targets() {
+    let home = TestHome::new();
+    let fixture = crate::documents::repository_root().join("infra/src/verify/exposure/fixtures/edge");
+    for file in ["plan.json", "main.tf"] {
+        fs::copy(fixture.join(file), home.path().join(file)).expect("a copy");
+
+        // The result is the same without and with the source.
+        let output = home.run(&format!("{CHANGES} plan.json -o json"));
+        let report: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|_| panic!("{output}"));
+        let opens = report["changes"][0]["opens"].as_array().into_iter().flatten();
+        let opens: Vec<&Value> = opens.filter(|row| row["certain"] == true).map(|row| &row["summary"]).collect();
+        let expected = [
+            "tcp/22 from 0.0.0.0/0 to aws_autoscaling_group.behind",
+            "tcp/22 from ::/0 to aws_autoscaling_group.v6",
+            "tcp/22 from 0.0.0.0/0 to aws_instance.bastion",
+        ];
+        assert_eq!(opens, expected);
+        assert!(output.exit == 10 && !output.stdout.contains("aws_launch_template"), "{output}");
+
+        let notes = report["notes"].as_array().expect("notes");
+        assert!(notes.len() == 1 && notes[0].to_string().contains("exposes aws_lb.shop"), "{output}");
+    }
+}
+
+#[test]
 fn sarif_paths_are_relative_to_the_repository() {
     let home = repository();
     let (mut command, dir) = (home.command(&format!("{CHANGES} - -o sarif")), home.path().join("net"));
@@ -236,6 +261,59 @@ fn units_of_terragrunt_are_checked_together() {
     let by_unit = [format!("a/{group} net/group/main.tf"), format!("prod/b/{group} live/prod/b/terragrunt.hcl")];
     assert_eq!(redis("plans --source-dir live"), by_unit);
     assert_eq!(redis("all.json"), ["unit1", "unit2"].map(|unit| format!("{unit}/{group} net/group/main.tf")));
+}
+
+#[test]
+fn units_of_a_terragrunt_stack_are_checked_and_counted() {
+    let home = repository();
+    let unit = "prod/.terragrunt-stack/edge/.terragrunt-stack/bastion";
+    let quiet = json!({"format_version": "1.2", "complete": true, "planned_values": {"root_module": {}}}).to_string();
+    let open = fs::read_to_string(home.path().join("net/plan.json")).expect("a plan");
+    for (dir, plan) in [("shared", &quiet), (unit, &open), ("shared/.terragrunt-cache/copy", &open)] {
+        fs::create_dir_all(home.path().join("plans").join(dir)).expect("a directory");
+        write(&home, &format!("plans/{dir}/tfplan.json"), plan);
+    }
+    fs::create_dir_all(home.path().join(unit)).expect("a directory");
+    fs::copy(home.path().join("net/main.tf"), home.path().join(unit).join("main.tf")).expect("a copy");
+    std::os::unix::fs::symlink(".", home.path().join("plans/loop")).expect("a link");
+
+    let output = home.run(&format!("{CHANGES} plans -o json"));
+    let report: Value = serde_json::from_str(&output.stdout).unwrap_or_else(|_| panic!("{output}"));
+    assert!(output.exit == 10 && output.stderr.contains("read 2 plans from plans"), "{output}");
+    assert_eq!(report["notes"][1], "plans/loop was not searched for plans: it is a symbolic link");
+    assert_eq!(report["findings"][0]["location"]["file"], "prod/terragrunt.stack.hcl");
+}
+
+#[test]
+fn empty_policy_and_empty_exception_are_warnings_even_if_quiet() {
+    let home = repository();
+    let row = |from| {
+        format!(
+            "denied: [{{from: 10.0.0.0/8, to: '*', ports: [5432, 3306], except: [{{from: '{from}', ports: 5432}}], reason: a}}]"
+        )
+    };
+    for (policy, warning, is_violated) in [
+        ("# to do\n".to_owned(), "warning: policy.yaml: the file is empty", false),
+        (row(""), "warning: policy.yaml: denied[0].except[0].from is empty", true),
+        (row("10.0.0.0/8"), "", false),
+    ] {
+        write(&home, "policy.yaml", policy);
+        let output = home.run(&format!("{CHANGES} net/plan.json -f policy.yaml --quiet"));
+        assert!(output.stderr.starts_with(warning) && output.stderr.is_empty() == warning.is_empty(), "{output}");
+        assert_eq!(output.stdout.contains("allows tcp/5432 from 10.0.0.0/8"), is_violated, "{output}");
+    }
+}
+
+#[test]
+fn policy_may_name_groups_of_other_stacks_unless_strict() {
+    let home = repository();
+    write(&home, "policy.yaml", "denied: [{from: internet, to: orders, reason: audit}]");
+    for input in [format!("{CHANGES} net/plan.json"), format!("{ALL_GROUPS} terraform-state net/before.json")] {
+        let line = format!("{input} -f policy.yaml --fail-on critical");
+        let output = home.run(&line);
+        assert!(output.exit == 0 && output.stderr.contains("not checked here: orders"), "{output}");
+        assert_eq!(home.run(&format!("{line} --strict")).exit, 11);
+    }
 }
 
 #[test]

@@ -279,7 +279,7 @@ fn read_denied(reader: &mut YamlReader, root: &YamlSection) -> Vec<DeniedSpec> {
 
 /// Reads the keys that a `denied` row shares with its exceptions.
 fn read_traffic(reader: &mut YamlReader, section: &YamlSection) -> ExceptionSpec {
-    let ports = reader.optional_text(section, "ports").unwrap_or_default();
+    let ports = reader.joined_text(section, "ports", "for example [80, 443, 8000-8100]").unwrap_or_default();
     // The protocol defaults to TCP if ports are given, as in a rule.
     let default = if ports.is_empty() { "all" } else { "tcp" };
     ExceptionSpec {

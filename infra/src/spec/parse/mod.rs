@@ -6,11 +6,14 @@
 mod aws;
 mod hosts;
 mod local;
+mod policy;
+
+pub use self::policy::{parse_policy, policy_warnings};
 
 use super::tree::{OtherProviderKeys, YamlItem, YamlReader, YamlSection};
 use super::{MAX_BYTES, SpecError, SpecProblem, Specification};
 use crate::hosts::Hosts;
-use crate::network::{GroupPolicy, Network};
+use crate::network::Network;
 use crate::topology::{ApiCertificateSpec, CERTIFICATE_DAYS, Ports, StorageEngine, Topology};
 
 /// The hint for keys that only the hosts provider has.
@@ -35,22 +38,6 @@ pub fn parse(text: &str) -> Result<Specification, SpecError> {
     }
     let draft = local::read_spec(&mut reader);
     reader.finish(Topology::parse(draft)).map(Specification::Local)
-}
-
-/// Reads a file with only `denied` and `waivers`, or takes them from the specification of a cluster in AWS, which is
-/// then returned too.
-///
-/// # Errors
-/// All problems at once, each with its line.
-pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecError> {
-    let mut reader = open_reader(text)?;
-    if reader.peek("provider") == Some("aws") {
-        let (draft, existing) = aws::read_spec(&mut reader);
-        let network = reader.finish(Network::parse_with(draft, existing))?;
-        return Ok((GroupPolicy::of(&network), Some(network)));
-    }
-    let draft = aws::read_policy(&mut reader);
-    Ok((reader.finish(GroupPolicy::parse(&draft))?, None))
 }
 
 /// Whether a specification sets `nodes_per_zone` in vain, because every zone sets another number of `nodes`.

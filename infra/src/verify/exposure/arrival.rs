@@ -2,7 +2,8 @@
 //!
 //! A packet arrives if the member has a public address, the subnet's route to the sender leads to an internet gateway,
 //! and the network ACL admits it. To arrive, all three must be known. To be stopped, every resource that may use the
-//! group must be known, and one layer must be known to stop the packet before each of them.
+//! group must be known, and one layer must be known to stop the packet before each of them. A packet also arrives if it
+//! reaches a network load balancer that forwards it to the member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,6 +12,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use packets::PacketSet;
 
+use super::forwarding::ForwardedPath;
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup, InventorySubnet};
 use super::opening::SERVICE_PORTS;
@@ -26,6 +28,14 @@ use crate::verify::layers::routes::{self, NextHop};
 pub(super) enum Arrival<'a> {
     Arrives {
         at: &'a str,
+    },
+    Forwarded {
+        at: &'a str,
+        listener: &'a str,
+    },
+    MayBeForwarded {
+        at: &'a str,
+        listener: &'a str,
     },
     /// The member has a public address, but its routes or its ACL are not known.
     MayArrive {
@@ -50,6 +60,10 @@ impl fmt::Display for Arrival<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Arrives { at } => write!(f, "the packet arrives at {at}"),
+            Self::Forwarded { at, listener } => write!(f, "the packet arrives at {at} through {listener}"),
+            Self::MayBeForwarded { at, listener } => {
+                write!(f, "{listener} forwards to {at}, but the path is not known")
+            }
             Self::MayArrive { at } => write!(f, "{at} has a public address, but the path to it is not known"),
             Self::Unknown => f.write_str("whether the packet arrives is not known"),
             Self::DroppedByAcl { at, .. } => write!(f, "a network ACL drops the packet before {at}"),
@@ -91,10 +105,19 @@ impl RoutedSenders {
 }
 
 /// The packets from the internet that get as far as a member's security groups.
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Reach {
     pub(super) certain: PacketSet,
     /// This also includes the packets that no known layer stops.
     pub(super) possible: PacketSet,
+}
+
+impl Reach {
+    fn union_of(all: &[Self]) -> Self {
+        let certain = PacketSet::union_of(all.iter().map(|one| &one.certain));
+        let possible = PacketSet::union_of(all.iter().map(|one| &one.possible));
+        Self { certain, possible }
+    }
 }
 
 /// Follows packets to the members of groups. Each route table and network ACL is evaluated once.
@@ -130,6 +153,56 @@ impl<'a> ArrivalTracer<'a> {
 
     /// The packets that reach any of these members. With `only_public`, a public address must be known.
     pub(super) fn reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
+        Reach::union_of(&[self.direct_reach(members, only_public), self.forwarded_reach(members, None)])
+    }
+
+    /// The packets that load balancers forward to any of these members, through one listener or through all.
+    pub(super) fn forwarded_reach(&self, members: &[&'a GroupMember], listener: Option<&str>) -> Reach {
+        let mut all = Vec::new();
+        for member in members {
+            let paths = self.paths_to(member).filter(|path| listener.is_none_or(|place| place == path.listener.place));
+            all.extend(paths.map(|path| self.follow_path(path, member)));
+        }
+        Reach::union_of(&all)
+    }
+
+    fn paths_to(&self, member: &GroupMember) -> impl Iterator<Item = &'a ForwardedPath<'a>> + use<'a> {
+        self.index.forwarded.get(member.place.as_str()).into_iter().flatten()
+    }
+
+    fn follow_path(&self, path: &ForwardedPath<'a>, target: &GroupMember) -> Reach {
+        let sent = path.forward(&self.direct_reach(&path.balancer, false));
+        if !path.preserves_client_address {
+            return sent;
+        }
+
+        // The target's network ACL sees the client's address too.
+        match self.subnet(target).and_then(|one| self.acls.get(one.acl.as_ref()?.0.as_str())) {
+            Some(acl) => Reach { certain: sent.certain.intersection(acl), possible: sent.possible.intersection(acl) },
+            None => Reach { certain: PacketSet::none(), ..sent },
+        }
+    }
+
+    /// The packets of `set` that each listener may forward to a member.
+    fn follow_forwarded(&self, member: &'a GroupMember, set: &PacketSet) -> Vec<(PacketSet, Arrival<'a>)> {
+        let at = member.place.as_str();
+        let mut all = Vec::new();
+        for path in self.paths_to(member) {
+            let listener = path.listener.place.as_str();
+            let reach = self.follow_path(path, member);
+            if set.overlaps(&reach.certain) && member.groups.is_some() {
+                all.push((set.intersection(&reach.certain), Arrival::Forwarded { at, listener }));
+            } else if set.overlaps(&reach.possible) && at == listener {
+                all.push((set.intersection(&reach.possible), Arrival::Unknown));
+            } else if set.overlaps(&reach.possible) {
+                all.push((set.intersection(&reach.possible), Arrival::MayBeForwarded { at, listener }));
+            }
+        }
+        all
+    }
+
+    /// The packets that reach any of these members at its own public address.
+    pub(super) fn direct_reach(&self, members: &[&'a GroupMember], only_public: bool) -> Reach {
         let mut certain = Vec::new();
         let mut possible = Vec::new();
         for member in distinct_members(members.iter().copied()) {
@@ -159,11 +232,14 @@ impl<'a> ArrivalTracer<'a> {
         set: &PacketSet,
         is_v4: bool,
     ) -> (Option<Witness>, Arrival<'a>) {
+        let forwarded = members.iter().flat_map(|&member| {
+            self.follow_forwarded(member, set).into_iter().map(move |outcome| (Some(member), outcome))
+        });
         let members = distinct_members(members.iter().copied());
-        let tried = members.map(|member| (Some(member), self.follow(member, set.clone(), is_v4)));
+        let tried = forwarded.chain(members.map(|member| (Some(member), self.follow(member, set.clone(), is_v4))));
         let rank = |arrival: &Arrival<'_>| match arrival {
-            Arrival::Arrives { .. } => 0,
-            Arrival::MayArrive { .. } => 1,
+            Arrival::Arrives { .. } | Arrival::Forwarded { .. } => 0,
+            Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } => 1,
             Arrival::Unknown => 2,
             _ => 3,
         };
@@ -181,8 +257,8 @@ impl<'a> ArrivalTracer<'a> {
             packets = packets.intersection(&routes::packets_to(vec![address.into()]));
         }
         let (arrives, stopped_by) = match arrival {
-            Arrival::Arrives { .. } => (Some(true), None),
-            Arrival::MayArrive { .. } | Arrival::Unknown => (None, None),
+            Arrival::Arrives { .. } | Arrival::Forwarded { .. } => (Some(true), None),
+            Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } | Arrival::Unknown => (None, None),
             Arrival::DroppedByAcl { acl: by, .. } | Arrival::NoRoute { table: by, .. } => {
                 (Some(false), Some(by.to_owned()))
             }

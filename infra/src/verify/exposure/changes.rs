@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use packets::PacketSet;
 
-use super::exposed::{GroupExposure, find_exposures, unread_groups};
+use super::exposed::{GroupExposure, blocking_unseen_groups, find_exposures};
 use super::index::InventoryIndex;
 use super::inventory::{Inventory, InventoryGroup, SENSITIVE};
 use super::opening;
@@ -44,8 +44,8 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
             changes.push(change);
         }
     }
-    let unread = unread_groups(&after);
-    for exposure in find_exposures(&after, &before, &unread) {
+    let unseen = blocking_unseen_groups(&after);
+    for exposure in find_exposures(&after, &before, &unseen) {
         let group = &exposure.group.label;
         let rows = exposure_rows(&exposure);
         match changes.iter_mut().find(|change| change.group == *group) {

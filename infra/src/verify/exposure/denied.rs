@@ -3,15 +3,17 @@
 //! A row forbids every sender within its `from`, private addresses included. So `0.0.0.0/0` also forbids rules whose
 //! source is a security group, and `internet` does not. The row's exceptions are subtracted from each rule first.
 
+use std::collections::BTreeSet;
+
 use ipnet::IpNet;
 use packets::{PacketSet, all_addresses};
 
 use super::checks::DENIED;
 use super::findings::GroupReview;
 use super::index::InventoryIndex;
-use super::opening::is_public;
+use super::inventory::UNKNOWN_GROUP;
 use super::rules::{ParsedRule, RulePeer};
-use super::sets::{NON_PUBLIC, clip, family, sources_of, to_rows, to_set, with_sources};
+use super::sets::{NON_PUBLIC, clip, family, from_sources, sources_of, to_rows, to_set, with_sources};
 use crate::network::{DeniedRow, DeniedSource, GroupNames};
 use crate::verify::defects::{ExposureDefect, list_truncated};
 use crate::verify::finding::{Finding, FindingSubject, TrafficPart, Witness};
@@ -28,8 +30,10 @@ struct Violations<'a> {
 pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Finding> {
     let group = review.group;
     let mut findings = Vec::new();
-    // A rule whose group is not known before the apply may belong to any group.
-    for row in rows.iter().filter(|row| group.is_unidentified || group.matches_name(&row.to)) {
+    // A rule whose group is not known before the apply may belong to any group, except those of other stacks.
+    let may_be_here = |name| !review.index.inventory.tolerates_unseen_groups || !review.index.named(name).is_empty();
+    for row in rows.iter().filter(|row| group.matches_name(&row.to) || (group.is_unidentified && may_be_here(&row.to)))
+    {
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
         let mut sure = Violations::default();
         let mut possible = Violations::default();
@@ -74,44 +78,72 @@ fn judge<'a>(
     if !rule.form.overlaps_ports(ports) {
         return None;
     }
+
     // A source group is excepted by its name, whatever addresses its members have.
-    let is_peer = |name: &str| match &rule.peer {
-        RulePeer::Group { id, .. } => {
-            name == "*" || id == name || review.index.group(id).is_some_and(|peer| peer.matches_name(name))
-        }
-        _ => false,
-    };
+    let peer_id = if let RulePeer::Group { id, .. } = &rule.peer { Some(id) } else { None };
+    let is_peer = |name: &str| peer_id.is_some_and(|id| review.index.is_named(id, name));
     let names = GroupNames {
         is_destination: &|name| review.group.matches_name(name),
         members: &|name| if is_peer(name) { all_addresses() } else { Vec::new() },
     };
+
     let clipped = ParsedRule { form: clip(&rule.form, ports), ..rule.clone() };
-    let mut packets = to_set([&clipped.form]);
-    packets = match (&row.from, &rule.peer) {
-        (DeniedSource::Addresses(_) | DeniedSource::Internet, RulePeer::Addresses) => {
-            packets.intersection(&row.forbidden(&names))
-        }
-        (_, RulePeer::Own { is_public: true, .. })
-            if packets.difference(&row.excepted(&names)).is_subset_of(&NON_PUBLIC) =>
-        {
-            return None;
-        }
-        _ => packets.difference(&row.excepted(&names)),
-    };
+    let mut admitted = to_set([&clipped.form]);
+    if let RulePeer::Own { name, is_public } = &rule.peer {
+        admitted = admitted.intersection(&possible_senders(review.index, name, *is_public));
+    }
     // A member is exposed only to the internet.
     if !review.exposed.is_empty() {
-        packets = packets.difference(&NON_PUBLIC);
+        admitted = admitted.difference(&NON_PUBLIC);
     }
+    let forbidden = |names: &GroupNames<'_>| match (&row.from, &rule.peer) {
+        (DeniedSource::Addresses(_) | DeniedSource::Internet, RulePeer::Addresses | RulePeer::Own { .. }) => {
+            admitted.intersection(&row.forbidden(names))
+        }
+        _ => admitted.difference(&row.excepted(names)),
+    };
+    let packets = forbidden(&names);
     if packets.is_empty() || (!review.exposed.is_empty() && matches!(row.from, DeniedSource::Group(_))) {
         return None;
     }
+
     let remaining = ParsedRule { form: with_sources(&rule.form, sources_of(&packets)), ..rule.clone() };
-    let is_certain = match allows_denied_source(review.index, &remaining, row) {
-        Some(false) => return None,
-        Some(true) => rule.unknown.is_none() && review.group.matches_name(&row.to),
-        None => false,
-    };
+    let allows_source = allows_denied_source(review.index, &remaining, row);
+    if allows_source == Some(false) {
+        return None;
+    }
+
+    // A violation is certain only if it remains when each unknown group or address turns out to be an excepted one.
+    let has_unknown_peer = peer_id.is_some_and(|id| id.starts_with(UNKNOWN_GROUP));
+    let mut unavoidable = forbidden(&GroupNames {
+        is_destination: &|name| review.group.is_unidentified || review.group.matches_name(name),
+        members: &|name| if has_unknown_peer || is_peer(name) { all_addresses() } else { Vec::new() },
+    });
+    if matches!(rule.peer, RulePeer::Own { .. }) {
+        unavoidable = unavoidable.difference(&on_same_ports(&admitted.difference(&unavoidable)));
+    }
+    let is_certain = allows_source.is_some()
+        && rule.unknown.is_none()
+        && review.group.matches_name(&row.to)
+        && !unavoidable.is_empty();
     Some((clipped, packets, is_certain))
+}
+
+/// The packets from every address that AWS may assign to `name`. A private one lies in its resource's subnet.
+fn possible_senders(index: &InventoryIndex<'_>, name: &str, is_public: bool) -> PacketSet {
+    if is_public {
+        return PacketSet::all().difference(&NON_PUBLIC);
+    }
+    let owner = name.strip_suffix(".private_ip").and_then(|place| index.interfaces(place).first());
+    match owner.and_then(|owner| index.inventory.subnets.get(owner.subnet.as_ref()?)?.block) {
+        Some(block) => from_sources(vec![block]),
+        None => NON_PUBLIC.clone(),
+    }
+}
+
+/// The packets from any sender to the protocols and ports of a set.
+fn on_same_ports(set: &PacketSet) -> PacketSet {
+    to_set(&to_rows(set).iter().map(|row| with_sources(row, all_addresses())).collect::<Vec<_>>())
 }
 
 /// Lists the ports that no exception covers.
@@ -130,17 +162,13 @@ fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: 
         (DeniedSource::Internet, RulePeer::Group { id, .. }) => {
             Some(index.group(id).is_some_and(|peer| peer.name == "internet"))
         }
-        (DeniedSource::Internet, RulePeer::Own { is_public, .. }) => Some(*is_public),
         (DeniedSource::Internet, _) => Some(true),
         (DeniedSource::Addresses(denied), RulePeer::Addresses | RulePeer::UnreadList(_)) => Some(overlaps(denied)),
         (DeniedSource::Addresses(denied), _) if denied.prefix_len() == 0 && overlaps(denied) => Some(true),
         (DeniedSource::Addresses(denied), RulePeer::Group { id, .. }) => has_member_in_cidrs(index, id, &[*denied]),
-        (DeniedSource::Addresses(denied), RulePeer::Own { is_public: is_own_public, .. }) => {
-            (!overlaps(denied) || (*is_own_public && !is_public(denied))).then_some(false)
-        }
+        (DeniedSource::Addresses(_), RulePeer::Own { .. }) => Some(true),
         (DeniedSource::Group(name), RulePeer::Group { id, .. }) => {
-            let is_other = id.starts_with("sg-").then(|| id == name || name == "*");
-            index.group(id).map(|group| group.matches_name(name)).or(is_other)
+            (id.starts_with("sg-") || index.group(id).is_some()).then(|| index.is_named(id, name))
         }
         (DeniedSource::Group(_), RulePeer::Own { .. }) => None,
         (DeniedSource::Group(_), _) if remotes.iter().any(|block| block.prefix_len() == 0) => Some(true),
@@ -177,21 +205,21 @@ fn witness(parts: &[TrafficPart], row: &DeniedRow) -> Option<Witness> {
     Some(Witness::of(PacketSet::union_of(from_addresses).witness()?, true))
 }
 
-/// A row that names no group could never fail, so it is reported as unknown. The groups of `prior` count too.
-pub(super) fn unmatched_group_findings<'a>(
-    index: &InventoryIndex<'_>,
-    prior: Option<&InventoryIndex<'_>>,
-    rows: &'a [DeniedRow],
-) -> impl Iterator<Item = Finding> + use<'a> {
-    let named = rows.iter().flat_map(|row| match &row.from {
-        DeniedSource::Group(from) => vec![&row.to, from],
-        DeniedSource::Addresses(_) | DeniedSource::Internet => vec![&row.to],
-    });
-    let is_missing = |name: &&String| {
-        *name != "*" && index.named(name).is_empty() && prior.is_none_or(|prior| prior.named(name).is_empty())
-    };
-    named.filter(is_missing).collect::<std::collections::BTreeSet<_>>().into_iter().map(|name| {
-        let resource = FindingSubject { kind: None, id: name.clone(), name: String::new() };
-        DENIED.finding(resource, &[name], &ExposureDefect::NoSuchGroup { name })
-    })
+/// The words of the rows that name no group of the inventory. Such a row could never fail.
+pub(super) fn unmatched_names<'r>(index: &InventoryIndex<'_>, rows: &'r [DeniedRow]) -> Vec<&'r String> {
+    let mut names = BTreeSet::new();
+    for row in rows {
+        names.insert(&row.to);
+        if let DeniedSource::Group(from) = &row.from
+            && !index.inventory.looked_up_names.values().any(|name| name == from)
+        {
+            names.insert(from);
+        }
+    }
+    names.into_iter().filter(|name| *name != "*" && index.named(name).is_empty()).collect()
+}
+
+pub(super) fn unmatched_name_finding(name: &str) -> Finding {
+    let resource = FindingSubject { kind: None, id: name.to_owned(), name: String::new() };
+    DENIED.finding(resource, &[name], &ExposureDefect::NoSuchGroup { name })
 }

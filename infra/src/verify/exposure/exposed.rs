@@ -1,8 +1,8 @@
 //! Finds the resources that a plan newly exposes to the internet through rules that their groups already had.
 //!
-//! A member is exposed by a new group, public address, route or ACL entry, or by being new itself. Its packets after
-//! the plan are those that reach it and that a group admits, and the same set before the plan is subtracted. Packets
-//! that a group newly admits are left out, because they are reported for the group.
+//! A member is exposed by a new group, public address, route, ACL entry or listener, or by being new itself. Its
+//! packets after the plan are those that reach it and that a group admits, and the same set before the plan is
+//! subtracted. Packets that a group newly admits are left out, because they are reported for the group.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use packets::PacketSet;
 use super::arrival::{ArrivalTracer, Reach};
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup};
-use super::rules::{ParsedRule, Redaction, RulePeer, parse_rules, subtract};
+use super::opening::SERVICE_PORTS;
+use super::rules::{ParsedRule, Redaction, parse_rules, subtract};
 use super::sets::{NON_PUBLIC, family, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
@@ -36,11 +37,13 @@ pub(super) struct ExposedMember<'a> {
 }
 
 /// For each public member that uses groups outside the input, one group with unknown rules that stands for them.
-pub(super) fn unread_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, InventoryGroup> {
+pub(super) fn unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, InventoryGroup> {
     let mut groups = BTreeMap::new();
-    for member in &index.inventory.members {
-        let is_public = member.has_public_ipv4 == Some(true) || member.has_public_ipv6 == Some(true);
-        if is_public && member.groups.as_ref().is_none_or(|ids| ids.iter().any(|id| is_unread(index, id))) {
+    for member in index.places.values().flatten() {
+        let is_public = member.has_public_ipv4 == Some(true)
+            || member.has_public_ipv6 == Some(true)
+            || index.forwarded.contains_key(member.place.as_str());
+        if is_public && member.groups.as_ref().is_none_or(|ids| ids.iter().any(|id| index.is_unseen(id))) {
             let label = member.place.clone();
             let unknown = vec![format!("the rules of the groups of {label} that are not in the plan")];
             let group = InventoryGroup { id: label.clone(), label, unknown, ..InventoryGroup::default() };
@@ -50,71 +53,138 @@ pub(super) fn unread_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
     groups
 }
 
-fn is_unread(index: &InventoryIndex<'_>, id: &str) -> bool {
-    index.group(id).is_none_or(|group| group.is_foreign)
+/// The result of [`unseen_groups`], unless the inventory tolerates such groups.
+pub(super) fn blocking_unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, InventoryGroup> {
+    if index.inventory.tolerates_unseen_groups { BTreeMap::new() } else { unseen_groups(index) }
 }
 
-/// Compares each member with its version before the plan. `unread` is the result of [`unread_groups`].
+/// The members that the plan newly exposes through groups outside the input.
+pub(super) fn exposed_through_unseen_groups(index: &InventoryIndex<'_>, prior: &InventoryIndex<'_>) -> Vec<String> {
+    let unseen = unseen_groups(index);
+    if unseen.is_empty() {
+        return Vec::new();
+    }
+    let labels = find_exposures(index, prior, &unseen).into_iter().map(|exposure| &exposure.group.label);
+    labels.filter(|label| unseen.contains_key(label.as_str())).cloned().collect()
+}
+
+/// A group whose rules may apply to a member.
+struct MemberGroup<'a> {
+    group: &'a InventoryGroup,
+    /// Whether the member had the group before the plan.
+    was_attached: bool,
+    /// The packets that get as far as the group.
+    reach: Reach,
+}
+
+/// Compares the members of a plan with their versions before it.
+struct MemberComparison<'a> {
+    index: &'a InventoryIndex<'a>,
+    prior: &'a InventoryIndex<'a>,
+    unseen: &'a BTreeMap<&'a str, InventoryGroup>,
+    tracer: ArrivalTracer<'a>,
+    prior_tracer: ArrivalTracer<'a>,
+    exposures: BTreeMap<&'a str, GroupExposure<'a>>,
+}
+
+/// Compares each member with its version before the plan. `unseen` are the results of [`unseen_groups`] that count.
 pub(super) fn find_exposures<'a>(
     index: &'a InventoryIndex<'a>,
     prior: &'a InventoryIndex<'a>,
-    unread: &'a BTreeMap<&'a str, InventoryGroup>,
+    unseen: &'a BTreeMap<&'a str, InventoryGroup>,
 ) -> Vec<GroupExposure<'a>> {
     let tracer = ArrivalTracer::of(index);
     let prior_tracer = ArrivalTracer::of(prior);
-    let previous = by_place(prior);
-    let mut exposures: BTreeMap<&str, GroupExposure<'a>> = BTreeMap::new();
-    for (place, interfaces) in by_place(index) {
-        let before = previous.get(place).map_or(&[][..], Vec::as_slice);
-        let is_rerouted = |id: &String| index.inventory.subnets.get(id) != prior.inventory.subnets.get(id);
-        if interfaces == before && !interfaces.iter().filter_map(|one| one.subnet.as_ref()).any(is_rerouted) {
-            continue;
+    let mut comparison = MemberComparison { index, prior, unseen, tracer, prior_tracer, exposures: BTreeMap::new() };
+    for place in index.places.keys() {
+        if comparison.is_changed(place) {
+            comparison.compare(place);
         }
-        let reach = tracer.reach(&interfaces, false);
+    }
+    comparison.exposures.into_values().collect()
+}
+
+impl<'a> MemberComparison<'a> {
+    fn is_changed(&self, place: &str) -> bool {
+        let before = self.prior.interfaces(place);
+        let after = self.index.interfaces(place);
+        let is_rerouted = |id: &String| self.index.inventory.subnets.get(id) != self.prior.inventory.subnets.get(id);
+
+        after != before
+            || after.iter().filter_map(|one| one.subnet.as_ref()).any(is_rerouted)
+            || self.tracer.forwarded_reach(after, None) != self.prior_tracer.forwarded_reach(before, None)
+    }
+
+    fn compare(&mut self, place: &'a str) {
+        let Self { index, prior, .. } = *self;
+        let before = prior.interfaces(place);
+        let after = index.interfaces(place);
+        let reach = self.tracer.reach(after, false);
         if reach.possible.is_empty() {
-            continue;
+            return;
         }
-        let reached = reached_before(before, &prior_tracer.reach(before, false), &interfaces, &reach);
-        let old_ids = group_ids(before);
-        let old_rules: Vec<ParsedRule<'a>> = old_ids
-            .iter()
-            .filter_map(|id| prior.group(id))
-            .flat_map(|old| parse_rules(prior, old, Direction::In))
-            .collect();
+
+        let reached = reached_before(before, &self.prior_tracer.reach(before, false), after, &reach);
+        let old_groups: Vec<&InventoryGroup> = group_ids(before).iter().filter_map(|id| prior.group(id)).collect();
+        let old_rules: Vec<ParsedRule<'a>> =
+            old_groups.iter().flat_map(|old| parse_rules(prior, old, Direction::In)).collect();
         let admitted = to_set(old_rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
-        let ids = group_ids(&interfaces);
-        // Each group, with whether the member had it before.
-        let known = ids.iter().filter_map(|id| index.group(id));
-        let known = known.map(|group| (group, prior.counterpart(group).is_some_and(|old| old_ids.contains(&&old.id))));
-        let had_unread = interfaces.iter().any(|one| one.groups.is_some())
-            && ids.iter().all(|id| !is_unread(index, id) || old_ids.contains(id));
-        for (group, was_attached) in known.chain(unread.get(place).map(|group| (group, had_unread))) {
+
+        for MemberGroup { group, was_attached, reach } in self.groups_of(place, &reach) {
             let rules = parse_rules(index, group, Direction::In);
             let mut settled = if was_attached { reached.clone() } else { reached.intersection(&admitted) };
             if group.label != place {
                 settled = settled.union(&newly_admitted(prior, group, &rules));
             }
-            let parts = exposed_parts(place, &rules, &reach, &settled);
-            if !parts.is_empty() {
-                let new = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
-                let exposure = exposures.entry(&group.label).or_insert_with(new);
-                exposure.redaction.add(group, &exposure.rules);
-                // A difference of sets reveals the rules that were subtracted.
-                old_ids.iter().filter_map(|id| prior.group(id)).for_each(|old| exposure.redaction.add(old, &old_rules));
-                exposure.members.push(ExposedMember { place, interfaces: interfaces.clone(), rules: parts });
+
+            let mut parts = Vec::new();
+            for rule in rules.iter().filter(|rule| rule.has_addresses()) {
+                // A relayed rule admits only the packets of its own listener.
+                let is_relayed = index.relayed.get(group.id.as_str()).is_some_and(|all| all.contains(rule));
+                let reach = if is_relayed { &self.tracer.forwarded_reach(after, Some(rule.place)) } else { &reach };
+                parts.extend(exposed_parts(place, rule, reach, &settled));
             }
+            if parts.is_empty() {
+                continue;
+            }
+
+            let new = || GroupExposure { group, rules, members: Vec::new(), redaction: Redaction::default() };
+            let exposure = self.exposures.entry(&group.label).or_insert_with(new);
+            exposure.redaction.add(group, &exposure.rules);
+            // A difference of sets reveals the rules that were subtracted.
+            old_groups.iter().for_each(|old| exposure.redaction.add(old, &old_rules));
+            exposure.members.push(ExposedMember { place, interfaces: after.to_vec(), rules: parts });
         }
     }
-    exposures.into_values().collect()
-}
 
-/// The interfaces of each resource, without those about which nothing is known.
-fn by_place<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<&'a GroupMember>> {
-    let mut all: BTreeMap<&str, Vec<&GroupMember>> = BTreeMap::new();
-    for member in index.inventory.members.iter().filter(|one| one.groups.is_some() || one.has_public_ipv4.is_some()) {
-        all.entry(&member.place).or_default().push(member);
+    fn groups_of(&self, place: &str, reach: &Reach) -> Vec<MemberGroup<'a>> {
+        let after = self.index.interfaces(place);
+        let ids = group_ids(after);
+        let old_ids = group_ids(self.prior.interfaces(place));
+        let has_known_groups = after.iter().any(|one| one.groups.is_some());
+        let member_group = |group: &'a InventoryGroup, reach: &Reach| {
+            let was_attached = self.prior.counterpart(group).is_some_and(|old| old_ids.contains(&&old.id));
+            MemberGroup { group, was_attached, reach: reach.clone() }
+        };
+
+        let known = ids.iter().filter_map(|id| self.index.group(id));
+        let mut all: Vec<MemberGroup<'a>> = known.map(|group| member_group(group, reach)).collect();
+        if let Some(group) = self.unseen.get(place) {
+            let was_attached =
+                has_known_groups && ids.iter().all(|id| !self.index.is_unseen(id) || old_ids.contains(id));
+            all.push(MemberGroup { group, was_attached, reach: reach.clone() });
+        } else if !has_known_groups {
+            // Any group of the plan may be among the unknown ones. A load balancer's unknown targets are mostly in
+            // another stack, so only their most dangerous ports count.
+            let forwarded = self.tracer.forwarded_reach(after, None).possible.intersection(&SERVICE_PORTS);
+            let possible = self.tracer.direct_reach(after, true).possible.union(&forwarded);
+            if !possible.is_empty() {
+                let reach = Reach { certain: PacketSet::none(), possible };
+                all.extend(self.index.inventory.groups.iter().map(|group| member_group(group, &reach)));
+            }
+        }
+        all
     }
-    all
 }
 
 fn group_ids<'a>(interfaces: &[&'a GroupMember]) -> Vec<&'a String> {
@@ -127,7 +197,8 @@ fn group_ids<'a>(interfaces: &[&'a GroupMember]) -> Vec<&'a String> {
 /// The packets that count as having reached a member. An unknown path that the plan leaves alone exposes nothing.
 fn reached_before(before: &[&GroupMember], old: &Reach, after: &[&GroupMember], new: &Reach) -> PacketSet {
     let keeps_path = |old: &GroupMember, new: &GroupMember| {
-        let becomes_public = old.has_public_ipv4.is_none() && new.has_public_ipv4 == Some(true);
+        let becomes_public = (old.has_public_ipv4.is_none() && new.has_public_ipv4 == Some(true))
+            || (old.has_public_ipv6.is_none() && new.has_public_ipv6 == Some(true));
         (old.subnet == new.subnet || new.subnet.is_none()) && !becomes_public
     };
     if before.iter().any(|old| after.iter().any(|new| keeps_path(old, new))) {
@@ -137,31 +208,31 @@ fn reached_before(before: &[&GroupMember], old: &Reach, after: &[&GroupMember], 
     }
 }
 
-fn has_addresses(rule: &ParsedRule<'_>) -> bool {
-    matches!(rule.peer, RulePeer::Addresses | RulePeer::UnreadList(_))
-}
-
 fn newly_admitted(prior: &InventoryIndex<'_>, group: &InventoryGroup, rules: &[ParsedRule<'_>]) -> PacketSet {
     let before = prior.counterpart(group).map(|old| parse_rules(prior, old, Direction::In)).unwrap_or_default();
-    to_set(subtract(rules, &before).iter().filter(|rule| has_addresses(rule)).map(|rule| &rule.form))
+    to_set(subtract(rules, &before).iter().filter(|rule| rule.has_addresses()).map(|rule| &rule.form))
 }
 
-/// The parts of the rules whose public packets reach the member and are not `settled`.
-fn exposed_parts<'a>(place: &str, rules: &[ParsedRule<'a>], reach: &Reach, settled: &PacketSet) -> Vec<ParsedRule<'a>> {
+/// The parts of a rule whose public packets reach the member and are not `settled`.
+fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, settled: &PacketSet) -> Vec<ParsedRule<'a>> {
+    let whole = to_set([&rule.form]);
+    let private = whole.intersection(&NON_PUBLIC);
+    let new = whole.difference(&private).difference(settled).intersection(&reach.possible);
+    let certain = new.intersection(&reach.certain);
+
+    let mut doubtful = rule.clone();
+    if rule.unknown.is_none() {
+        doubtful.unknown = Some(format!("whether the internet can reach {place}"));
+        doubtful.has_unknown_path = true;
+    }
+
     let mut parts = Vec::new();
-    for rule in rules.iter().filter(|rule| has_addresses(rule)) {
-        let whole = to_set([&rule.form]);
-        let private = whole.intersection(&NON_PUBLIC);
-        let new = whole.difference(&private).difference(settled).intersection(&reach.possible);
-        let doubt = rule.unknown.clone().unwrap_or_else(|| format!("whether the internet can reach {place}"));
-        let certain = new.intersection(&reach.certain);
-        for (packets, unknown) in [(new.difference(&certain), Some(doubt)), (certain, rule.unknown.clone())] {
-            // The private blocks are put back on the exposed ports, where they would only be holes in the sources.
-            let ports: Vec<_> = to_rows(&packets).iter().map(|row| with_sources(row, families_of(row))).collect();
-            let shown = packets.union(&private.intersection(&to_set(&ports)));
-            let rows = if shown == whole { vec![rule.form.clone()] } else { to_rows(&shown) };
-            parts.extend(rows.into_iter().map(|form| ParsedRule { form, unknown: unknown.clone(), ..rule.clone() }));
-        }
+    for (packets, rule) in [(new.difference(&certain), &doubtful), (certain, rule)] {
+        // The private blocks are put back on the exposed ports, where they would only be holes in the sources.
+        let ports: Vec<_> = to_rows(&packets).iter().map(|row| with_sources(row, families_of(row))).collect();
+        let shown = packets.union(&private.intersection(&to_set(&ports)));
+        let rows = if shown == whole { vec![rule.form.clone()] } else { to_rows(&shown) };
+        parts.extend(rows.into_iter().map(|form| ParsedRule { form, ..rule.clone() }));
     }
     parts
 }

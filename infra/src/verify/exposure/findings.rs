@@ -37,8 +37,18 @@ pub(super) struct GroupReview<'a> {
 impl<'a> GroupReview<'a> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let openings = find_openings(self.rules.iter().filter(|rule| rule.has_known_addresses()));
-        let open = openings.iter().filter_map(|opening| self.opening_finding(opening));
-        open.chain(self.own_address_findings()).chain(self.unknown_findings()).collect()
+
+        // The path does not matter for packets that are only listed even if they arrive.
+        let mut examined = self.examined.clone();
+        for rule in examined.iter_mut().filter(|rule| rule.has_unknown_path) {
+            let packets = to_set([&rule.form]);
+            if openings.iter().flat_map(|one| one.parts_within(&packets)).all(|part| part.severity == Severity::Info) {
+                rule.unknown = None;
+            }
+        }
+
+        let open = openings.iter().filter_map(|opening| self.opening_finding(opening, &examined));
+        open.chain(self.own_address_findings()).chain(self.unknown_findings(&examined)).collect()
     }
 
     /// Adds the responsible rules, their location and their packets to a finding.
@@ -91,9 +101,9 @@ impl<'a> GroupReview<'a> {
         peers.into_iter().map(|peer| format!("{} from {peer}", rule.form.ports_label())).collect()
     }
 
-    fn opening_finding(&self, opening: &Opening<'_>) -> Option<Finding> {
+    fn opening_finding(&self, opening: &Opening<'_>, examined: &[ParsedRule<'a>]) -> Option<Finding> {
         let Opening { range, is_v4, .. } = opening;
-        let candidates = self.examined.iter().filter(|rule| {
+        let candidates = examined.iter().filter(|rule| {
             rule.form.overlaps_ports(range) && rule.has_known_addresses() && opening.places.contains(rule.place)
         });
         let narrowed = candidates.map(|rule| {
@@ -162,17 +172,17 @@ impl<'a> GroupReview<'a> {
     }
 
     /// Reports each unknown value that could open something, with the severity of its worst case.
-    fn unknown_findings(&self) -> Vec<Finding> {
-        if self.examined.iter().all(|rule| rule.unknown.is_none()) {
+    fn unknown_findings(&self, examined: &[ParsedRule<'a>]) -> Vec<Finding> {
+        if examined.iter().all(|rule| rule.unknown.is_none()) {
             return Vec::new();
         }
-        let has_addresses = |rule: &&ParsedRule<'_>| matches!(rule.peer, RulePeer::Addresses | RulePeer::UnreadList(_));
+        let has_addresses = |rule: &&ParsedRule<'_>| rule.has_addresses();
         let worst_openings = find_openings(self.rules.iter().filter(has_addresses));
         // For an exposed member it is the path that may be unknown, so known rules settle nothing.
         let settles = |rule: &&ParsedRule<'_>| rule.unknown.is_none() && self.exposed.is_empty();
         let known = AdmittedTraffic::of(&self.rules.iter().filter(settles).cloned().collect::<Vec<_>>());
         let mut by_cause: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
-        for rule in &self.examined {
+        for rule in examined {
             if let Some(what) = &rule.unknown {
                 by_cause.entry(what).or_default().extend(known.remainder(rule));
             }

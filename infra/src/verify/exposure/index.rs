@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use super::forwarding::{self, ForwardedPath};
 use super::inventory::{GroupMember, Inventory, InventoryGroup};
+use super::rules::ParsedRule;
 
 /// An inventory with its groups by name and its members by group.
 pub(super) struct InventoryIndex<'a> {
@@ -12,11 +14,24 @@ pub(super) struct InventoryIndex<'a> {
     /// Groups by every word that a policy may use for them.
     named: BTreeMap<&'a str, Vec<&'a InventoryGroup>>,
     members: BTreeMap<&'a str, Vec<&'a GroupMember>>,
+    /// The interfaces of each resource, without those about which nothing is known.
+    pub(super) places: BTreeMap<&'a str, Vec<&'a GroupMember>>,
+    /// The paths through public network load balancers, by the place of their target.
+    pub(super) forwarded: BTreeMap<&'a str, Vec<ForwardedPath<'a>>>,
+    /// The traffic that each group admits because it admits such a load balancer, by the id of the group.
+    pub(super) relayed: BTreeMap<&'a str, Vec<ParsedRule<'a>>>,
 }
 
 impl<'a> InventoryIndex<'a> {
     pub(super) fn of(inventory: &'a Inventory) -> Self {
-        let mut index = Self { inventory, named: BTreeMap::new(), members: BTreeMap::new() };
+        let mut index = Self {
+            inventory,
+            named: BTreeMap::new(),
+            members: BTreeMap::new(),
+            places: BTreeMap::new(),
+            forwarded: BTreeMap::new(),
+            relayed: BTreeMap::new(),
+        };
         for group in &inventory.groups {
             for word in
                 ["*", &group.id, &group.name, &group.label].into_iter().chain(group.aliases.iter().map(String::as_str))
@@ -28,7 +43,14 @@ impl<'a> InventoryIndex<'a> {
             for id in member.groups.iter().flatten() {
                 index.members.entry(id).or_default().push(member);
             }
+            if member.groups.is_some() || member.has_public_ipv4.is_some() {
+                index.places.entry(&member.place).or_default().push(member);
+            }
         }
+
+        // Each of these reads the tables that were filled before it.
+        index.forwarded = forwarding::find_paths(&index);
+        index.relayed = forwarding::relayed_rules(&index);
         index
     }
 
@@ -46,6 +68,24 @@ impl<'a> InventoryIndex<'a> {
         let is_same =
             |group: &&InventoryGroup| group.label == other.label && !group.has_sensitive_id && !other.has_sensitive_id;
         self.group(&other.id).or_else(|| self.named(&other.label).iter().copied().find(is_same))
+    }
+
+    /// The interfaces of a resource.
+    pub(super) fn interfaces(&self, place: &str) -> &[&'a GroupMember] {
+        self.places.get(place).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a policy's word names the group with this id, which may be one that is only looked up.
+    pub(super) fn is_named(&self, id: &str, word: &str) -> bool {
+        word == "*"
+            || word == id
+            || self.group(id).is_some_and(|group| group.matches_name(word))
+            || self.inventory.looked_up_names.get(id).is_some_and(|name| name == word)
+    }
+
+    /// Whether the input lacks the group with this id, or has only some of its rules.
+    pub(super) fn is_unseen(&self, id: &str) -> bool {
+        self.group(id).is_none_or(|group| group.is_foreign)
     }
 
     /// The members that are known to use a group.

@@ -46,6 +46,16 @@ pub struct Inventory {
     /// The places in the Terraform source, by the address of a group, rule or member.
     #[doc(hidden)]
     pub locations: BTreeMap<String, SourceLocation>,
+    /// The listeners of network load balancers, and their targets.
+    #[doc(hidden)]
+    pub forwarding: Forwarding,
+    /// The names of the groups that data sources look up, by id.
+    #[doc(hidden)]
+    pub looked_up_names: BTreeMap<String, String>,
+    /// Whether a group that the input lacks is taken to belong to another stack. It then gets a note rather than an
+    /// unknown finding.
+    #[doc(hidden)]
+    pub tolerates_unseen_groups: bool,
     /// The groups before a plan is applied.
     #[doc(hidden)]
     pub prior: Option<Box<Inventory>>,
@@ -158,6 +168,44 @@ pub struct GroupMember {
     pub has_public_ipv4: Option<bool>,
     /// Whether the member has a publicly routable IPv6 address.
     pub has_public_ipv6: Option<bool>,
+}
+
+/// The listeners and targets of network load balancers. They refer to each other by id, also across stacks.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Forwarding {
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) target_groups: BTreeMap<String, TargetGroup>,
+    pub(crate) registrations: Vec<TargetRegistration>,
+    /// The places of members, by each id, name or address through which a listener or a registration may name them.
+    pub(crate) places: BTreeMap<String, String>,
+}
+
+/// One protocol of a listener that forwards connections.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Listener {
+    /// The listener's address. The member with this place stands for the targets that are not known.
+    pub(crate) place: String,
+    pub(crate) balancer: String,
+    pub(crate) protocol: u8,
+    pub(crate) port: Option<u16>,
+    pub(crate) target_groups: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TargetGroup {
+    pub(crate) port: Option<u16>,
+    /// Whether targets see the client's address, rather than the load balancer's.
+    pub(crate) preserves_client_address: bool,
+}
+
+/// A target's membership in a target group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TargetRegistration {
+    pub(crate) target_group: String,
+    pub(crate) target: Option<String>,
+    /// The port that replaces the target group's, if there is one.
+    pub(crate) own_port: Option<u16>,
 }
 
 /// The filters between an internet gateway and the interfaces in a subnet.

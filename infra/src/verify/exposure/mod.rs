@@ -2,9 +2,10 @@
 //!
 //! It needs no cluster. `inventory` is the input, which `aws_cli` can read and `index` makes searchable. `rules` parses
 //! rules, `sets` converts them to packet sets and back, `opening` finds the open ports, and `arrival` follows a packet
-//! through routes and network ACLs. `findings` reports the results under the ids in `checks`, and `denied` applies the
-//! rows of a policy. `changes` compares a plan with its prior state, and `exposed` finds the resources that it newly
-//! exposes. `coverage` applies waivers and baselines, in which `masks` stand for sensitive sources.
+//! through routes, network ACLs and the load balancers of `forwarding`. `findings` reports the results under the ids in
+//! `checks`, and `denied` applies the rows of a policy. `changes` compares a plan with its prior state, and `exposed`
+//! finds the resources that it newly exposes. `coverage` applies waivers and baselines, in which `masks` stand for
+//! sensitive sources.
 
 mod arrival;
 mod aws_cli;
@@ -14,6 +15,7 @@ pub(super) mod coverage;
 mod denied;
 mod exposed;
 mod findings;
+mod forwarding;
 mod index;
 pub mod inventory;
 mod masks;
@@ -26,8 +28,6 @@ mod tests;
 #[doc(hidden)]
 pub use self::{aws_cli::read_described_groups, changes::list_changes};
 
-use std::collections::BTreeMap;
-
 use self::arrival::ArrivalTracer;
 use self::checks::{ALL, INPUT_IS_COMPLETE, RULES_ARE_KNOWN};
 use self::exposed::GroupExposure;
@@ -35,7 +35,7 @@ use self::findings::GroupReview;
 use self::index::InventoryIndex;
 use self::inventory::{InputGap, Inventory, InventoryGroup};
 use self::rules::{Redaction, parse_rules, subtract};
-use super::defects::{ExposureDefect, UndeterminedReason};
+use super::defects::{ExposureDefect, UndeterminedReason, list_truncated};
 use super::explanation::Explanation;
 use super::finding::{
     CheckOutcome, CheckResult, Finding, FindingStatus, FindingSubject, Severity, VerifyReport, VerifyVerdict,
@@ -61,6 +61,41 @@ pub fn verify_changes(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport
     run_checks(inventory, rows, true)
 }
 
+/// Describes what the checks leave out because the inventory tolerates groups of other stacks.
+#[doc(hidden)]
+#[must_use]
+pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> Vec<String> {
+    if !inventory.tolerates_unseen_groups {
+        return Vec::new();
+    }
+    let empty = Inventory::default();
+    let index = InventoryIndex::of(inventory);
+    let prior = InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty));
+
+    let mut notes = Vec::new();
+    if only_changes {
+        for place in exposed::exposed_through_unseen_groups(&index, &prior) {
+            let is_listener = inventory.forwarding.listeners.iter().any(|listener| listener.place == place);
+            let exposed = if is_listener { format!("the targets of {place}") } else { place };
+            notes.push(format!(
+                "the plan exposes {exposed} through security groups that it does not show, so their rules are not \
+                checked; --strict fails in this case"
+            ));
+        }
+    }
+
+    let mut names = denied::unmatched_names(&index, rows);
+    names.retain(|name| prior.named(name).is_empty());
+    if !names.is_empty() {
+        notes.push(format!(
+            "`denied` names groups that are not in this input, so those rows are not checked here: {}; --strict fails \
+            in this case",
+            list_truncated(&names)
+        ));
+    }
+    notes
+}
+
 /// Whether a waiver may accept an undetermined finding: its worst case is known, or the gap may be intended.
 pub(super) fn is_waivable_unknown(finding: &Finding) -> bool {
     finding.traffic.is_some() || (finding.id == INPUT_IS_COMPLETE.id && finding.resource.id != InputGap::Errored.name())
@@ -77,8 +112,8 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
     let index = InventoryIndex::of(inventory);
     let prior = InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty));
     let tracer = ArrivalTracer::of(&index);
-    let unread = if only_changes { exposed::unread_groups(&index) } else { BTreeMap::new() };
-    let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unread) } else { Vec::new() };
+    let unseen = exposed::blocking_unseen_groups(&index);
+    let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unseen) } else { Vec::new() };
     let mut has_examined_rules = false;
     let mut examine = |review: GroupReview<'_>| {
         has_examined_rules = true;
@@ -110,7 +145,13 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
         // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
         let is_new = |group: &InventoryGroup| prior.counterpart(group).is_none();
         let excuses_deleted = only_changes && !inventory.groups.iter().any(is_new);
-        findings.extend(denied::unmatched_group_findings(&index, excuses_deleted.then_some(&prior), rows));
+        for name in denied::unmatched_names(&index, rows) {
+            let is_deleted = !prior.named(name).is_empty();
+            let is_excused = if is_deleted { excuses_deleted } else { inventory.tolerates_unseen_groups };
+            if !is_excused {
+                findings.push(denied::unmatched_name_finding(name));
+            }
+        }
     }
     let checked = |check: &Explanation| check_result(check, &findings, is_complete, !rows.is_empty());
     let mut report =

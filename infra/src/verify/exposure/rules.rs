@@ -52,12 +52,19 @@ pub(super) struct ParsedRule<'a> {
     /// Describes the values that are not known. `form` is then the worst case.
     pub(super) unknown: Option<String>,
     pub(super) has_sensitive_peer: bool,
+    /// Whether the rule itself is known, and `unknown` is only about the path to an exposed member.
+    pub(super) has_unknown_path: bool,
 }
 
 impl ParsedRule<'_> {
     /// Whether ports and addresses are known.
     pub(super) fn has_known_addresses(&self) -> bool {
         self.unknown.is_none() && self.peer == RulePeer::Addresses
+    }
+
+    /// Whether the peer is addresses, known or not, rather than a group or an address that the plan creates.
+    pub(super) const fn has_addresses(&self) -> bool {
+        matches!(self.peer, RulePeer::Addresses | RulePeer::UnreadList(_))
     }
 
     /// Whether the rule certainly admits its peer on its ports, even if the peer's addresses are not known.
@@ -72,7 +79,7 @@ impl ParsedRule<'_> {
 
 /// Parses the rules of one direction. The addresses of one block or resource become one rule.
 pub(super) fn parse_rules<'a>(
-    index: &InventoryIndex<'_>,
+    index: &InventoryIndex<'a>,
     group: &'a InventoryGroup,
     direction: Direction,
 ) -> Vec<ParsedRule<'a>> {
@@ -97,7 +104,11 @@ pub(super) fn parse_rules<'a>(
         peer: RulePeer::Addresses,
         unknown: Some(what.clone()),
         has_sensitive_peer: false,
+        has_unknown_path: false,
     }));
+    if direction == Direction::In {
+        rules.extend(index.relayed.get(group.id.as_str()).into_iter().flatten().cloned());
+    }
     rules
 }
 
@@ -137,7 +148,14 @@ fn parse_rule<'a>(
             (RulePeer::Group { label: known.map_or(&id, |group| &group.label).clone(), id }, family(true))
         }
     };
-    ParsedRule { place, form: RuleTraffic { remotes, ..ports }, peer, unknown, has_sensitive_peer }
+    ParsedRule {
+        place,
+        form: RuleTraffic { remotes, ..ports },
+        peer,
+        unknown,
+        has_sensitive_peer,
+        has_unknown_path: false,
+    }
 }
 
 /// The traffic that some rules certainly admit.

@@ -1,44 +1,61 @@
 //! Renders the changes of a plan as Markdown, for a comment on a pull request.
 //!
-//! The findings come first, then the opened and closed traffic as a diff. Both parts are cut to fit into a GitHub
-//! comment, and say how much they leave out.
+//! The findings come first, then the opened and closed traffic as a diff, then the notes. Each part is cut to fit into
+//! a GitHub comment, and says how much it leaves out. The action posts a passing report only if it has the diff.
 
 use super::markdown::escape_cell;
 use super::table::{change_lines, changes_summary, replace_control_chars, verdict_label};
 use super::{VerifyDocument, acceptance_line, is_confirmed, pluralize, severity_name};
 use crate::verify::finding::{Finding, GroupChange, VerifyVerdict};
 
-/// The size limit of each part. GitHub refuses comments of more than 65 536 characters.
+/// The size limit of the findings and of the diff. GitHub refuses comments of more than 65 536 characters.
 const MAX_PART_BYTES: usize = 30_000;
+const MAX_NOTES_BYTES: usize = 3_000;
+/// kvctl's exit code for findings.
+const EXIT_FINDINGS: u8 = 10;
 
 pub(super) fn render_comment(document: &VerifyDocument, changes: &[GroupChange]) -> String {
-    let mut text = format!("## kvctl verify: {}\n\n{}", verdict_label(document.verdict).0, changes_summary(changes));
+    // The heading stands beside the pull request's check, so unlike the verdict it follows `--fail-on`.
+    let result = match document.exit_code {
+        0 => VerifyVerdict::Pass,
+        EXIT_FINDINGS => VerifyVerdict::Fail,
+        _ => VerifyVerdict::Unknown,
+    };
+    let mut text = format!("## kvctl verify: {}\n\n{}", verdict_label(result).0, changes_summary(changes));
     if document.exit_code == 0 && document.verdict != VerifyVerdict::Pass {
         text.push_str(" No finding is severe enough to fail the check.");
     }
+
     if !document.findings.is_empty() {
         let mut findings: Vec<&Finding> = document.findings.iter().collect();
         findings.sort_by_key(|finding| finding.accepted.is_some());
-        let (rows, omitted) = fit(findings.into_iter().map(finding_row).collect());
+        let (rows, omitted) = fit(findings.into_iter().map(finding_row).collect(), MAX_PART_BYTES);
         text.push_str(&format!("\n\n| severity | finding | where | what to do |\n|---|---|---|---|\n{rows}{omitted}"));
     }
+
     if !changes.is_empty() {
         // No line can close the fence, because each starts with a sign.
         let lines = changes.iter().flat_map(|change| {
             std::iter::once(format!("@@ {} @@", replace_control_chars(&change.group))).chain(change_lines(change))
         });
-        let (lines, omitted) = fit(lines.collect());
+        let (lines, omitted) = fit(lines.collect(), MAX_PART_BYTES);
         text.push_str(&format!("\n\n```diff\n{lines}\n```{omitted}"));
+    }
+
+    if !document.notes.is_empty() {
+        let items = document.notes.iter().map(|note| format!("- {}", escape_cell(note)));
+        let (items, omitted) = fit(items.collect(), MAX_NOTES_BYTES);
+        text.push_str(&format!("\n\nNotes:\n\n{items}{omitted}"));
     }
     text
 }
 
 /// Joins the lines that fit, and returns them with a note about the others.
-fn fit(mut lines: Vec<String>) -> (String, String) {
+fn fit(mut lines: Vec<String>, max_bytes: usize) -> (String, String) {
     let (total, mut bytes) = (lines.len(), 0);
     lines.retain(|line| {
         bytes += line.len() + 1;
-        bytes <= MAX_PART_BYTES
+        bytes <= max_bytes
     });
     let note = match total - lines.len() {
         0 => String::new(),

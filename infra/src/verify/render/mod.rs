@@ -80,6 +80,10 @@ pub struct VerifyDocument {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<Vec<GroupChange>>,
+    /// Remarks on the input, such as the parts that were not checked.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// The number of checks per outcome.
@@ -97,14 +101,29 @@ impl VerifyDocument {
     pub fn new(report: VerifyReport, cluster: String, source: ReportSource, taken: String, calls: usize) -> Self {
         let VerifyReport { verdict, checks, findings } = report;
         let specification = "cluster.yaml".to_owned();
-        Self { verdict, cluster, source, taken, calls, exit_code: 0, specification, checks, findings, changes: None }
+        Self {
+            verdict,
+            cluster,
+            source,
+            taken,
+            calls,
+            exit_code: 0,
+            specification,
+            checks,
+            findings,
+            changes: None,
+            notes: Vec::new(),
+        }
     }
 
-    /// Replaces these values in all findings, and drops the witness of a finding that had one of them.
+    /// Replaces these values in all findings and notes, and drops the witness of a finding that had one of them.
     #[doc(hidden)]
     pub fn redact(&mut self, values: &[String]) {
         for finding in &mut self.findings {
             redaction::redact_finding(finding, values);
+        }
+        for note in &mut self.notes {
+            *note = redact_text(note, values);
         }
     }
 

@@ -385,6 +385,17 @@ fn comment_on_a_large_plan_fits_and_counts_omitted_lines() {
 }
 
 #[test]
+fn comment_has_the_result_of_the_exit_code_and_fits_with_notes() {
+    let notes = vec!["@team <b>".to_owned(); 2000];
+    for (exit_code, heading) in [(0, "PASS"), (10, "FAIL"), (11, "UNKNOWN")] {
+        let changes = Some(Vec::new());
+        let text = render_markdown(&VerifyDocument { exit_code, changes, notes: notes.clone(), ..document() });
+        assert!(text.starts_with(&format!("## kvctl verify: {heading}\n")), "{text}");
+        assert!(text.contains("\n- @&#8203;team &lt;b&gt;\n") && text.ends_with("shows everything."), "{text}");
+    }
+}
+
+#[test]
 fn redaction_removes_a_value_and_its_witness() {
     let findings = vec![Finding { summary: "203.0.113.9/32 may reach tcp/7946".to_owned(), ..open_port_finding() }];
     let mut document = VerifyDocument { findings, ..document() };

@@ -191,7 +191,7 @@ impl<'a> ResourceReader<'a> {
         let value = self.resolver.evaluate(item, path)?;
         let all = if let PartialValue::List(all, _) = &value { all.as_slice() } else { std::slice::from_ref(&value) };
         let id = |one: &PartialValue| match one.as_placeholder() {
-            Some((number, "id", "")) => self.evaluator()?.resource(number).map(resource_id),
+            Some((number, "id" | "arn", "")) => self.evaluator()?.resource(number).map(resource_id),
             _ => Some(self.reference_to(&one.known_text()?).to_string()),
         };
         all.iter().filter(|one| **one != PartialValue::Null).map(id).collect()

@@ -29,6 +29,9 @@ pub(super) fn warn_of_unused_settings(session: &Session, target: &Target) {
                 file.name()
             ));
         }
+        for warning in file.policy_warnings() {
+            session.ui.warn(format!("warning: {}: {warning}", file.name()));
+        }
     } else if let Some(reason) = describe_unused_file(session, target) {
         session
             .ui

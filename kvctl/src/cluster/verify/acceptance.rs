@@ -64,13 +64,14 @@ impl AcceptanceRules {
         seen: &VerifyObservation,
     ) -> Result<EvaluatedReport, CommandError> {
         let mut notes = seen.notes.clone();
-        let report = self.accept(subject.run_checks(seen), subject.waivers(), &mut notes)?;
+        let report = self.accept(subject.run_checks(seen), subject, &mut notes)?;
         let mut document =
             VerifyDocument::new(report, subject.name(seen), subject.origin(), seen.taken.clone(), seen.calls);
         if let Some(path) = &subject.specification {
             document.specification = path.display().to_string();
         }
         document.changes = subject.changes(seen);
+        document.notes = [subject.warnings(), &notes].concat();
         document.exit_code = findings_exit_code(&document, self.threshold) as u8;
         Ok(EvaluatedReport { document, notes })
     }
@@ -78,10 +79,10 @@ impl AcceptanceRules {
     fn accept(
         &self,
         mut report: VerifyReport,
-        waivers: &[Waiver],
+        subject: &VerifySubject,
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
-        let (now, mut waivers) = (files::now_rfc3339(), waivers.to_vec());
+        let (now, mut waivers) = (files::now_rfc3339(), subject.waivers().to_vec());
         let is_expired =
             |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
         for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
@@ -97,7 +98,12 @@ impl AcceptanceRules {
                 Some(resource) => format!("{} for {resource}", one.check),
                 None => one.check.clone(),
             });
-            note_unused(notes, "waivers in cluster.yaml", unused.collect());
+            let what = if subject.is_stack() {
+                "waivers, unless they are for other stacks"
+            } else {
+                "waivers in cluster.yaml"
+            };
+            note_unused(notes, what, unused.collect());
             report = waived.report;
         }
         if let Some(baseline) = &self.baseline {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use infra::network::GroupPolicy;
 use infra::spec;
 use infra::verify::check::Topic;
-use infra::verify::exposure::{inventory::Inventory, read_described_groups};
+use infra::verify::exposure::{inventory::Inventory, read_described_groups, unseen_group_notes};
 use infra::verify::snapshot::{self, SnapshotSource};
 use infra::verify::terraform::{AllGroups, SourceFiles, UndecidedBlocks, read_unit};
 
@@ -25,6 +25,8 @@ use crate::ui::pluralize;
 /// The region and profile whose security groups are read, and the policy to check them against.
 pub(super) struct AllGroupsScope {
     pub(super) policy: GroupPolicy,
+    /// Describes the empty values in the policy.
+    pub(super) warnings: Vec<String>,
     pub(super) only_changes: bool,
     source_dir: Option<PathBuf>,
     undecided_blocks: UndecidedBlocks,
@@ -53,8 +55,8 @@ impl AllGroupsScope {
             return Err(CommandError::usage("--changes needs a Terraform plan")
                 .hint("run `terraform plan -out tfplan`, and use --from terraform-plan tfplan"));
         }
-        if verify.strict && !matches!(from, Input::TerraformPlan(_)) {
-            return Err(CommandError::usage("--strict needs a Terraform plan").hint("omit --strict"));
+        if verify.strict && !matches!(from, Input::TerraformPlan(_) | Input::TerraformState(_)) {
+            return Err(CommandError::usage("--strict needs a Terraform plan or state").hint("omit --strict"));
         }
         if verify.source_dir.is_some() && !matches!(from, Input::TerraformPlan(_) | Input::TerraformState(_)) {
             return Err(CommandError::usage("--source-dir needs a Terraform plan or state").hint("omit --source-dir"));
@@ -65,6 +67,7 @@ impl AllGroupsScope {
         }
         let mut account = Self {
             policy: GroupPolicy::default(),
+            warnings: Vec::new(),
             only_changes: verify.changes,
             source_dir: verify.source_dir.clone(),
             undecided_blocks: if verify.strict { UndecidedBlocks::MaybeLeftOut } else { UndecidedBlocks::TurnedOff },
@@ -77,6 +80,9 @@ impl AllGroupsScope {
             let (policy, network) =
                 parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;
             account.policy = policy;
+            for warning in spec::policy_warnings(&text) {
+                account.warnings.push(format!("{}: {warning}", input::name(path)));
+            }
             if let Some(network) = network {
                 account.region.get_or_insert_with(|| network.region().to_owned());
                 account.profile.clone_from(&network.draft().profile);
@@ -101,6 +107,8 @@ impl AllGroupsScope {
                 GroupsObservation { inventory, scope, taken, calls, notes: refused.iter().map(note).collect() }
             }
         };
+        seen.notes.extend(unseen_group_notes(&seen.inventory, &self.policy.denied, self.only_changes));
+
         let count = seen.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
         let strays = if count < seen.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
         seen.scope = format!("{}{strays}{}", pluralize(count, "security group"), seen.scope);
@@ -115,7 +123,13 @@ impl AllGroupsScope {
     ) -> Result<GroupsObservation, CommandError> {
         let mut merged: Option<AllGroups> = None;
         let mut has_any_source = false;
-        for unit in input::read_units(session, path, self.source_dir.as_deref()).await? {
+        let mut input_notes = Vec::new();
+        let units = input::read_units(session, path, self.source_dir.as_deref(), &mut input_notes).await?;
+        if units.len() > 1 || path.is_dir() {
+            let noun = if *expected == SnapshotSource::TerraformPlan { "plan" } else { "state" };
+            input_notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
+        }
+        for unit in units {
             let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
             let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
             let groups = read_unit(&unit.text, &unit.name, &candidates, self.undecided_blocks)
@@ -129,7 +143,8 @@ impl AllGroupsScope {
         }
         let AllGroups { mut inventory, taken, has_source_files, mut notes, unparsed, .. } =
             merged.expect("invariant: an input has at least one unit");
-        inventory.locations.values_mut().for_each(terragrunt::leave_cache);
+        notes.splice(..0, input_notes);
+        inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
         if let Some(place) = unparsed.first()
             && self.source_dir.is_some()
             && !has_any_source

@@ -52,15 +52,17 @@ pub(super) struct UnitInput {
 }
 
 /// Reads one plan or state, several that follow each other in a file, or a directory that Terragrunt filled.
+/// `notes` gets the parts of a directory that were not searched.
 pub(super) async fn read_units(
     session: &Session,
     path: &Path,
     source_dir: Option<&Path>,
+    notes: &mut Vec<String>,
 ) -> Result<Vec<UnitInput>, CommandError> {
     let root = source_dir.unwrap_or(Path::new("."));
     let mut units = Vec::new();
     if !is_stdin(path) && path.is_dir() {
-        for plan in terragrunt::plans(path) {
+        for plan in terragrunt::plans(path, notes) {
             let unit = plan.parent().and_then(|dir| dir.strip_prefix(path).ok()).unwrap_or(Path::new(""));
             let dirs = with_working_dirs(&root.join(unit));
             let text = read_terraform(session, &plan, &dirs).await?;

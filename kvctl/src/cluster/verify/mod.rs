@@ -49,6 +49,8 @@ pub(super) async fn run(
         subject = source::resolve(session, request, verify, input)?;
     }
 
+    subject.warnings().iter().for_each(|warning| session.ui.warn(format!("warning: {warning}")));
+
     if let Some(path) = &verify.undo {
         return undo(session, path, &subject).await;
     }

@@ -44,7 +44,7 @@ pub(crate) struct VerifyOptions {
     pub(crate) changes: bool,
     /// The root module of the plan or state.
     pub(crate) source_dir: Option<PathBuf>,
-    /// Check the blocks that a targeted plan may have left out.
+    /// Count what a plan does not show as unknown: groups of other stacks, and blocks that -target may have left out.
     pub(crate) strict: bool,
     /// The AWS region whose security groups are checked.
     pub(crate) region: Option<String>,

@@ -179,6 +179,20 @@ impl VerifySubject {
         }
     }
 
+    /// Describes the empty values in the policy for all groups.
+    pub(super) fn warnings(&self) -> &[String] {
+        match &self.cluster {
+            VerifyTarget::Account(account) => &account.warnings,
+            VerifyTarget::Network(_) | VerifyTarget::Local { .. } => &[],
+        }
+    }
+
+    /// Whether all groups of a plan or state are checked, whose policy may serve other stacks too.
+    pub(super) const fn is_stack(&self) -> bool {
+        matches!(self.cluster, VerifyTarget::Account(_))
+            && matches!(self.from, Input::TerraformPlan(_) | Input::TerraformState(_))
+    }
+
     /// Returns the kind of input, for the report.
     pub(super) fn origin(&self) -> ReportSource {
         match self.from {

@@ -1,7 +1,8 @@
 //! Finds plans and source files where Terragrunt puts them.
 //!
 //! A unit is a directory with a `terragrunt.hcl`. Terragrunt copies the unit's module into a working directory below
-//! `.terragrunt-cache`, and plans there. `run --all` writes one plan for each unit into a tree of the same shape.
+//! `.terragrunt-cache`, and plans there. `run --all` writes one plan for each unit into a tree of the same shape. The
+//! units of a `terragrunt.stack.hcl` are generated below `.terragrunt-stack`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,29 +10,45 @@ use infra::verify::finding::SourceLocation;
 
 const CACHE: &str = ".terragrunt-cache";
 const UNIT_FILE: &str = "terragrunt.hcl";
+const STACK_DIR: &str = ".terragrunt-stack";
+const STACK_FILE: &str = "terragrunt.stack.hcl";
+/// The directories that tools manage, which hold only copies of units and plans.
+const TOOL_DIRS: [&str; 3] = [CACHE, ".terraform", ".git"];
 /// Terragrunt writes this file into each working directory.
 const WORKING_DIR_FILE: &str = ".terragrunt-module-manifest";
 /// The files of `--json-out-dir` and `--out-dir`, in the order of preference.
 const PLAN_FILES: [&str; 2] = ["tfplan.json", "tfplan.tfplan"];
-const MAX_DEPTH: usize = 16;
+const MAX_DEPTH: usize = 64;
 const MAX_UNIT_FILE_BYTES: u64 = 1024 * 1024;
 
-/// The directories at or below `dir` that hold one of these files. Hidden directories and links are not searched.
-fn dirs_with(dir: &Path, files: &[&str], depth: usize) -> Vec<PathBuf> {
+/// The directories at or below `dir` that hold one of these files. `notes` gets those that cannot be searched.
+fn dirs_with(dir: &Path, files: &[&str], depth: usize, notes: &mut Vec<String>) -> Vec<PathBuf> {
+    let skipped = |path: &Path, reason: &str| format!("{} was not searched for plans: {reason}", path.display());
+    let mut paths: Vec<PathBuf> = match std::fs::read_dir(dir) {
+        Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
+        Err(error) => {
+            notes.push(skipped(dir, &error.to_string()));
+            Vec::new()
+        }
+    };
+    paths.sort();
+
     let mut found = Vec::from_iter(files.iter().any(|name| dir.join(name).is_file()).then(|| dir.to_owned()));
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-        if depth < MAX_DEPTH && !is_hidden && entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            found.extend(dirs_with(&entry.path(), files, depth + 1));
+    for path in paths.iter().filter(|path| path.is_dir() && !TOOL_DIRS.iter().any(|name| path.ends_with(name))) {
+        if path.is_symlink() {
+            notes.push(skipped(path, "it is a symbolic link"));
+        } else if depth == MAX_DEPTH {
+            notes.push(skipped(path, "it is nested too deeply"));
+        } else {
+            found.extend(dirs_with(path, files, depth + 1, notes));
         }
     }
-    found.sort();
     found
 }
 
 /// The working directories of a unit, the most recently used first.
 pub(super) fn working_dirs(unit: &Path) -> Vec<PathBuf> {
-    let mut dirs = dirs_with(&unit.join(CACHE), &[WORKING_DIR_FILE], 0);
+    let mut dirs = dirs_with(&unit.join(CACHE), &[WORKING_DIR_FILE], 0, &mut Vec::new());
     let used = |dir: &PathBuf| dir.join(WORKING_DIR_FILE).metadata().and_then(|file| file.modified()).ok();
     dirs.sort_by_key(|dir| std::cmp::Reverse(used(dir)));
     dirs
@@ -39,13 +56,13 @@ pub(super) fn working_dirs(unit: &Path) -> Vec<PathBuf> {
 
 /// All units at or below a directory.
 pub(super) fn units(dir: &Path) -> Vec<PathBuf> {
-    dirs_with(dir, &[UNIT_FILE], 0)
+    dirs_with(dir, &[UNIT_FILE], 0, &mut Vec::new())
 }
 
-/// The plans that `run --all` wrote into a directory.
-pub(super) fn plans(dir: &Path) -> Vec<PathBuf> {
+/// The plans that `run --all` wrote into a directory. `notes` gets the parts that were not searched.
+pub(super) fn plans(dir: &Path, notes: &mut Vec<String>) -> Vec<PathBuf> {
     let plan = |unit: PathBuf| PLAN_FILES.iter().map(|name| unit.join(name)).find(|path| path.is_file());
-    dirs_with(dir, &PLAN_FILES, 0).into_iter().filter_map(plan).collect()
+    dirs_with(dir, &PLAN_FILES, 0, notes).into_iter().filter_map(plan).collect()
 }
 
 /// `terragrunt plan -out tfplan` leaves the file in the working directory rather than in the unit.
@@ -71,9 +88,11 @@ pub(super) fn originals(copy: &Path, repository: &Path) -> Vec<PathBuf> {
     copied.into_iter().chain(copy.file_name().map(|name| unit.join(name))).collect()
 }
 
-/// Moves a location in the cache, which no repository holds, to the unit's own file.
-pub(super) fn leave_cache(location: &mut SourceLocation) {
-    if let Some((unit, _)) = location.file.split_once(&format!("{CACHE}/")) {
-        *location = SourceLocation { file: format!("{unit}{UNIT_FILE}"), line: 1 };
+/// Moves a location in a generated directory, which no repository holds, to the file of its stack or unit.
+pub(super) fn leave_generated_files(location: &mut SourceLocation) {
+    for (generated, file) in [(STACK_DIR, STACK_FILE), (CACHE, UNIT_FILE)] {
+        if let Some((owner, _)) = location.file.split_once(&format!("{generated}/")) {
+            *location = SourceLocation { file: format!("{owner}{file}"), line: 1 };
+        }
     }
 }

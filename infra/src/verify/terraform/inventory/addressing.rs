@@ -59,6 +59,11 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         self.subnets.get(subnet?)?.flag("map_public_ip_on_launch")
     }
 
+    /// Whether a subnet gives new interfaces an IPv6 address.
+    pub(super) fn subnet_assigns_ipv6(&self, subnet: Option<&str>) -> Option<bool> {
+        self.subnets.get(subnet?)?.flag("assign_ipv6_address_on_creation")
+    }
+
     /// Adds Elastic IPs to what is known about the resource's own address.
     pub(super) fn with_elastic_ips(&self, item: &TerraformResource, own: Option<bool>) -> Option<bool> {
         let by_interface =
@@ -98,9 +103,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
         if item.values.get("ipv6_address_count").and_then(Value::as_u64).is_some_and(|count| count > 0) {
             return Some(true);
         }
-        listed(item)
-            .or_else(|| self.subnets.get(subnet?)?.flag("assign_ipv6_address_on_creation"))
-            .or_else(|| listed(self.predecessor(item, subnet)?))
+        listed(item).or_else(|| self.subnet_assigns_ipv6(subnet)).or_else(|| listed(self.predecessor(item, subnet)?))
     }
 
     /// The instance that this one replaces in the same subnet. It shows what a subnet outside the document assigns.

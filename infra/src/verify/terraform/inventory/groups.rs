@@ -147,7 +147,15 @@ pub(super) fn read<'a>(
     let prefix_lists = prefix_lists
         .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
     let (groups, own_addresses) = (groups.into_values().collect(), completion.own_addresses);
-    Inventory { groups, prefix_lists: prefix_lists.collect(), own_addresses, locations, ..Inventory::default() }
+    let names = looked_up.into_iter().filter_map(|(id, data)| Some((id.to_owned(), data.text("name")?.to_owned())));
+    Inventory {
+        groups,
+        prefix_lists: prefix_lists.collect(),
+        own_addresses,
+        locations,
+        looked_up_names: names.collect(),
+        ..Inventory::default()
+    }
 }
 
 fn locate(rules: &DeclaredRules<'_>, document: &TerraformJson, source: &TerraformSource) -> Option<SourceLocation> {

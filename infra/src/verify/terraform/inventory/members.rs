@@ -15,9 +15,17 @@ use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
 const GROUP_ATTRIBUTES: &[&str] = &["vpc_security_group_ids", "security_groups", "security_group_ids"];
 const SUBNET_ATTRIBUTES: &[&str] = &["subnets", "subnet_ids", "subnet_id", "vpc_zone_identifier"];
 const PUBLIC_ATTRIBUTES: &[&str] = &["publicly_accessible", "assign_public_ip", "associate_public_ip_address"];
-/// The block in which an Auto Scaling group with several instance types or Spot instances names its template.
-const MIXED_POLICY_TEMPLATE: &[&str] =
-    &["mixed_instances_policy", "0", "launch_template", "0", "launch_template_specification", "0"];
+const IPV6_ATTRIBUTES: &[&str] = &["ipv6_address_count", "ipv6_addresses", "ipv6_prefix_count", "ipv6_prefixes"];
+const LAUNCH_TEMPLATE: &str = "aws_launch_template";
+const LAUNCH_CONFIGURATION: &str = "aws_launch_configuration";
+/// The blocks in which resources name a launch template, by one of `TEMPLATE_ATTRIBUTES`.
+const TEMPLATE_BLOCKS: [&[&str]; 4] = [
+    &["launch_template", "0"],
+    &["mixed_instances_policy", "0", "launch_template", "0", "launch_template_specification", "0"],
+    &["launch_template_config", "0", "launch_template_specification", "0"],
+    &["compute_resources", "0", "launch_template", "0"],
+];
+const TEMPLATE_ATTRIBUTES: [&str; 4] = ["id", "name", "launch_template_id", "launch_template_name"];
 const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
 
 /// Prefixes of resource types that neither have network interfaces nor assign groups to any.
@@ -72,12 +80,16 @@ struct MemberReader<'r, 'a> {
 pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
     let all = MemberReader { reader, addressing: PublicAddressing::read(reader) };
     let items = &reader.document().items;
+    // A template launches nothing by itself. It stands for its instances only if a reference to one cannot be followed.
+    let skips_templates = !items.iter().any(|item| all.has_unknown_template(item));
+
     let mut members = Vec::new();
     for item in items {
         match item.kind.as_str() {
             "aws_instance" | "aws_spot_instance_request" | "aws_network_interface" => members.push(all.instance(item)),
             "aws_lb" | "aws_alb" | "aws_elb" => members.extend(all.load_balancer(item)),
             "aws_db_instance" => members.extend(all.by_attribute_names(item)),
+            LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if skips_templates => members.push(unknown_member(item)),
             "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
             kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
             _ => members.extend(all.by_attribute_names(item).into_iter().chain([unknown_member(item)])),
@@ -130,6 +142,22 @@ fn requests_public_address(item: &TerraformResource) -> Option<bool> {
     })
 }
 
+/// Whether the instances of a launch template get an IPv6 address, given what they have without the template.
+fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Option<bool>) -> Option<bool> {
+    let Some(template) = template else { return otherwise };
+
+    let mut result = otherwise;
+    for path in attribute_paths(template, IPV6_ATTRIBUTES) {
+        match value_at_path(template, &path) {
+            Some(Value::Number(count)) if count.as_u64() != Some(0) => return Some(true),
+            Some(Value::Array(addresses)) if !addresses.is_empty() => return Some(true),
+            None if result == Some(false) => result = None,
+            _ => {}
+        }
+    }
+    result
+}
+
 impl<'a> MemberReader<'_, 'a> {
     fn instance(&self, item: &'a TerraformResource) -> GroupMember {
         let has_block = |name: &str| item.values.get(name).is_some_and(|blocks| blocks.get(0).is_some());
@@ -146,7 +174,10 @@ impl<'a> MemberReader<'_, 'a> {
             }
             groups = template.map_or(groups, |template| self.groups(template));
         }
-        let subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
+        let mut subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
+        if subnet.is_none() && !self.reader.is_configured(item, "subnet_id") {
+            subnet = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS)?.pop());
+        }
         if groups.as_ref().is_some_and(Vec::is_empty) {
             groups = Some(self.default_groups());
         }
@@ -163,7 +194,7 @@ impl<'a> MemberReader<'_, 'a> {
         } else {
             self.addressing.instance_ipv4(item, subnet.as_deref(), template.and_then(requests_public_address))
         };
-        let has_public_ipv6 = self.addressing.ipv6(item, subnet.as_deref());
+        let has_public_ipv6 = ipv6_with_template(template, self.addressing.ipv6(item, subnet.as_deref()));
         GroupMember { place: item.address.clone(), groups, subnet, addresses, has_public_ipv4, has_public_ipv6 }
     }
 
@@ -178,7 +209,7 @@ impl<'a> MemberReader<'_, 'a> {
             ..unknown_member(item)
         };
         let mut members = in_subnets(member, self.ids(item, SUBNET_ATTRIBUTES, SUBNETS));
-        // A network load balancer forwards packets with their source address, also to private targets.
+        // A network load balancer may also forward packets to private targets that another stack registers.
         if item.text("load_balancer_type") == Some("network") && is_public != Some(false) {
             members.push(unknown_member(item));
         }
@@ -196,7 +227,10 @@ impl<'a> MemberReader<'_, 'a> {
         let subnet_group = owners()
             .find_map(|owner| self.named(owner, &["db_subnet_group_name"], "aws_db_subnet_group"))
             .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
-        let subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
+        let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
+        if subnets.as_ref().is_some_and(Vec::is_empty) {
+            subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
+        }
         let requested = owners().find_map(requests_public_address);
         let may_request = owners().any(|owner| self.may_request_public_address(owner));
         let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
@@ -206,7 +240,12 @@ impl<'a> MemberReader<'_, 'a> {
                 None if template.is_some() => self.addressing.subnet_assigns_ipv4(member.subnet.as_deref()),
                 _ => Some(requested == Some(true)),
             };
-            member.has_public_ipv6 = Some(false);
+
+            // Instances and tasks take an IPv6 address from their subnet, but databases and the like do not.
+            let follows_subnet = template.is_some() || item.kind == "aws_ecs_service";
+            let is_assigned =
+                follows_subnet && self.addressing.subnet_assigns_ipv6(member.subnet.as_deref()) == Some(true);
+            member.has_public_ipv6 = ipv6_with_template(template, Some(is_assigned));
         }
         members
     }
@@ -265,13 +304,23 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     fn launch_template(&self, item: &'a TerraformResource) -> Option<&'a TerraformResource> {
-        let in_block = |block: &[&str], names: [&str; 2]| {
+        let in_block = |block: &[&str]| {
             value_at_path(item, block)?;
-            names.iter().find_map(|name| self.named(item, &[block, &[*name]].concat(), "aws_launch_template"))
+            TEMPLATE_ATTRIBUTES.iter().find_map(|name| self.named(item, &[block, &[*name]].concat(), LAUNCH_TEMPLATE))
         };
-        in_block(&["launch_template", "0"], ["id", "name"])
-            .or_else(|| in_block(MIXED_POLICY_TEMPLATE, ["launch_template_id", "launch_template_name"]))
-            .or_else(|| self.named(item, &["launch_configuration"], "aws_launch_configuration"))
+        TEMPLATE_BLOCKS
+            .into_iter()
+            .find_map(in_block)
+            .or_else(|| self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION))
+    }
+
+    /// Whether a resource launches from a template that is known only after the apply, and may be any in the plan.
+    fn has_unknown_template(&self, item: &'a TerraformResource) -> bool {
+        let lacks_name =
+            |block: &Value| TEMPLATE_ATTRIBUTES.iter().all(|name| block[name].as_str().is_none_or(str::is_empty));
+        let is_unknown = TEMPLATE_BLOCKS.iter().filter_map(|block| value_at_path(item, block)).any(lacks_name)
+            || has_mark(&item.unknown["launch_configuration"]);
+        is_unknown && self.launch_template(item).is_none()
     }
 
     /// The resource of this type that an attribute names by id or name.

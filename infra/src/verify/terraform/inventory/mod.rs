@@ -1,10 +1,11 @@
 //! Reads all security groups of a plan or state for the exposure checks, regardless of owner.
 //!
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
-//! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, and `subnets`
-//! routes and network ACLs. `prior` reads the state before a plan, `lineage` matches its groups to the planned ones,
-//! and `omissions` recognizes a targeted plan. `lookups` answers deferred data sources, `edits` finds changed
-//! attributes, and `units` merges configurations. Any other value that is not known before the apply stays unknown.
+//! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, `listeners`
+//! what network load balancers forward to them, and `subnets` routes and network ACLs. `prior` reads the state before a
+//! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` answers
+//! deferred data sources, `edits` finds changed attributes, and `units` merges configurations. Any other value that is
+//! not known before the apply stays unknown.
 
 mod addressing;
 mod completion;
@@ -12,6 +13,7 @@ mod edits;
 mod groups;
 mod implicit;
 mod lineage;
+mod listeners;
 mod lookups;
 mod members;
 mod omissions;
@@ -69,6 +71,7 @@ pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) 
 }
 
 /// How to read a block without instances whose `count` cannot be evaluated, in a plan that may be targeted.
+/// Groups of other stacks are treated alike: they get a note, or count as unknown.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UndecidedBlocks {
@@ -119,6 +122,7 @@ pub fn read_unit(
         }
     }
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
+    inventory.tolerates_unseen_groups = undecided_blocks == UndecidedBlocks::TurnedOff;
     if document.is_plan {
         let mut prior = prior_inventory(&document, before);
         lineage::follow_names(&inventory, &mut prior);
@@ -160,6 +164,8 @@ fn read_inventory<'a>(
         subnets: subnets::read(reader),
         ..groups::read(reader, source, undecided, notes)
     };
+    inventory.forwarding = listeners::read(reader, &mut inventory.members);
+
     let Some(source) = source else { return inventory };
     let document = reader.document();
     let places: BTreeSet<&String> = inventory.members.iter().map(|member| &member.place).collect();

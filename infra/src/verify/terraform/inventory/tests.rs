@@ -2,7 +2,9 @@
 //!
 //! kvctl's process tests cover a plan that Terraform itself made.
 
+mod load_balancers;
 mod pull_requests;
+mod stacks;
 
 use std::path::Path;
 

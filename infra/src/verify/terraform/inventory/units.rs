@@ -70,6 +70,11 @@ fn merge_inventory(all: &mut Inventory, other: Inventory) {
     all.prefix_lists.extend(other.prefix_lists);
     all.own_addresses.extend(other.own_addresses);
     all.locations.extend(other.locations);
+    all.looked_up_names.extend(other.looked_up_names);
+    all.forwarding.listeners.extend(other.forwarding.listeners);
+    all.forwarding.target_groups.extend(other.forwarding.target_groups);
+    all.forwarding.registrations.extend(other.forwarding.registrations);
+    all.forwarding.places.extend(other.forwarding.places);
     // No waiver accepts a failed plan, so that gap must not be hidden by another.
     if all.gap.is_none() || other.gap == Some(InputGap::Errored) {
         all.gap = other.gap;

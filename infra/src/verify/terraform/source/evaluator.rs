@@ -24,8 +24,16 @@ const MAX_DEPTH: usize = 96;
 /// The evaluation steps allowed for a plan, and for each of its resources. After that, everything is unknown.
 const MAX_STEPS: (usize, usize) = (1_000_000, 10_000);
 /// String attributes that AWS assigns during the apply, and that are worth following.
-const ASSIGNED_ATTRIBUTES: [&str; 7] =
-    ["id", "public_ip", "private_ip", "cidr_block", "ipv6_cidr_block", "prefix_list_id", "default_security_group_id"];
+const ASSIGNED_ATTRIBUTES: [&str; 8] = [
+    "id",
+    "arn",
+    "public_ip",
+    "private_ip",
+    "cidr_block",
+    "ipv6_cidr_block",
+    "prefix_list_id",
+    "default_security_group_id",
+];
 
 type Operators = [Decorated<TraversalOperator>];
 

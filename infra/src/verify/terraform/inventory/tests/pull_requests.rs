@@ -10,7 +10,7 @@ use crate::verify::exposure::{list_changes, verify_changes};
 use crate::verify::finding::{Finding, FindingStatus};
 
 /// The plan between two lists of resources. One that loses its id is replaced.
-fn plan_between(before: &[Value], after: &[Value]) -> Value {
+pub(super) fn plan_between(before: &[Value], after: &[Value]) -> Value {
     let find = |all: &[Value], one: &Value| all.iter().find(|other| other["address"] == one["address"]).cloned();
     let mut changes = Vec::new();
     for one in after.iter().chain(before.iter().filter(|old| find(after, old).is_none())) {
@@ -49,14 +49,14 @@ fn review(plan: &Value, source: &str, rows: &str) -> String {
     lines.join("; ").replace("aws_", "")
 }
 
-fn group(address: &str, id: Option<&str>, name: &str, port: u16, source: &str) -> Value {
+pub(super) fn group(address: &str, id: Option<&str>, name: &str, port: u16, source: &str) -> Value {
     let ingress = [ssh(json!({"from_port": port, "to_port": port, "cidr_blocks": [source]}))];
     let values = json!({"name": name, "ingress": ingress, "egress": []});
     resource(&format!("aws_security_group.{address}"), with(values, id.map_or(Value::Null, |id| json!({"id": id}))))
 }
 
 /// A public subnet as the usual VPC module makes it, a private one, and groups that open HTTPS, SSH and PostgreSQL.
-fn network() -> Vec<Value> {
+pub(super) fn network() -> Vec<Value> {
     let subnet = |id, is_public| json!({"id": id, "vpc_id": "vpc-1", "cidr_block": "10.0.0.0/24", "map_public_ip_on_launch": is_public, "assign_ipv6_address_on_creation": false});
     let allow_all = json!({"rule_no": 100, "action": "allow", "protocol": "-1", "cidr_block": "0.0.0.0/0"});
     let to_gateway = json!({"destination_cidr_block": "0.0.0.0/0", "gateway_id": "igw-1"});
@@ -86,7 +86,7 @@ fn network() -> Vec<Value> {
     ]
 }
 
-fn instance(subnet: &str, is_public: bool, group: &str) -> Value {
+pub(super) fn instance(subnet: &str, is_public: bool, group: &str) -> Value {
     let values = json!({"id": "i-1", "subnet_id": subnet, "associate_public_ip_address": is_public, "ipv6_addresses": [],
         "vpc_security_group_ids": [group], "primary_network_interface_id": "eni-1"});
     resource("aws_instance.i", values)

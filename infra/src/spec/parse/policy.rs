@@ -1,0 +1,157 @@
+//! Parses a policy file, and finds the empty values with which it would check less than its author meant.
+//!
+//! A template leaves such values behind if a variable is not set. Earlier releases accepted them, so they are warnings
+//! rather than errors.
+
+use serde_yaml::Value;
+
+use super::{aws, open_reader};
+use crate::network::{GroupPolicy, Network};
+use crate::spec::SpecError;
+use crate::spec::tree::YamlReader;
+
+/// A key of an exception that is written without a value.
+struct BlankKey {
+    row: usize,
+    exception: usize,
+    key: &'static str,
+}
+
+impl BlankKey {
+    /// An empty name matches nothing. Empty `ports` are the way to write `protocol: all` in full.
+    fn is_name(&self) -> bool {
+        self.key != "ports"
+    }
+}
+
+/// Reads a file with only `denied` and `waivers`, or takes them from the specification of a cluster in AWS, which is
+/// then returned too.
+///
+/// # Errors
+/// All problems at once, each with its line.
+pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecError> {
+    let mut reader = open_reader(text)?;
+    if is_cluster(&reader) {
+        let (draft, existing) = aws::read_spec(&mut reader);
+        let network = reader.finish(Network::parse_with(draft, existing))?;
+        return Ok((GroupPolicy::of(&network), Some(network)));
+    }
+
+    let mut draft = aws::read_policy(&mut reader);
+    let blank = blank_keys(&reader);
+
+    // Errors name exceptions by their position, so the file is validated before any is removed.
+    let policy = GroupPolicy::parse(&draft).and_then(|_| {
+        for (row, spec) in draft.denied.iter_mut().enumerate() {
+            let is_void = |at| blank.iter().any(|one| one.row == row && one.exception == at && one.is_name());
+            let all = std::mem::take(&mut spec.except).into_iter().enumerate();
+            spec.except = all.filter(|(at, _)| !is_void(*at)).map(|(_, exception)| exception).collect();
+        }
+        GroupPolicy::parse(&draft)
+    });
+    Ok((reader.finish(policy)?, None))
+}
+
+/// Describes what is empty in a policy file, or in the `denied` rows of a cluster's specification.
+#[must_use]
+pub fn policy_warnings(text: &str) -> Vec<String> {
+    let Ok(reader) = open_reader(text) else { return Vec::new() };
+    if reader.document().as_mapping().is_none_or(serde_yaml::Mapping::is_empty) {
+        return vec![
+            "the file is empty, so no `denied` row is checked; if that is meant, write `denied: []`".to_owned(),
+        ];
+    }
+
+    let describe = |blank: &BlankKey| {
+        // A cluster keeps the exception, because its own rules could otherwise contradict the row and stop `up`.
+        let effect = if blank.is_name() && !is_cluster(&reader) { "is ignored" } else { "is not limited by it" };
+        let BlankKey { row, exception, key } = blank;
+        format!(
+            "denied[{row}].except[{exception}].{key} is empty, so the exception {effect}; fill in or remove the key"
+        )
+    };
+    blank_keys(&reader).iter().map(describe).collect()
+}
+
+fn is_cluster(reader: &YamlReader) -> bool {
+    reader.peek("provider") == Some("aws")
+}
+
+fn blank_keys(reader: &YamlReader) -> Vec<BlankKey> {
+    let mut found = Vec::new();
+    for (row, written) in items(reader.document(), "denied").enumerate() {
+        for (exception, written) in items(written, "except").enumerate() {
+            for key in ["from", "to", "ports"] {
+                if written.get(key).is_some_and(|value| value.is_null() || value.as_str() == Some("")) {
+                    found.push(BlankKey { row, exception, key });
+                }
+            }
+        }
+    }
+    found
+}
+
+fn items<'a>(parent: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    parent.get(key).and_then(Value::as_sequence).into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_exceptions(exceptions: &str) -> String {
+        format!("denied: [{{from: internet, to: '*', ports: 22, except: [{exceptions}], reason: audit}}]")
+    }
+
+    fn parse(text: &str) -> GroupPolicy {
+        parse_policy(text).expect("a policy").0
+    }
+
+    #[test]
+    fn list_of_ports_stands_for_one_entry_each() {
+        let listed = with_exceptions("{ports: [80, 8000-8100]}");
+        assert_eq!(parse(&listed), parse(&with_exceptions("{ports: 80}, {ports: 8000-8100}")));
+
+        let row = |ports| format!("{{from: internet, to: web, ports: {ports}, reason: audit}}");
+        let separate = format!("denied: [{}, {}]", row("22"), row("3389"));
+        assert_eq!(parse(&format!("denied: [{}]", row("[22, 3389]"))), parse(&separate));
+    }
+
+    #[test]
+    fn invalid_list_of_ports_is_one_error() {
+        for ports in ["[]", "['']", "[80, null]", "[80, ssh]", "[[80]]", "'80,'", &format!("{:?}", [80; 21])] {
+            let error = parse_policy(&with_exceptions(&format!("{{ports: {ports}}}"))).expect_err(ports);
+            let paths: Vec<&str> = error.problems.iter().map(|one| one.path.as_str()).collect();
+            assert_eq!(paths, ["denied[0].except[0].ports"], "{ports}");
+        }
+    }
+
+    #[test]
+    fn exception_with_an_empty_name_allows_nothing() {
+        for key in ["from", "to"] {
+            let text = with_exceptions(&format!("{{ports: 80}}, {{{key}: '', ports: 22}}"));
+            assert_eq!(parse(&text), parse(&with_exceptions("{ports: 80}")));
+
+            let warning = policy_warnings(&text).concat();
+            assert!(warning.starts_with(&format!("denied[0].except[1].{key} is empty, so the exception is ignored")));
+        }
+    }
+
+    #[test]
+    fn cluster_with_an_empty_name_stays_valid_and_gets_a_warning() {
+        let text = "provider: aws\nregion: eu-west-1\n\
+            denied: [{from: internet, to: lb, except: [{from: '', ports: 1-65535}], reason: audit}]";
+        assert_eq!(parse(text).denied[0].except.len(), 1);
+        assert!(policy_warnings(text).concat().contains("is not limited by it"));
+    }
+
+    #[test]
+    fn only_empty_files_and_values_get_a_warning() {
+        for text in ["", "# denied: []\n", "---\n", "{}", &with_exceptions("{from: 10.0.0.0/8, ports: }")] {
+            assert_eq!(policy_warnings(text).len(), 1, "{text:?}");
+        }
+        for text in ["denied: []", "waivers: []", &with_exceptions("{from: 10.0.0.0/8}")] {
+            assert_eq!(policy_warnings(text), [""; 0], "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Follows the listeners of public network load balancers to their targets, which need no public address.
+//!
+//! A target that sees the client's address filters it with its own rules, so `arrival` only extends the path. A rule
+//! that admits the load balancer itself admits all its clients, and for that the target's group gets a relayed rule.
+//! That is how a web service is meant to work, so only administration and database ports are relayed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ipnet::IpNet;
+use packets::{PacketSet, all_addresses};
+
+use super::arrival::Reach;
+use super::index::InventoryIndex;
+use super::inventory::{Forwarding, GroupMember, Listener, TargetGroup};
+use super::opening::{SERVICE_PORTS, is_public};
+use super::rules::{ParsedRule, RulePeer, parse_rules};
+use super::sets::{ALL_PORTS, family, from_sources, sources_of, to_set, with_sources};
+use crate::resource::Direction;
+use crate::verify::layers::groups::RuleTraffic;
+
+/// The way from one listener to one target.
+pub(super) struct ForwardedPath<'a> {
+    pub(super) listener: &'a Listener,
+    /// The load balancer in each of its subnets.
+    pub(super) balancer: Vec<&'a GroupMember>,
+    pub(super) preserves_client_address: bool,
+    target_port: Option<u16>,
+    /// The packets that the load balancer's own groups admit.
+    admitted: Reach,
+}
+
+/// One target of a listener.
+struct Target<'a> {
+    /// `None` if the input lacks the target.
+    place: Option<&'a str>,
+    settings: TargetGroup,
+}
+
+impl ForwardedPath<'_> {
+    /// The packets that leave for the target, given those that reach the load balancer.
+    pub(super) fn forward(&self, reaching: &Reach) -> Reach {
+        let translate = |packets: &PacketSet| to_set([&self.traffic(self.target_port, self.clients(packets))]);
+
+        let possible = translate(&reaching.possible.intersection(&self.admitted.possible));
+        let certain = if self.listener.port.is_some() && self.target_port.is_some() {
+            translate(&reaching.certain.intersection(&self.admitted.certain))
+        } else {
+            PacketSet::none()
+        };
+        Reach { certain, possible }
+    }
+
+    /// The senders of those packets that go to the listener's port.
+    fn clients(&self, packets: &PacketSet) -> Vec<IpNet> {
+        sources_of(&packets.intersection(&to_set([&self.traffic(self.listener.port, all_addresses())])))
+    }
+
+    fn traffic(&self, port: Option<u16>, remotes: Vec<IpNet>) -> RuleTraffic {
+        let protocol = self.listener.protocol;
+        RuleTraffic { protocols: protocol..=protocol, ports: port.map_or(ALL_PORTS, |port| port..=port), remotes }
+    }
+}
+
+/// The paths from the internet, by the place of their target.
+pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ForwardedPath<'a>>> {
+    let forwarding = &index.inventory.forwarding;
+    let mut paths: BTreeMap<&str, Vec<ForwardedPath<'a>>> = BTreeMap::new();
+    for listener in &forwarding.listeners {
+        let Some(place) = forwarding.places.get(&listener.balancer) else { continue };
+        let balancer = index.interfaces(place);
+        let Some(member) = balancer.first().filter(|member| member.has_public_ipv4 != Some(false)) else { continue };
+
+        let admitted = admitted_by_balancer(index, member);
+        for Target { place, settings } in targets_of(forwarding, listener) {
+            let place = place.filter(|place| !index.interfaces(place).is_empty()).unwrap_or(&listener.place);
+            paths.entry(place).or_default().push(ForwardedPath {
+                listener,
+                balancer: balancer.to_vec(),
+                preserves_client_address: settings.preserves_client_address,
+                target_port: settings.port,
+                admitted: admitted.clone(),
+            });
+        }
+    }
+    paths
+}
+
+/// A target group that the input lacks is taken to use the listener's port. One without targets gets them elsewhere.
+fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target<'a>> {
+    let assumed = TargetGroup { port: listener.port, preserves_client_address: true };
+    let Some(ids) = &listener.target_groups else { return vec![Target { place: None, settings: assumed }] };
+
+    let mut targets = Vec::new();
+    for id in ids {
+        let settings = forwarding.target_groups.get(id).copied().unwrap_or(assumed);
+        let count_before = targets.len();
+        for registration in forwarding.registrations.iter().filter(|one| one.target_group == *id) {
+            let place = registration.target.as_ref().and_then(|target| forwarding.places.get(target));
+            let port = registration.own_port.or(settings.port);
+            targets.push(Target { place: place.map(String::as_str), settings: TargetGroup { port, ..settings } });
+        }
+        if targets.len() == count_before {
+            targets.push(Target { place: None, settings });
+        }
+    }
+    targets
+}
+
+/// A network load balancer without groups admits everything.
+fn admitted_by_balancer(index: &InventoryIndex<'_>, balancer: &GroupMember) -> Reach {
+    let everyone = from_sources(if balancer.has_public_ipv6 == Some(true) { all_addresses() } else { family(true) });
+    let Some(ids) = &balancer.groups else { return Reach { certain: PacketSet::none(), possible: everyone } };
+    if ids.is_empty() {
+        return Reach { certain: everyone.clone(), possible: everyone };
+    }
+
+    let mut certain = Vec::new();
+    let mut possible = Vec::new();
+    for id in ids {
+        // The target's findings would reveal a sensitive value, so it counts as unknown.
+        let group = index.group(id).filter(|group| !group.has_sensitive_ports);
+        if group.is_none() || index.is_unseen(id) {
+            possible.push(everyone.clone());
+        }
+        let rules = group.map(|group| parse_rules(index, group, Direction::In)).unwrap_or_default();
+        for rule in rules.iter().filter(|rule| rule.has_addresses()) {
+            if rule.has_sensitive_peer {
+                possible.push(to_set([&with_sources(&rule.form, all_addresses())]));
+                continue;
+            }
+            possible.push(to_set([&rule.form]));
+            if rule.unknown.is_none() {
+                certain.push(to_set([&rule.form]));
+            }
+        }
+    }
+    Reach {
+        certain: PacketSet::union_of(&certain).intersection(&everyone),
+        possible: PacketSet::union_of(&possible).intersection(&everyone),
+    }
+}
+
+/// The relayed rules of each group, by its id. Their place is the listener.
+pub(super) fn relayed_rules<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ParsedRule<'a>>> {
+    let mut relayed: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
+    for (place, paths) in &index.forwarded {
+        let ids: BTreeSet<&String> =
+            index.interfaces(place).iter().flat_map(|one| one.groups.iter().flatten()).collect();
+        for group in ids.into_iter().filter_map(|id| index.group(id)) {
+            let rules = parse_rules(index, group, Direction::In);
+            for rule in paths.iter().filter_map(|path| relayed_rule(index, path, &rules)) {
+                let known = relayed.entry(&group.id).or_default();
+                if !known.contains(&rule) {
+                    known.push(rule);
+                }
+            }
+        }
+    }
+    relayed
+}
+
+fn relayed_rule<'a>(
+    index: &InventoryIndex<'_>,
+    path: &ForwardedPath<'a>,
+    rules: &[ParsedRule<'_>],
+) -> Option<ParsedRule<'a>> {
+    let form = path.traffic(Some(path.target_port?), path.clients(&path.admitted.certain));
+    let packets = to_set([&form]);
+    // A rule that admits the clients themselves is already the finding.
+    let admitted = to_set(rules.iter().filter(|rule| rule.has_known_addresses()).map(|rule| &rule.form));
+    if !packets.overlaps(&SERVICE_PORTS) || packets.is_subset_of(&admitted) {
+        return None;
+    }
+
+    let place = path.listener.place.as_str();
+    let on_port = rules.iter().filter(|rule| rule.unknown.is_none() && rule.form.overlaps_ports(&form));
+    let unknown = match on_port.map(|rule| admits_balancer(index, path, rule)).max()? {
+        Admission::Refused => return None,
+        Admission::Possible => Some(format!("whether the targets of {place} admit its load balancer")),
+        Admission::Certain => None,
+    };
+    Some(ParsedRule {
+        place,
+        form,
+        peer: RulePeer::Addresses,
+        unknown,
+        has_sensitive_peer: false,
+        has_unknown_path: false,
+    })
+}
+
+/// Whether a rule admits a load balancer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Admission {
+    Refused,
+    Possible,
+    Certain,
+}
+
+fn admits_balancer(index: &InventoryIndex<'_>, path: &ForwardedPath<'_>, rule: &ParsedRule<'_>) -> Admission {
+    let of_interface = |member: &&GroupMember| {
+        let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
+        let sources = &rule.form.remotes;
+        let is_network = |block: &IpNet| !is_public(block) && block.prefix_len() < block.max_prefix_len();
+        match (&rule.peer, subnet) {
+            // A reference to the load balancer's group also matches packets that keep the client's address.
+            (RulePeer::Group { id, .. }, _) if member.groups.iter().flatten().any(|own| own == id) => {
+                Admission::Certain
+            }
+            _ if path.preserves_client_address => Admission::Refused,
+            (RulePeer::Addresses, Some(subnet)) if sources.iter().any(|block| block.contains(&subnet)) => {
+                Admission::Certain
+            }
+            (RulePeer::Addresses, None) if sources.iter().any(is_network) => Admission::Possible,
+            (RulePeer::Own { name, is_public: false }, _) if name.ends_with(".cidr_block") => Admission::Possible,
+            _ => Admission::Refused,
+        }
+    };
+    path.balancer.iter().map(of_interface).max().unwrap_or(Admission::Refused)
+}

@@ -1,0 +1,140 @@
+//! Reads the listeners of network load balancers, their target groups, and the targets that are registered in those.
+//!
+//! Application and classic load balancers are left out: they always have security groups, which are checked instead.
+//! The exposure checks join the parts, after the units of Terragrunt were merged.
+
+use std::collections::BTreeSet;
+
+use packets::{TCP, UDP};
+use serde_json::Value;
+
+use crate::verify::exposure::inventory::{Forwarding, GroupMember, Listener, TargetGroup, TargetRegistration};
+use crate::verify::terraform::document::TerraformResource;
+use crate::verify::terraform::reader::{ResourceReader, value_at_path};
+
+const BALANCERS: &[&str] = &["aws_lb", "aws_alb"];
+const TARGET_GROUPS: &[&str] = &["aws_lb_target_group", "aws_alb_target_group"];
+const SCALING_GROUP: &str = "aws_autoscaling_group";
+const TARGETS: &[&str] = &["aws_instance", "aws_network_interface", "aws_lb", "aws_alb"];
+
+/// Reads what the document forwards, and adds a member for each listener that stands for its unknown targets.
+pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) -> Forwarding {
+    let mut forwarding = Forwarding::default();
+    let places: BTreeSet<&String> = members.iter().map(|member| &member.place).collect();
+    for item in &reader.document().items {
+        match item.kind.as_str() {
+            "aws_lb_listener" | "aws_alb_listener" => forwarding.listeners.extend(listeners(reader, item)),
+            kind if TARGET_GROUPS.contains(&kind) => {
+                forwarding.target_groups.insert(reader.id(item), target_group(item));
+            }
+            _ => forwarding.registrations.extend(registrations(reader, item)),
+        }
+
+        if places.contains(&item.address) {
+            let alias = item.text(if item.kind == SCALING_GROUP { "name" } else { "private_ip" });
+            for word in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
+                forwarding.places.insert(word, item.address.clone());
+            }
+        }
+    }
+
+    let listeners: BTreeSet<&String> = forwarding.listeners.iter().map(|listener| &listener.place).collect();
+    members.extend(listeners.into_iter().map(|place| GroupMember {
+        place: place.clone(),
+        has_public_ipv4: Some(false),
+        has_public_ipv6: Some(false),
+        ..GroupMember::default()
+    }));
+    forwarding
+}
+
+/// A sensitive port counts as unknown, because a finding would reveal it.
+fn port_at(item: &TerraformResource, path: &[&str]) -> Option<u16> {
+    if item.is_sensitive(path) {
+        return None;
+    }
+    value_at_path(item, path)?.as_u64()?.try_into().ok().filter(|port| *port > 0)
+}
+
+/// The indexes of the blocks at a path, as steps of a longer path.
+fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
+    let count = value_at_path(item, path).and_then(Value::as_array).map_or(0, Vec::len);
+    (0..count).map(|index| index.to_string()).collect()
+}
+
+fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<Listener> {
+    let protocols: &[u8] = match item.text("protocol").unwrap_or_default().to_ascii_uppercase().as_str() {
+        "TCP" | "TLS" => &[TCP],
+        "UDP" | "QUIC" => &[UDP],
+        "TCP_UDP" | "TCP_QUIC" => &[TCP, UDP],
+        _ => return Vec::new(),
+    };
+    let Some(balancer) = reader.single_id(item, "load_balancer_arn", BALANCERS) else { return Vec::new() };
+
+    let listener = |&protocol| Listener {
+        place: item.address.clone(),
+        balancer: balancer.clone(),
+        protocol,
+        port: port_at(item, &["port"]),
+        target_groups: forwarded_groups(reader, item),
+    };
+    protocols.iter().map(listener).collect()
+}
+
+/// The one target group of a listener, or its weighted ones.
+fn forwarded_groups<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Option<Vec<String>> {
+    const WEIGHTED: &[&str] = &["default_action", "0", "forward", "0", "target_group"];
+
+    let mut ids =
+        BTreeSet::from_iter(reader.ids_at(item, &["default_action", "0", "target_group_arn"], TARGET_GROUPS)?);
+    for index in block_indexes(item, WEIGHTED) {
+        ids.extend(reader.ids_at(item, &[WEIGHTED, &[&index, "arn"]].concat(), TARGET_GROUPS)?);
+    }
+    if ids.is_empty() { None } else { Some(ids.into_iter().collect()) }
+}
+
+fn target_group(item: &TerraformResource) -> TargetGroup {
+    // The provider holds the flag as a string. AWS's default is off only for addresses behind TCP and TLS.
+    let chosen = item.text("preserve_client_ip").and_then(|flag| flag.parse().ok());
+    let is_proxied = item.text("target_type") == Some("ip") && matches!(item.text("protocol"), Some("TCP" | "TLS"));
+    TargetGroup { port: port_at(item, &["port"]), preserves_client_address: chosen.unwrap_or(!is_proxied) }
+}
+
+/// The targets that a resource registers, which may be the resource itself.
+fn registrations<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<TargetRegistration> {
+    let mut all = Vec::new();
+    let mut register = |group_path: &[&str], target: Option<String>, own_port: Option<u16>| {
+        for target_group in reader.ids_at(item, group_path, TARGET_GROUPS).into_iter().flatten() {
+            all.push(TargetRegistration { target_group, target: target.clone(), own_port });
+        }
+    };
+    let itself = || Some(item.address.clone());
+    let scaling_group = || reader.single_id(item, "autoscaling_group_name", &[SCALING_GROUP]);
+
+    match item.kind.as_str() {
+        "aws_lb_target_group_attachment" | "aws_alb_target_group_attachment" => {
+            register(&["target_group_arn"], reader.single_id(item, "target_id", TARGETS), port_at(item, &["port"]));
+        }
+        "aws_autoscaling_attachment" => {
+            register(&["lb_target_group_arn"], scaling_group(), None);
+            register(&["alb_target_group_arn"], scaling_group(), None);
+        }
+        "aws_autoscaling_traffic_source_attachment" => {
+            register(&["traffic_source", "0", "identifier"], scaling_group(), None);
+        }
+        SCALING_GROUP => {
+            register(&["target_group_arns"], itself(), None);
+            for index in block_indexes(item, &["traffic_source"]) {
+                register(&["traffic_source", &index, "identifier"], itself(), None);
+            }
+        }
+        "aws_ecs_service" => {
+            for index in block_indexes(item, &["load_balancer"]) {
+                let port = port_at(item, &["load_balancer", &index, "container_port"]);
+                register(&["load_balancer", &index, "target_group_arn"], itself(), port);
+            }
+        }
+        _ => {}
+    }
+    all
+}
