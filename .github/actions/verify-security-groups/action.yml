@@ -14,13 +14,13 @@ inputs:
     description: The lowest severity that fails the step.
     default: high
   strict:
-    description: Whether to also check the rules that -target may have left out of an OpenTofu plan.
+    description: Whether to fail for what the plan does not show, such as the groups of other stacks.
     default: "false"
   name:
     description: The stack's name. Each name has its own comment. The default is the plan's path.
     default: ""
   comment:
-    description: Whether to comment on the pull request. The job summary always has the report.
+    description: Whether to comment on a pull request that changes traffic or fails. The job summary always has the report.
     default: "true"
   code-scanning:
     description: Whether to upload all openings to code scanning.

@@ -140,6 +140,27 @@ class ActionTest(unittest.TestCase):
         self.assertIn("No finding is severe enough", self.github.comments[120]["body"])
         self.assertIn("&lt;b&gt;other", self.github.comments[121]["body"])
 
+    def test_plan_without_changes_only_updates_an_earlier_comment(self) -> None:
+        quiet = {"format_version": "1.2", "complete": True, "planned_values": {"root_module": {}}}
+        (self.workspace / "quiet.json").write_text(json.dumps(quiet))
+        self.assertEqual((self.step(plan="quiet.json", name="shop").returncode, self.github.comments), (0, []))
+        self.assertIn("kvctl verify: PASS", (self.workspace / "summary").read_text())
+
+        self.step(name="shop")
+        self.step(plan="quiet.json", name="shop")
+        self.assertEqual(["does not change" in comment["body"] for comment in self.github.comments], [True])
+
+        (self.workspace / "quiet.json").write_text(json.dumps(quiet | {"errored": True}))
+        self.assertEqual(self.step(plan="quiet.json", name="other").returncode, 11)
+        self.assertIn("kvctl verify: UNKNOWN", self.github.comments[1]["body"])
+
+    def test_comment_has_the_result_of_the_check_and_the_notes(self) -> None:
+        (self.workspace / "policy.yaml").write_text("")
+        for threshold, code, heading in (("critical", 0, "PASS"), ("high", 10, "FAIL")):
+            self.assertEqual(self.step(fail_on=threshold, policy="policy.yaml").returncode, code)
+            self.assertIn(f"## kvctl verify: {heading}\n", self.github.comments[0]["body"])
+            self.assertIn("- policy.yaml: the file is empty", self.github.comments[0]["body"])
+
     def test_failed_run_replaces_the_earlier_report(self) -> None:
         self.step(fail_on="critical")
         (self.workspace / "net/plan.json").write_text("{}")

@@ -159,7 +159,13 @@ def own_login() -> str | None:
         return None
 
 
-def publish_comment(number: int, stack: str, body: str) -> None:
+def needs_attention(result: subprocess.CompletedProcess[str]) -> bool:
+    """Whether the check fails, or the plan opens or closes something, which the report shows as a diff."""
+    return result.returncode != 0 or "```diff" in result.stdout.splitlines()
+
+
+def publish_comment(number: int, stack: str, body: str, *, may_create: bool) -> None:
+    """Always updates the stack's earlier comment, so that it does not keep showing a withdrawn change."""
     issues = f"/repos/{os.environ['GITHUB_REPOSITORY']}/issues"
     login = own_login()
     for page in range(1, MAX_PAGES + 1):
@@ -172,7 +178,8 @@ def publish_comment(number: int, stack: str, body: str) -> None:
                 return
         if len(comments) < PAGE_SIZE:
             break
-    request("POST", f"{issues}/{number}/comments", {"body": body})
+    if may_create:
+        request("POST", f"{issues}/{number}/comments", {"body": body})
 
 
 def upload_openings(kvctl: Path, stack: str) -> None:
@@ -214,7 +221,7 @@ def main() -> int:
     event: dict[str, Any] = json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_text(encoding="utf-8"))
     try:
         if wants_comment and "pull_request" in event:
-            publish_comment(event["pull_request"]["number"], stack, report)
+            publish_comment(event["pull_request"]["number"], stack, report, may_create=needs_attention(result))
     except OSError as error:
         advice = "It needs `pull-requests: write`, which forks do not get. The job summary has the report."
         annotate("warning", f"The comment was not posted: {error}. {advice}")
