@@ -74,7 +74,7 @@ run() {
         KVSTORE_DEEP=1 tests --test it durability::
         ;;
     simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 tests --lib apply::simulation ;;
-    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal ;;
+    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix ;;
     histories) KVSTORE_DEEP=1 tests --test it linearizability:: conditional:: updates:: ;;
     soak) KVSTORE_SOAK_SECONDS=600 tests --test it load_causes_no_false_deaths ;;
     kvsim)

@@ -27,6 +27,11 @@ impl Network {
             })
     }
 
+    /// Returns the VPC's block, unless it is only the default that stands in for that of an existing VPC.
+    pub(crate) fn known_vpc(&self) -> Option<Ipv4Net> {
+        (self.is_placed() && self.zones.iter().all(|zone| self.vpc.contains(&zone.private))).then_some(self.vpc)
+    }
+
     /// Ids of the existing subnets of a zone's nodes and of its load balancer, which may be the same.
     #[must_use]
     pub fn subnet_ids(&self, zone: &AwsZone) -> Option<(&str, &str)> {

@@ -4,6 +4,7 @@
 //! It declares the data that it needs, so that it never mistakes "not observed" for "absent".
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -92,6 +93,8 @@ pub struct CheckContext<'a> {
     pub drift: &'a Plan,
     /// The matching of observed to desired resources. It shows the root causes of drift, without their consequences.
     pub compared: &'a ResourceComparison<'a>,
+    /// The topics whose findings are reported.
+    pub(super) topics: &'a BTreeSet<Topic>,
     /// Cached results that several checks share.
     pub(super) memo: FindingCache,
 }

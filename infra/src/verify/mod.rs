@@ -9,12 +9,16 @@ pub mod baseline;
 pub mod check;
 mod checks;
 mod defects;
+#[doc(hidden)]
+pub mod diagram;
 pub mod explanation;
 pub mod exposure;
 pub mod finding;
 pub mod fix;
 mod layers;
 pub mod local;
+#[doc(hidden)]
+pub mod matrix;
 pub mod owner;
 pub mod render;
 pub mod snapshot;
@@ -74,6 +78,7 @@ pub fn verify(
         snapshot,
         drift: &drift,
         compared: &compared,
+        topics,
         memo: FindingCache::default(),
     };
     let mut findings = Vec::new();

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 pub use saved::{AccountVisibility, LoadError, MAX_BYTES};
 
-use crate::observed::ObservedCluster;
-use crate::resource::{Direction, Peer, PortRange, RouteTarget, SecurityGroupRule, Tags};
+use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus};
+use crate::resource::{DesiredResource, Direction, Peer, PortRange, Reference, RouteTarget, SecurityGroupRule, Tags};
 
 /// The only supported version of the snapshot file format.
 pub const FORMAT: u32 = 1;
@@ -153,6 +153,35 @@ pub struct SnapshotAclEntry {
     pub ports: Option<PortRange>,
     /// The remote addresses.
     pub cidr: IpNet,
+}
+
+impl Snapshot {
+    /// Returns what would be observed if exactly the desired resources existed. Their keys stand in for their ids. Like
+    /// the snapshot of a Terraform plan, it has no surroundings.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_specified(cluster: &str, desired: &[DesiredResource]) -> Self {
+        let observe = |resource: &DesiredResource| ObservedResource {
+            id: resource.key.to_string(),
+            name: resource.name.clone(),
+            tags: resource.tags.clone(),
+            spec: resource.spec.map_references(&mut |_, reference| match reference {
+                Reference::Key(key) => Reference::Id(key.to_string()),
+                Reference::Id(_) => reference.clone(),
+            }),
+            condition: ResourceStatus::Ready,
+        };
+        let found = desired.iter().map(observe).collect();
+
+        Self {
+            format: FORMAT,
+            source: SnapshotSource::TerraformPlan,
+            taken: String::new(),
+            calls: 0,
+            observed: ObservedCluster { cluster: cluster.to_owned(), found, unseen: Vec::new() },
+            surroundings: Surroundings::default(),
+        }
+    }
 }
 
 impl Surroundings {

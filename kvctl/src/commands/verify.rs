@@ -21,7 +21,8 @@ use crate::units;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Output formats (-o): table, json, jsonl, sarif, junit, markdown.\n\
     Exit codes: 0 no findings, 10 findings, 11 result unknown. To explain a finding: kvctl explain ID.\n\n\
-    Examples:\n  kvctl verify\n  kvctl verify sg-rules --all-groups --from terraform-plan plan.json\n  \
+    Examples:\n  kvctl verify\n  kvctl verify --from spec -f cluster.yaml --diagram network.svg\n  \
+    kvctl verify sg-rules --all-groups --from terraform-plan plan.json\n  \
     kvctl verify sg-rules --changes --from terraform-plan tfplan -o markdown")]
 #[command(group = clap::ArgGroup::new("any_groups").args(["all_groups", "changes"]).multiple(true))]
 pub struct VerifyArgs {
@@ -38,7 +39,8 @@ pub struct VerifyArgs {
     #[arg(long, value_enum, value_name = "PROVIDER", hide_possible_values = true)]
     pub provider: Option<Provider>,
     /// Source to check: live, terraform-plan FILE, terraform-state FILE, describe-security-groups FILE, snapshot FILE,
-    /// or local. FILE may be - for standard input [default: live or local, depending on the cluster]
+    /// or local. FILE may be - for standard input. With spec, nothing is checked: --diagram and reachability show
+    /// cluster.yaml alone [default: live or local, depending on the cluster]
     #[arg(long, num_args = 1..=2, value_names = ["SOURCE", "FILE"])]
     pub from: Vec<String>,
     // This must precede `fail_on`, because clap removes each value that it reads.
@@ -57,6 +59,10 @@ pub struct VerifyArgs {
     /// Save the observed resources, without account numbers, for `--from snapshot FILE`
     #[arg(long, value_name = "FILE")]
     pub save_snapshot: Option<PathBuf>,
+    /// Draw the network of a cluster in AWS, with its traffic and findings, as an SVG file
+    #[arg(long, value_name = "FILE.SVG", conflicts_with_all = ["watch", "fix", "undo", "any_groups"])]
+    #[doc(hidden)]
+    pub diagram: Option<PathBuf>,
     /// Check repeatedly and report changes until interrupted
     #[arg(long)]
     pub watch: bool,
@@ -144,7 +150,7 @@ pub enum TopicArg {
     Network,
     /// Network ACLs: the traffic they allow, compared with the specification
     Nacls,
-    /// Every intended flow, end to end; for a local cluster, its sockets
+    /// The ports that each source reaches, end to end; for a local cluster, its sockets
     Reachability,
     /// Tags, names and the managing engine; duplicate and orphaned resources
     Tags,
@@ -238,6 +244,7 @@ async fn observe_and_report(
         baseline: verify.baseline.clone(),
         write_baseline: verify.write_baseline.clone(),
         save_snapshot: verify.save_snapshot.clone(),
+        diagram: verify.diagram.clone(),
         watch: verify.watch,
         interval: verify.interval,
         fix: verify.fix,
@@ -260,10 +267,15 @@ fn parse_source(args: &[String]) -> Result<Option<Input>, CommandError> {
         (None, _) => return Ok(None),
         (Some("live"), None) => Input::Live,
         (Some("local"), None) => Input::Local,
+        (Some("spec"), None) => Input::Specification,
         (Some("terraform-plan"), Some(file)) => Input::TerraformPlan(file),
         (Some("terraform-state"), Some(file)) => Input::TerraformState(file),
         (Some("describe-security-groups"), Some(file)) => Input::DescribedGroups(file),
         (Some("snapshot"), Some(file)) => Input::Snapshot(file),
+        (Some("spec"), Some(_)) => {
+            return Err(CommandError::usage("--from spec takes no file")
+                .hint("put the group of checks first, and name the file with -f: --from spec -f cluster.yaml"));
+        }
         (Some(word @ ("live" | "local")), Some(_)) => {
             return Err(CommandError::usage(format!("--from {word} takes no file"))
                 .hint(format!("put the group of checks first: kvctl verify sg-rules --from {word}")));
@@ -274,7 +286,7 @@ fn parse_source(args: &[String]) -> Result<Option<Input>, CommandError> {
         (Some(word), _) => {
             return Err(CommandError::usage(format!("--from {word}: unknown source")).hint(
                 "valid sources: live, terraform-plan FILE, terraform-state FILE, describe-security-groups FILE, \
-                    snapshot FILE, local",
+                    snapshot FILE, local, spec",
             ));
         }
     };

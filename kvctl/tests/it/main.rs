@@ -7,6 +7,7 @@ mod advice;
 mod cluster;
 mod command;
 mod credential_scenarios;
+mod diagram;
 mod documents;
 mod examples;
 mod executable;

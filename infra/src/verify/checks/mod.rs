@@ -11,7 +11,7 @@ mod load_balancer;
 mod nacls;
 mod network;
 mod owners;
-mod reachability;
+pub(super) mod reachability;
 mod routes;
 mod sg_rules;
 mod tags;

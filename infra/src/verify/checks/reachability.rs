@@ -1,7 +1,6 @@
 //! Checks of whole paths: intended flows pass end to end, and nothing else does.
 //!
-//! A problem that a single layer's check explains is not reported again. These checks report only what remains when
-//! every layer is as desired.
+//! A problem that a single layer's check explains is not reported again, if that check's topic is being verified too.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +12,7 @@ use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
 use crate::verify::layers::paths::{FlowBlockage, NetworkLayer, ReachabilityRow, forbidden_rows, required_rows};
 
 /// The resource kinds that these checks need.
-const REQUIRED_KINDS: &[Kind] = &[
+pub(in crate::verify) const REQUIRED_KINDS: &[Kind] = &[
     Kind::Vpc,
     Kind::Subnet,
     Kind::InternetGateway,
@@ -57,9 +56,9 @@ pub(super) const CHECKS: &[Check] = &[
     },
 ];
 
-/// Whether any of these topics has a finding above info level.
+/// Whether the report has a finding above info level in any of these topics.
 fn has_findings_in(context: &CheckContext<'_>, topics: &[Topic]) -> bool {
-    let checks = super::all().filter(|check| topics.contains(&check.topic));
+    let checks = super::all().filter(|check| topics.contains(&check.topic) && context.topics.contains(&check.topic));
     let mut findings = checks.flat_map(|check| super::run(check, context));
     findings.any(|finding| finding.severity > Severity::Info)
 }

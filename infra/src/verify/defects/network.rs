@@ -138,4 +138,9 @@ impl Defect for PathDefect<'_> {
             Self::Open { row, .. } => row.reason.clone(),
         })
     }
+
+    fn fix(&self) -> Option<String> {
+        let is_by_design = matches!(self, Self::Blocked { stop, .. } if stop.by_design);
+        (!is_by_design).then(|| "to find the rule or route at fault, run all checks: kvctl verify".to_owned())
+    }
 }

@@ -92,6 +92,14 @@ impl AttachedGroups<'_> {
         });
         v4.copied().into_iter().chain(v6).map(IpNet::from).collect()
     }
+
+    /// Like [`Self::local_addresses`], with a member of each subnet, because their routes and ACLs may differ.
+    pub(crate) fn addresses_in_each_subnet(&self, network: &Network) -> Vec<IpNet> {
+        let subnets = network.zones().iter().flat_map(|zone| [zone.private, zone.public]);
+        let members = subnets.filter_map(|block| self.samples.iter().find(|one| IpNet::V4(block).contains(*one)));
+        let all: BTreeSet<IpNet> = members.copied().map(IpNet::from).chain(self.local_addresses()).collect();
+        all.into_iter().collect()
+    }
 }
 
 /// Embeds an IPv4 address in the IPv6 documentation prefix, for a member that has no IPv6 address.
@@ -241,7 +249,7 @@ impl<'a> ResolvedGroups<'a> {
     }
 
     /// Returns the addresses of a group's members. An unassignable address represents future members.
-    fn members_of(&self, id: &str) -> Vec<IpNet> {
+    pub(crate) fn members_of(&self, id: &str) -> Vec<IpNet> {
         let mut members = self.members.get(id).cloned().unwrap_or_default();
         if let Some((_, stand_in)) = self.declared_foreign_groups().find(|(declared, _)| declared.to_string() == id) {
             members.push(IpAddr::V4(stand_in).into());

@@ -11,12 +11,12 @@ use super::acls::{AccessList, acl_of_subnet};
 use super::flows::{self, FlowLocation, IntendedFlow, SubnetTier, reply_block};
 use super::groups::ResolvedGroups;
 use super::lookup::ResourceIndex;
-use super::routes::{NextHop, ResolvedRouteTable, resolve_subnet_routes};
+use super::routes::{NextHop, ResolvedRouteTable, packets_to, resolve_subnet_routes};
 use super::subnet_acls::familiar_witness;
 use super::subnet_routes::can_target_forward;
 use crate::network::{AwsZone, ClusterGroup, Network};
 use crate::plan::Plan;
-use crate::resource::{DesiredResource, Direction, Kind, ResourceKey};
+use crate::resource::{DesiredResource, Direction, Kind, ResourceKey, Spec};
 use crate::verify::check::CheckContext;
 use crate::verify::snapshot::Snapshot;
 use packets::{Packet, PacketBlock, PacketSet};
@@ -78,7 +78,7 @@ enum PathGate {
     NetworkAcl(SubnetTier, usize, Direction),
     /// The route from a subnet to the rest of the VPC.
     LocalRoute(SubnetTier, usize),
-    /// The route from a subnet to the internet.
+    /// The routes from a subnet to the internet and to the connected networks.
     InternetRoute(SubnetTier, usize),
 }
 
@@ -90,7 +90,17 @@ struct GateTraffic {
     desired: PacketSet,
 }
 
-struct PathEvaluator<'a> {
+/// The packets of one flow that a gate drops.
+struct GateBlockage {
+    /// The index of the flow.
+    flow: usize,
+    /// The requests that fail because of it.
+    requests: PacketSet,
+    stop: FlowBlockage,
+}
+
+/// Evaluates the paths of one observation.
+pub(crate) struct PathEvaluator<'a> {
     network: &'a Network,
     desired: &'a [DesiredResource],
     snapshot: &'a Snapshot,
@@ -126,7 +136,12 @@ pub(crate) fn forbidden_rows(context: &CheckContext<'_>) -> Vec<ReachabilityRow>
 }
 
 impl<'a> PathEvaluator<'a> {
-    fn of(network: &'a Network, snapshot: &'a Snapshot, desired: &'a [DesiredResource], plan: &'a Plan) -> Self {
+    pub(crate) fn of(
+        network: &'a Network,
+        snapshot: &'a Snapshot,
+        desired: &'a [DesiredResource],
+        plan: &'a Plan,
+    ) -> Self {
         let lookup = ResourceIndex::between(desired, &snapshot.observed, plan);
         let groups = ResolvedGroups::of(network, snapshot, plan);
         Self { network, desired, snapshot, lookup, groups }
@@ -136,13 +151,36 @@ impl<'a> PathEvaluator<'a> {
 impl PathEvaluator<'_> {
     fn required_rows(&self) -> Vec<ReachabilityRow> {
         let flows = flows::intended_flows(self.network);
+        let mut stops: BTreeMap<usize, FlowBlockage> = BTreeMap::new();
+        for blockage in self.gate_blockages(&flows) {
+            let _first = stops.entry(blockage.flow).or_insert(blockage.stop);
+        }
+
+        let guards = self.security_group_blockages();
+        for (number, flow) in flows.iter().enumerate() {
+            if let Some(stop) = flow.rule.and_then(|rule| guards.get(&rule)) {
+                let _later = stops.insert(number, stop.clone());
+            }
+        }
+        merge_into_rows(&flows, &mut stops)
+    }
+
+    /// Returns the intended requests that fail on their way, or whose replies do. The receiver's own security group is
+    /// not applied.
+    pub(crate) fn blocked_requests(&self) -> PacketSet {
+        let blockages = self.gate_blockages(&flows::intended_flows(self.network));
+        PacketSet::union_of(blockages.iter().map(|blockage| &blockage.requests))
+    }
+
+    fn gate_blockages(&self, flows: &[IntendedFlow]) -> Vec<GateBlockage> {
         let mut needs: BTreeMap<PathGate, Vec<(usize, PacketBlock)>> = BTreeMap::new();
         for (number, flow) in flows.iter().enumerate() {
             for (gate, block) in self.gates(flow) {
                 needs.entry(gate).or_default().push((number, block));
             }
         }
-        let mut stops: BTreeMap<usize, FlowBlockage> = BTreeMap::new();
+
+        let mut blockages = Vec::new();
         for (gate, blocks) in &needs {
             let Some(opening) = self.evaluate_gate(gate) else { continue };
             let all: Vec<PacketBlock> = blocks.iter().map(|(_, block)| block.clone()).collect();
@@ -151,20 +189,14 @@ impl PathEvaluator<'_> {
             }
             for (number, block) in blocks {
                 let blocked = PacketSet::of(std::slice::from_ref(block)).difference(&opening.passes);
-                if let Some(packet) = familiar_witness(self.network, &blocked) {
-                    let by_design = !opening.desired.contains(&packet);
-                    let stop = FlowBlockage { layer: opening.layer, id: opening.id.clone(), packet, by_design };
-                    let _first = stops.entry(*number).or_insert(stop);
-                }
+                let Some(packet) = familiar_witness(self.network, &blocked) else { continue };
+                let by_design = !opening.desired.contains(&packet);
+                let stop = FlowBlockage { layer: opening.layer, id: opening.id.clone(), packet, by_design };
+                let requests = failing_requests(&flows[*number], block, blocked);
+                blockages.push(GateBlockage { flow: *number, requests, stop });
             }
         }
-        let guards = self.security_group_blockages();
-        for (number, flow) in flows.iter().enumerate() {
-            if let Some(stop) = flow.rule.and_then(|rule| guards.get(&rule)) {
-                let _later = stops.insert(number, stop.clone());
-            }
-        }
-        merge_into_rows(&flows, &mut stops)
+        blockages
     }
 
     /// Returns a blockage for each rule, by index, whose own security group blocks some of its traffic.
@@ -275,7 +307,10 @@ impl PathEvaluator<'_> {
                     let gateway = match route.target {
                         NextHop::InternetGateway(_) => true,
                         NextHop::NatGateway(_) => *side == SubnetTier::Private,
-                        _ => false,
+                        NextHop::Other(ref target) => self.network.joined_routes().iter().any(|joined| {
+                            IpNet::V4(joined.destination) == route.destination && joined.target == *target
+                        }),
+                        NextHop::Local | NextHop::Blackhole => false,
                     };
                     gateway && can_target_forward(&self.lookup, route)
                 });
@@ -320,18 +355,17 @@ impl PathEvaluator<'_> {
             let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
             let names: Vec<&str> = unit.groups.iter().map(|group| group.role()).collect();
             let Some(group) = unit.groups.first() else { continue };
-            let locals = unit.local_addresses();
+            let locals = unit.addresses_in_each_subnet(self.network);
             let intended = self.groups.intended_rules(&unit.groups, Direction::In);
             let intended: Vec<PacketSet> =
                 intended.iter().map(|row| row.form.packets(Direction::In, &locals)).collect();
             let admitted = self.groups.admitted(&ids, Direction::In, &locals);
             let extra = admitted.difference(&PacketSet::union_of(&intended));
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
-            for (from, sources, world) in [("the internet", &outside, true), ("the network", &inside, false)] {
+            let delivered = if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side)) };
+            for (from, sources) in [("the internet", &outside), ("the network", &inside)] {
                 let from_there = PacketSet::of(&[PacketBlock::between(sources.clone(), locals.clone())]);
-                let passing = extra.intersection(&from_there);
-                let passing =
-                    if passing.is_empty() { passing } else { self.delivered_packets(side, &locals, world, &passing) };
+                let passing = delivered.intersection(&from_there);
                 rows.push(ReachabilityRow {
                     reason: "everything else is denied".to_owned(),
                     from: from.to_owned(),
@@ -346,28 +380,42 @@ impl PathEvaluator<'_> {
         rows
     }
 
-    /// Returns the subset of `packets` that ACLs and routes deliver to `locals` in the subnets of `side`.
-    fn delivered_packets(&self, side: SubnetTier, locals: &[IpNet], world: bool, packets: &PacketSet) -> PacketSet {
+    /// Returns the packets that ACLs and routes deliver to the subnets of `side`.
+    pub(crate) fn deliverable_packets(&self, side: SubnetTier) -> PacketSet {
+        let mut balancers = self.snapshot.observed.of(Kind::LoadBalancer).map(|found| &found.spec);
+        let is_internal = side == SubnetTier::Public
+            && balancers.any(|spec| matches!(spec, Spec::LoadBalancer(one) if !one.internet_facing));
+        let leads_in = |target: &NextHop| match target {
+            NextHop::InternetGateway(_) => !is_internal,
+            NextHop::Local | NextHop::Other(_) => true,
+            NextHop::NatGateway(_) | NextHop::Blackhole => false,
+        };
+
         let mut all = PacketSet::none();
         for (number, zone) in self.network.zones().iter().enumerate() {
-            let block = IpNet::V4(side.block(zone));
+            let block = vec![IpNet::V4(side.block(zone))];
             let Some(list) = self.evaluate_gate(&PathGate::NetworkAcl(side, number, Direction::In)) else { continue };
             let Some(routing) = self.routing(side, number) else { continue };
-            if !locals.iter().any(|local| block.contains(local)) {
-                continue;
-            }
-            let open = |target: &NextHop| match target {
-                NextHop::InternetGateway(_) | NextHop::Other(_) => world,
-                NextHop::Local => !world,
-                NextHop::NatGateway(_) | NextHop::Blackhole => false,
-            };
-            let ways = routed_packets(&routing, |route| open(&route.target) && can_target_forward(&self.lookup, route));
+            let ways =
+                routed_packets(&routing, |route| leads_in(&route.target) && can_target_forward(&self.lookup, route));
             // Traffic within a subnet bypasses the ACL.
-            let near = PacketSet::of(&[PacketBlock::between(vec![block], locals.to_vec())]);
-            let let_in = list.passes.union(&near);
-            all = all.union(&packets.intersection(&let_in).intersection(&ways.replies()));
+            let near = PacketSet::of(&[PacketBlock::between(block.clone(), block.clone())]);
+            let let_in = list.passes.union(&near).intersection(&packets_to(block));
+            all = all.union(&let_in.intersection(&ways.replies()));
         }
         all
+    }
+}
+
+/// Returns the requests of a flow that fail if a gate drops the `blocked` part of `block`.
+fn failing_requests(flow: &IntendedFlow, block: &PacketBlock, blocked: PacketSet) -> PacketSet {
+    if *block == flow.request {
+        blocked
+    } else if *block == reply_block(&flow.request) {
+        blocked.replies()
+    } else {
+        // A NAT gateway has replaced the sender's address and port.
+        PacketSet::of(std::slice::from_ref(&flow.request))
     }
 }
 

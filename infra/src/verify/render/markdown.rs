@@ -69,7 +69,7 @@ pub(super) fn break_links(text: &str) -> String {
 }
 
 /// Escapes text for a table cell.
-pub(super) fn escape_cell(text: &str) -> String {
+pub(crate) fn escape_cell(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in break_links(text).chars() {
         match letter {

@@ -22,6 +22,7 @@ use super::finding::{
 use crate::resource::Kind;
 
 pub use junit::render_junit;
+pub(super) use markdown::escape_cell;
 #[doc(hidden)]
 pub use redaction::redact_text;
 pub use sarif::render_sarif;
@@ -84,6 +85,10 @@ pub struct VerifyDocument {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// The matrix of sources and roles, if reachability alone was verified.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reachability: Option<super::matrix::TrafficMatrix>,
 }
 
 /// The number of checks per outcome.
@@ -113,6 +118,7 @@ impl VerifyDocument {
             findings,
             changes: None,
             notes: Vec::new(),
+            reachability: None,
         }
     }
 
@@ -200,7 +206,7 @@ fn witness_line(witness: &Witness, kind: Option<Kind>) -> String {
     }
 }
 
-fn format_finding_witness(finding: &Finding) -> String {
+pub(super) fn format_finding_witness(finding: &Finding) -> String {
     finding.witness.as_ref().map(|witness| witness_line(witness, finding.resource.kind)).unwrap_or_default()
 }
 
@@ -244,7 +250,7 @@ fn worst_case(finding: &Finding) -> Option<&'static str> {
 }
 
 /// Pluralizes a noun: `1 finding`, `2 findings`.
-fn pluralize(count: usize, noun: &str) -> String {
+pub(super) fn pluralize(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 

@@ -5,6 +5,7 @@
 
 mod brute;
 mod brute_paths;
+mod diagram;
 mod edits;
 mod fields;
 pub(crate) mod fixture;
@@ -12,6 +13,7 @@ mod heal;
 mod matrix;
 mod paths_repair;
 mod sg_laws;
+mod traffic_matrix;
 
 use std::collections::BTreeSet;
 

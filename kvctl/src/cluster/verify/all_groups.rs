@@ -97,7 +97,7 @@ impl AllGroupsScope {
             Input::TerraformPlan(path) => self.read_terraform(session, path, &SnapshotSource::TerraformPlan).await?,
             Input::TerraformState(path) => self.read_terraform(session, path, &SnapshotSource::TerraformState).await?,
             Input::DescribedGroups(path) => read_listing(path)?,
-            Input::Live | Input::Snapshot(_) | Input::Local => {
+            Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => {
                 let taken = now_rfc3339();
                 let read = aws::all_groups(session, self.region.as_deref(), self.profile.as_deref()).await?;
                 let (inventory, refused, scope, calls) = read;

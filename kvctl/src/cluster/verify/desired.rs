@@ -45,6 +45,11 @@ pub(super) fn resources_for_snapshot(
     desired
 }
 
+/// Returns the desired resources of a cluster that was not observed.
+pub(super) fn resources_without_snapshot(network: &Network) -> Vec<DesiredResource> {
+    desired::resources(network, &DesiredInputs { account: NO_ACCOUNT.to_owned(), artifact_sha256: String::new() })
+}
+
 fn ignore_user_data(desired: &mut [DesiredResource], observed: &ObservedCluster) {
     for resource in desired {
         let role = &resource.key.role;

@@ -3,7 +3,7 @@
 //! `source` loads the cluster and observes it, with `machine` for a local one and `all_groups` for none. `desired`
 //! lists the expected resources, `acceptance` applies thresholds and waivers, and `output` prints the report. `watch`
 //! repeats this. `input` reads plans and states, and `source_dir` their `.tf` files, which `terragrunt` finds in
-//! its layout. Only `fix` changes anything.
+//! its layout. `network_view` shows the matrix and the diagram. Only `fix` changes anything.
 
 mod acceptance;
 mod all_groups;
@@ -13,6 +13,7 @@ mod files;
 mod fix;
 mod input;
 mod machine;
+mod network_view;
 mod options;
 mod output;
 mod source;
@@ -35,6 +36,10 @@ pub(super) async fn run(
     verify: &VerifyOptions,
     input: Input,
 ) -> Result<Exit, CommandError> {
+    network_view::check_options(verify, &input)?;
+    if input == Input::Specification {
+        return network_view::show_specification(session, request, verify);
+    }
     if verify.watch {
         watch::check_format(session)?;
     }
@@ -66,7 +71,10 @@ pub(super) async fn run(
     acceptance::write_baseline(session, verify, &document)?;
     document.redact(&seen.sensitive);
     notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &seen.sensitive)));
-    output::print_report(session, &document)?;
+    match subject.observed_network(&seen) {
+        Some(network) => network_view::print_report(session, verify, network, &mut document)?,
+        None => output::print_report(session, &document)?,
+    }
     Ok(acceptance::findings_exit_code(&document, verify.fail_on))
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct VerifyOptions {
     pub(crate) write_baseline: Option<PathBuf>,
     /// Where to save the snapshot, without account ids.
     pub(crate) save_snapshot: Option<PathBuf>,
+    /// Where to write the picture of the network.
+    pub(crate) diagram: Option<PathBuf>,
     /// Verify repeatedly until Ctrl-C.
     pub(crate) watch: bool,
     /// Interval between observations with `--watch`.
@@ -69,4 +71,6 @@ pub(crate) enum Input {
     DescribedGroups(PathBuf),
     Snapshot(PathBuf),
     Local,
+    /// The specification alone, which can be shown but not checked.
+    Specification,
 }

@@ -12,6 +12,7 @@ use infra::verify::check::Topic;
 use infra::verify::exposure::{self, inventory::Inventory};
 use infra::verify::finding::{GroupChange, VerifyReport};
 use infra::verify::local;
+use infra::verify::matrix::ObservedNetwork;
 use infra::verify::render::ReportSource;
 use infra::verify::snapshot::{AccountVisibility, Snapshot, SnapshotSource};
 use infra::verify::terraform::{self, TerraformReading};
@@ -202,6 +203,7 @@ impl VerifySubject {
             Input::DescribedGroups(_) => ReportSource::DescribeSecurityGroups,
             Input::Snapshot(_) => ReportSource::Snapshot,
             Input::Local => ReportSource::Local,
+            Input::Specification => unreachable!("invariant: the specification alone gets no report"),
         }
     }
 
@@ -251,7 +253,9 @@ impl VerifySubject {
                     Input::Live | Input::Local => {
                         (aws::snapshot(session, target, now_rfc3339()).await?, Vec::new(), Vec::new())
                     }
-                    Input::DescribedGroups(_) => unreachable!("invariant: `resolve` refuses this input for a cluster"),
+                    Input::DescribedGroups(_) | Input::Specification => {
+                        unreachable!("invariant: a cluster is never observed through this input")
+                    }
                     Input::Snapshot(path) => (load_snapshot(path)?, Vec::new(), Vec::new()),
                     Input::TerraformPlan(path) => {
                         load_terraform_file(session, path, &target.network, &SnapshotSource::TerraformPlan).await?
@@ -272,6 +276,15 @@ impl VerifySubject {
                 })
             }
         }
+    }
+
+    /// Returns the network of a cluster in AWS, as it was observed.
+    pub(super) fn observed_network<'a>(&'a self, seen: &'a VerifyObservation) -> Option<ObservedNetwork<'a>> {
+        let (ObservedData::Snapshot { snapshot, desired }, VerifyTarget::Network(target)) = (&seen.data, &self.cluster)
+        else {
+            return None;
+        };
+        Some(ObservedNetwork { network: &target.network, desired, snapshot, sensitive: &seen.sensitive })
     }
 
     /// Lists what a plan opens and closes, if that was requested.

@@ -4,6 +4,7 @@
 //! is the schema as OASIS publishes it.
 
 mod all_groups;
+mod diagram;
 mod fix;
 mod formats;
 

@@ -1,0 +1,142 @@
+//! Draws the areas of a network (the VPC, zones, subnets and security groups) and the cards of what is in them.
+//!
+//! A part with a finding gets a coloured outline and the finding's number. A missing part is dashed.
+
+use super::canvas::{Canvas, Font, Point, Rect, TextBox, point};
+use super::layout::{LINE, Layout, PADDING, text_height, text_width};
+use super::scene::{Part, Scene, Tone};
+
+/// A symbol in a square of 28 pixels.
+#[derive(Clone, Copy)]
+struct Icon {
+    /// The CSS class of the square.
+    class: &'static str,
+    /// Relative path steps from the square's corner.
+    steps: &'static str,
+}
+
+const GLOBE: Icon =
+    Icon { class: "outside", steps: "m6 14a8 8 0 1 0 16 0a8 8 0 1 0-16 0h16m-8-8c-5 4-5 12 0 16c5-4 5-12 0-16" };
+const HOSTS: Icon = Icon { class: "outside", steps: "m7 8h14v9h-14zm7 9v4m-4 0h8" };
+const CLOUD: Icon =
+    Icon { class: "network", steps: "m10 19a3.6 3.6 0 0 1-.5-7.1a5 5 0 0 1 9.6.6a3.3 3.3 0 0 1-.6 6.5z" };
+const GATEWAY: Icon = Icon { class: "network", steps: "m10 7v14m-3-3l3 3l3-3m5 3v-14m-3 3l3-3l3 3" };
+const NAT: Icon = Icon { class: "network", steps: "m14 17v-10m-4 4l4-4l4 4m-11 5v5h14v-5" };
+const ENDPOINT: Icon = Icon { class: "network", steps: "m6 14h8a4 4 0 1 0 8 0a4 4 0 1 0-8 0" };
+const BALANCER: Icon = Icon { class: "compute", steps: "m14 6v16m-7 0v-5q0-3 3-3h8q3 0 3 3v5" };
+const NODE: Icon = Icon {
+    class: "compute",
+    steps: "m7 9a7 2.5 0 1 0 14 0a7 2.5 0 1 0-14 0v10a7 2.5 0 0 0 14 0v-10m-14 5a7 2.5 0 0 0 14 0",
+};
+
+pub(super) fn draw_areas(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
+    draw_frame(canvas, "vpc", layout.vpc, &scene.vpc);
+    draw_icon(canvas, CLOUD, point(layout.content.x, layout.vpc.y + 14));
+    let title = point(layout.content.x + 36, layout.vpc.y + 14);
+    draw_text(canvas, &scene.vpc, title, layout.networks_x - title.x - 6, "");
+
+    for (zone, place) in scene.zones.iter().zip(&layout.zones) {
+        canvas.rect("zone", place.frame, 10);
+        let width = place.private.width - 2 * PADDING;
+        let x = place.private.x + PADDING;
+        canvas.text(TextBox { at: point(x, place.frame.y + 19), width, font: Font::Title, class: "quiet" }, &zone.name);
+
+        if let Some(public) = &zone.public {
+            draw_frame(canvas, "public", place.public, public);
+            draw_text(canvas, public, point(x, place.public.y + 8), width, "public");
+        }
+        // The wires to the nodes come from above, so this title is at the bottom.
+        draw_frame(canvas, "private", place.private, &zone.private);
+        draw_text(canvas, &zone.private, point(x, layout.groups.bottom() + 8), width, "private");
+    }
+
+    draw_frame(canvas, "groups", layout.groups, &scene.groups);
+    let at = point(layout.groups.x + PADDING, layout.groups.bottom() - 9);
+    canvas.text(TextBox { at, width: 300, font: Font::Body, class: "quiet" }, &scene.groups.title);
+}
+
+pub(super) fn draw_cards(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
+    let mut draw = |part: &Option<Part>, rect, icon| part.iter().for_each(|part| draw_card(canvas, part, rect, icon));
+    draw(&scene.internet, layout.internet, GLOBE);
+    draw(&scene.networks, layout.networks, HOSTS);
+    draw(&scene.vpc_clients, layout.vpc_clients, HOSTS);
+    draw(&scene.vpc_hosts, layout.vpc_hosts, HOSTS);
+    draw(&scene.internet_gateway, layout.internet_gateway, GATEWAY);
+    draw(&scene.balancer, layout.balancer, BALANCER);
+    draw(&scene.services, layout.services, ENDPOINT);
+    for (zone, place) in scene.zones.iter().zip(&layout.zones) {
+        draw(&zone.gateway, place.gateway, if scene.has_endpoints { ENDPOINT } else { NAT });
+    }
+
+    for (zone, place) in scene.zones.iter().zip(&layout.zones) {
+        for (node, rect) in shown_nodes(&zone.nodes, place.nodes.len()).iter().zip(&place.nodes) {
+            draw_card(canvas, node, *rect, NODE);
+        }
+    }
+}
+
+/// Returns at most `room` parts. If not all fit, nodes with a finding come first, and the last part counts the rest.
+fn shown_nodes(nodes: &[Part], room: usize) -> Vec<Part> {
+    let mut shown = nodes.to_vec();
+    if nodes.len() > room {
+        shown.sort_by_key(|node| std::cmp::Reverse(node.tone));
+        shown.truncate(room.saturating_sub(1));
+        shown.push(Part { title: format!("{} more", nodes.len() - shown.len()), ..Part::default() });
+    }
+    shown
+}
+
+fn draw_card(canvas: &mut Canvas, part: &Part, rect: Rect, icon: Icon) {
+    draw_frame(canvas, "card", rect, part);
+    let middle = rect.center().y;
+
+    if rect.height < text_height(part) {
+        let at = point(rect.x + 9, middle + 4);
+        canvas.text(TextBox { at, width: 38, font: Font::Title, class: "" }, &part.title);
+        let place = TextBox { at: point(at.x + 40, at.y), width: rect.width - 54, font: Font::Code, class: "quiet" };
+        canvas.text(place, &part.details.join(" "));
+        return;
+    }
+
+    let top = middle - text_height(part) / 2;
+    if rect.width < 140 {
+        return draw_text(canvas, part, point(rect.x + 8, top), rect.width - 11, "");
+    }
+    // The load balancer spans all zones, and its text looks lost at the edge.
+    let margin = if rect.width > 400 {
+        ((rect.width - text_width(part) - 36) / 2).max(8)
+    } else {
+        (rect.height - 28).min(16) / 2
+    };
+    draw_icon(canvas, icon, point(rect.x + margin, middle - 14));
+    draw_text(canvas, part, point(rect.x + margin + 35, top), rect.width - margin - 38, "");
+}
+
+fn draw_frame(canvas: &mut Canvas, class: &str, rect: Rect, part: &Part) {
+    let mut class = class.to_owned();
+    if part.is_missing {
+        class.push_str(" missing");
+    }
+    if part.tone > Tone::Normal {
+        class.push_str(&format!(" marked {}", part.tone.class()));
+    }
+    canvas.rect(&class, rect, 8);
+
+    if let Some(number) = part.finding {
+        canvas.badge(part.tone.class(), point(rect.right() - 4, rect.y + 2), number);
+    }
+}
+
+fn draw_icon(canvas: &mut Canvas, icon: Icon, corner: Point) {
+    canvas.rect(&format!("icon {}", icon.class), Rect { x: corner.x, y: corner.y, width: 28, height: 28 }, 7);
+    canvas.path("symbol", corner, icon.steps);
+}
+
+fn draw_text(canvas: &mut Canvas, part: &Part, corner: Point, width: i32, title_class: &str) {
+    let mut at = point(corner.x, corner.y + 11);
+    canvas.text(TextBox { at, width, font: Font::Title, class: title_class }, &part.title);
+    for line in &part.details {
+        at.y += LINE;
+        canvas.text(TextBox { at, width, font: Font::Code, class: "quiet" }, line);
+    }
+}

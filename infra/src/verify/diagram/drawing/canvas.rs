@@ -1,0 +1,168 @@
+//! Writes SVG elements. All text passes through [`Canvas::text`], which escapes and shortens it.
+//!
+//! The reader's fonts are not known, so widths are estimated for DejaVu Sans, the widest of the usual ones.
+
+/// A position in pixels, from the top left.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Point {
+    pub(super) x: i32,
+    pub(super) y: i32,
+}
+
+pub(super) const fn point(x: i32, y: i32) -> Point {
+    Point { x, y }
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Rect {
+    pub(super) x: i32,
+    pub(super) y: i32,
+    pub(super) width: i32,
+    pub(super) height: i32,
+}
+
+impl Rect {
+    pub(super) const fn around(center: Point, width: i32, height: i32) -> Self {
+        Self { x: center.x - width / 2, y: center.y - height / 2, width, height }
+    }
+
+    pub(super) const fn right(self) -> i32 {
+        self.x + self.width
+    }
+
+    pub(super) const fn bottom(self) -> i32 {
+        self.y + self.height
+    }
+
+    pub(super) const fn center(self) -> Point {
+        point(self.x + self.width / 2, self.y + self.height / 2)
+    }
+}
+
+/// A text style of `style.css`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Font {
+    Heading,
+    Title,
+    Body,
+    Code,
+}
+
+impl Font {
+    const fn class(self) -> &'static str {
+        match self {
+            Self::Heading => "heading",
+            Self::Title => "title",
+            Self::Body => "body",
+            Self::Code => "code",
+        }
+    }
+
+    /// Estimates the width of a text in pixels.
+    pub(super) fn width(self, text: &str) -> i32 {
+        // The font size in tenths of a pixel, plus a tenth for bold.
+        let size = match self {
+            Self::Heading => 220,
+            Self::Title => 132,
+            Self::Body => 120,
+            Self::Code => 110,
+        };
+        let percent = |letter: char| match letter {
+            '\u{1100}'..='\u{1fff}' | '\u{2300}'.. => 125,
+            _ if self == Self::Code => 61,
+            ' ' | 'i' | 'j' | 'l' | '.' | ',' | ':' | ';' | '\'' | '/' | '·' => 33,
+            'f' | 'r' | 't' | '-' | '(' | ')' => 42,
+            'a'..='z' | '0'..='9' if !matches!(letter, 'm' | 'w') => 64,
+            'A'..='Z' if !matches!(letter, 'M' | 'W') => 76,
+            _ => 100,
+        };
+        text.chars().map(percent).fold(0, i32::saturating_add).saturating_mul(size) / 1000
+    }
+
+    /// Returns the longest start of a text that fits the width.
+    pub(super) fn fitting_start(self, text: &str, width: i32) -> &str {
+        let ends = text.char_indices().map(|(at, letter)| at + letter.len_utf8());
+        &text[..ends.take_while(|end| self.width(&text[..*end]) <= width).last().unwrap_or(0)]
+    }
+}
+
+/// The place and the style of a text.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TextBox<'a> {
+    /// The start of the baseline, or its middle with the class `centered`.
+    pub(super) at: Point,
+    pub(super) width: i32,
+    pub(super) font: Font,
+    pub(super) class: &'a str,
+}
+
+/// The elements of a document, one on each line.
+#[derive(Default)]
+pub(super) struct Canvas {
+    elements: Vec<String>,
+}
+
+impl Canvas {
+    pub(super) fn rect(&mut self, class: &str, rect: Rect, radius: i32) {
+        let Rect { x, y, width, height } = rect;
+        self.elements.push(format!(
+            r#"<rect class="{class}" x="{x}" y="{y}" width="{width}" height="{height}" rx="{radius}"/>"#
+        ));
+    }
+
+    /// Adds a path whose coordinates are relative to `origin`.
+    pub(super) fn path(&mut self, class: &str, origin: Point, steps: &str) {
+        self.elements.push(format!(r#"<path class="{class}" d="M{} {}{steps}"/>"#, origin.x, origin.y));
+    }
+
+    /// Adds a text. If it is too wide, its end is cut off and a tooltip has all of it.
+    pub(super) fn text(&mut self, place: TextBox<'_>, text: &str) {
+        let TextBox { at: Point { x, y }, width, font, class } = place;
+        let content = if font.width(text) <= width {
+            escape(text)
+        } else {
+            format!("{}…<title>{}</title>", escape(font.fitting_start(text, width - font.width("…"))), escape(text))
+        };
+        let class = format!("{} {class}", font.class());
+        self.elements.push(format!(r#"<text class="{}" x="{x}" y="{y}">{content}</text>"#, class.trim_end()));
+    }
+
+    /// Adds the number of a finding in a circle.
+    pub(super) fn badge(&mut self, class: &str, center: Point, number: usize) {
+        self.rect(&format!("badge {class}"), Rect::around(center, 18, 18), 9);
+        let at = point(center.x, center.y + 4);
+        self.text(TextBox { at, width: 18, font: Font::Code, class: "number centered" }, &number.to_string());
+    }
+
+    pub(super) fn finish(self, title: &str, width: i32, height: i32) -> String {
+        let size = format!(r#"width="{width}" height="{height}" viewBox="0 0 {width} {height}""#);
+        let head = [
+            format!(r#"<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">"#),
+            format!("<title>{}</title>", escape(title)),
+            format!("<style>\n{}</style>", include_str!("style.css")),
+            format!(r#"<rect class="page" width="{width}" height="{height}" rx="12"/>"#),
+        ];
+        format!("{}\n{}\n</svg>\n", head.join("\n"), self.elements.join("\n"))
+    }
+}
+
+/// Escapes markup, and replaces the characters that XML forbids or that reverse the text after them.
+fn escape(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '&' => safe.push_str("&amp;"),
+            '<' => safe.push_str("&lt;"),
+            '>' => safe.push_str("&gt;"),
+            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fffe}' | '\u{ffff}' => safe.push('\u{fffd}'),
+            _ if letter.is_control() => safe.push(' '),
+            _ => safe.push(letter),
+        }
+    }
+    safe
+}
+
+/// Converts a number of things to a factor for pixels.
+pub(super) fn count(number: usize) -> i32 {
+    i32::try_from(number).unwrap_or(i32::MAX)
+}

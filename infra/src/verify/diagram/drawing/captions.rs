@@ -1,0 +1,103 @@
+//! Draws the text around the network: the title and the verdict above it, and the legend, notes and findings below.
+//!
+//! The legend explains only the kinds of line that the picture has.
+
+use super::canvas::{Canvas, Font, Point, Rect, TextBox, point};
+use super::scene::{ListedFinding, Scene, Tone};
+use super::wires::{Stroke, draw_arrow};
+
+const LINE_HEIGHT: i32 = 17;
+/// The most lines of one summary or note.
+const MAX_LINES: usize = 3;
+
+pub(super) fn draw_header(canvas: &mut Canvas, scene: &Scene, vpc: Rect) {
+    let mut width = vpc.width;
+    if let Some(verdict) = &scene.verdict {
+        let class = if verdict.tone == Tone::Normal { "good" } else { verdict.tone.class() };
+        let label_width = Font::Title.width(&verdict.text) + 28;
+        let rect = Rect { x: vpc.right() - label_width, y: 20, width: label_width, height: 28 };
+        canvas.rect(&format!("label {class}"), rect, 14);
+        let class = format!("{class} centered");
+        canvas.text(TextBox { at: point(rect.center().x, 38), width, font: Font::Title, class: &class }, &verdict.text);
+        width -= label_width + 16;
+    }
+
+    canvas.text(TextBox { at: point(vpc.x, 38), width, font: Font::Heading, class: "" }, &scene.title);
+    canvas.text(TextBox { at: point(vpc.x, 58), width, font: Font::Body, class: "quiet" }, &scene.subtitle);
+}
+
+/// Draws everything below the VPC, and returns the height of the document.
+pub(super) fn draw_footer(canvas: &mut Canvas, scene: &Scene, vpc: Rect) -> i32 {
+    let mut y = vpc.bottom() + 26;
+    draw_legend(canvas, scene, point(vpc.x, y));
+
+    y += 6;
+    for finding in &scene.findings {
+        y = draw_finding(canvas, finding, point(vpc.x, y + 26), vpc.width);
+    }
+    if !scene.notes.is_empty() {
+        y += 8;
+    }
+    for note in &scene.notes {
+        let place = TextBox { at: point(vpc.x, y + LINE_HEIGHT), width: vpc.width, font: Font::Body, class: "quiet" };
+        y = draw_paragraph(canvas, place, note);
+    }
+    y + 16
+}
+
+fn draw_legend(canvas: &mut Canvas, scene: &Scene, start: Point) {
+    let labels = || scene.wires.values().flat_map(|wire| &wire.labels);
+    let has = |tone| labels().any(|label| label.tone == tone);
+    let solid = |class| Stroke { class, offset: 0, is_dropped: false };
+    let dropping = labels().filter(|label| label.is_dropped).map(|label| label.tone).max();
+    let entries = [
+        has(Tone::Normal).then_some(("admitted traffic", solid("normal"))),
+        scene.wires.keys().any(|link| link.is_outbound()).then_some(("outbound traffic", solid("outbound"))),
+        has(Tone::Bad).then_some(("path of a finding", solid("bad"))),
+        has(Tone::Warning).then_some(("not as specified", solid("warning"))),
+        dropping.map(|tone| ("dropped on the way", Stroke { is_dropped: true, ..solid(tone.class()) })),
+    ];
+
+    let mut x = start.x;
+    for (text, stroke) in entries.into_iter().flatten() {
+        draw_arrow(canvas, &[point(x, start.y - 4), point(x + 34, start.y - 4)], stroke);
+        let width = Font::Body.width(text);
+        canvas.text(TextBox { at: point(x + 41, start.y), width, font: Font::Body, class: "quiet" }, text);
+        x += width + 58;
+    }
+}
+
+/// Draws a finding whose first baseline starts at `start`, and returns its last baseline.
+fn draw_finding(canvas: &mut Canvas, finding: &ListedFinding, start: Point, width: i32) -> i32 {
+    const HEADING_WIDTH: i32 = 230;
+    let class = finding.tone.class();
+    canvas.badge(class, point(start.x + 9, start.y - 4), finding.number);
+    let at = point(start.x + 26, start.y);
+    canvas.text(TextBox { at, width: HEADING_WIDTH, font: Font::Title, class }, &finding.heading);
+
+    let at = point(at.x + HEADING_WIDTH + 4, start.y);
+    let place = TextBox { at, width: start.x + width - at.x, font: Font::Body, class: "" };
+    let y = draw_paragraph(canvas, place, &finding.summary);
+    if finding.witness.is_empty() {
+        return y;
+    }
+    let below = TextBox { at: point(at.x, y + LINE_HEIGHT), font: Font::Code, class: "quiet", ..place };
+    draw_paragraph(canvas, below, &finding.witness)
+}
+
+/// Wraps a text between words, and returns its last baseline.
+fn draw_paragraph(canvas: &mut Canvas, mut place: TextBox<'_>, text: &str) -> i32 {
+    let mut rest = text;
+    for _ in 1..MAX_LINES {
+        let fitting = place.font.fitting_start(rest, place.width);
+        if fitting.len() == rest.len() {
+            break;
+        }
+        let line = fitting.rsplit_once(' ').map_or(fitting, |(words, _)| words);
+        canvas.text(place, line);
+        rest = rest[line.len()..].trim_start();
+        place.at.y += LINE_HEIGHT;
+    }
+    canvas.text(place, rest);
+    place.at.y
+}

@@ -1,0 +1,246 @@
+//! Numbers the findings of a report, finds the path of each one's packet, and lists them.
+//!
+//! A finding whose packet has no wire in the picture is put on its resource instead. One about a resource that is not
+//! drawn, such as a bucket, is only listed.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use packets::Packet;
+
+use super::drawing::scene::{ListedFinding, Part, Scene, Tone};
+use super::parts::Inventory;
+use crate::network::Network;
+use crate::resource::{Kind, ResourceKey};
+use crate::verify::finding::{Finding, FindingStatus, Severity, Witness};
+use crate::verify::layers::groups::RuleTraffic;
+use crate::verify::matrix::{HTTPS, Role, SourceKind, TrafficEntry, TrafficMatrix, TrafficState};
+use crate::verify::render::{VerifyDocument, format_finding_witness, severity_name};
+
+/// The most findings in a picture. A note counts the rest.
+const MAX_FINDINGS: usize = 20;
+
+pub(super) struct NumberedFinding<'a> {
+    finding: &'a Finding,
+    pub(super) number: usize,
+    pub(super) tone: Tone,
+    pub(super) path: Option<PacketPath>,
+    /// Whether a wire shows the finding.
+    pub(super) is_placed: bool,
+}
+
+/// The connection that a finding's packet belongs to.
+#[derive(Clone, Copy)]
+pub(super) struct PacketPath {
+    /// The packet, or the request to which it replies.
+    pub(super) request: Packet,
+    /// The index of the sender among the sources of the matrix.
+    pub(super) source: usize,
+    pub(super) to: Role,
+    pub(super) is_dropped: bool,
+    /// Whether the finding is that the packet is blocked, rather than that it is admitted.
+    is_needed: bool,
+}
+
+pub(super) fn tone(finding: &Finding) -> Tone {
+    match finding.status {
+        _ if finding.accepted.is_some() => Tone::Idle,
+        FindingStatus::Unknown => Tone::Warning,
+        FindingStatus::Fail if finding.severity == Severity::Info => Tone::Idle,
+        FindingStatus::Fail => Tone::Bad,
+    }
+}
+
+/// Returns the findings that the picture shows, open ones first.
+pub(super) fn number<'a>(
+    report: Option<&'a VerifyDocument>,
+    network: &Network,
+    matrix: Option<&TrafficMatrix>,
+) -> Vec<NumberedFinding<'a>> {
+    let mut findings: Vec<&Finding> = report.iter().flat_map(|report| &report.findings).collect();
+    findings.sort_by_key(|finding| std::cmp::Reverse(tone(finding)));
+
+    let numbered = findings.into_iter().take(MAX_FINDINGS).zip(1..).map(|(finding, number)| {
+        let path =
+            finding.witness.as_ref().zip(matrix).and_then(|(witness, matrix)| PacketPath::of(witness, network, matrix));
+        NumberedFinding { finding, number, tone: tone(finding), path, is_placed: false }
+    });
+    numbered.collect()
+}
+
+impl NumberedFinding<'_> {
+    /// Whether the finding can be the reason why intended traffic fails.
+    pub(super) fn may_block(&self) -> bool {
+        self.finding.witness.as_ref().is_none_or(|witness| !witness.passes)
+    }
+
+    pub(super) fn is_about_routes(&self) -> bool {
+        matches!(
+            self.finding.resource.kind,
+            Some(Kind::Route | Kind::RouteTable | Kind::RouteTableAssociation | Kind::Subnet)
+        )
+    }
+}
+
+fn has_port(entry: &TrafficEntry, packet: &Packet) -> bool {
+    let traffic = entry.traffic.as_ref();
+    traffic.is_some_and(|one| one.protocols.contains(&packet.protocol) && one.ports.contains(&packet.destination_port))
+}
+
+impl PacketPath {
+    fn of(witness: &Witness, network: &Network, matrix: &TrafficMatrix) -> Option<Self> {
+        let packet = witness.packet?;
+        let is_request = |packet: &Packet| {
+            let mut intended =
+                matrix.entries.iter().filter(|one| matches!(one.state, TrafficState::Allowed | TrafficState::Blocked));
+            intended.any(|entry| has_port(entry, packet))
+        };
+        let is_reply = !witness.passes && !is_request(&packet) && is_request(&packet.reply());
+        let request = if is_reply { packet.reply() } else { packet };
+
+        let source = matrix.sources.iter().position(|source| source.packets.contains(&request))?;
+        let is_from_inside = matrix.sources[source].kind >= SourceKind::Vpc;
+        let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
+        // VPC endpoints share their subnets with the load balancer or the nodes.
+        let calls_service =
+            matrix.sources[source].kind == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;
+        let to = match receiver(request.destination, network, matrix) {
+            _ if calls_service => Role::Outbound,
+            Some(role) => role,
+            None if is_from_inside && leaves_vpc => Role::Outbound,
+            None => return None,
+        };
+
+        let is_dropped = !witness.arrives.unwrap_or(witness.passes);
+        Some(Self { request, source, to, is_dropped, is_needed: !witness.passes })
+    }
+
+    /// Whether a violation in the matrix is of the same kind, and has this packet's port.
+    pub(super) fn is_about(&self, entry: &TrafficEntry) -> bool {
+        entry.to == self.to
+            && (entry.state == TrafficState::Blocked) == self.is_needed
+            && has_port(entry, &self.request)
+    }
+
+    pub(super) fn traffic(&self) -> RuleTraffic {
+        let Packet { protocol, destination_port: port, .. } = self.request;
+        RuleTraffic { protocols: protocol..=protocol, ports: port..=port, remotes: Vec::new() }
+    }
+}
+
+/// Returns the role that has an address, or that lives in its subnet.
+fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Option<Role> {
+    // The checks give members without an IPv6 address one that ends in their IPv4 address.
+    let address = match address {
+        IpAddr::V6(address) if address.segments()[..2] == [0x2001, 0xdb8] => {
+            let [.., a, b, c, d] = address.octets();
+            IpAddr::from([a, b, c, d])
+        }
+        other => other,
+    };
+    let mut owners =
+        matrix.sources.iter().filter(|source| source.addresses.iter().any(|block| block.contains(&address)));
+    if owners.any(|source| source.kind == SourceKind::Balancer) {
+        return Some(Role::LoadBalancer);
+    }
+
+    // An address that AWS reserves stands for the members of a group that has none.
+    if network.vpc().hosts().take(3).any(|reserved| address == reserved) {
+        return None;
+    }
+    network.zones().iter().find_map(|zone| {
+        let is_in = |block| IpNet::V4(block).contains(&address);
+        if is_in(zone.private) { Some(Role::Nodes) } else { is_in(zone.public).then_some(Role::LoadBalancer) }
+    })
+}
+
+/// Lists the findings, and marks the resources of those that no wire shows.
+pub(super) fn add(
+    scene: &mut Scene,
+    inventory: &Inventory<'_>,
+    findings: &[NumberedFinding<'_>],
+    report: Option<&VerifyDocument>,
+) {
+    for NumberedFinding { finding, number, tone, is_placed, .. } in findings {
+        if let Some(key) = resource_key(finding, inventory).filter(|_| !is_placed) {
+            for part in parts_of(scene, inventory.network, key).into_iter().filter(|part| part.finding.is_none()) {
+                part.tone = *tone;
+                part.finding = Some(*number);
+            }
+        }
+
+        let status = match finding.status {
+            _ if finding.accepted.is_some() => "accepted",
+            FindingStatus::Unknown => "unknown",
+            FindingStatus::Fail => severity_name(finding.severity),
+        };
+        scene.findings.push(ListedFinding {
+            number: *number,
+            tone: *tone,
+            heading: format!("{} {}", status.to_uppercase(), finding.id),
+            summary: finding.summary.clone(),
+            witness: format_finding_witness(finding),
+        });
+    }
+
+    let omitted = report.map_or(0, |report| report.findings.len()) - findings.len();
+    if omitted > 0 {
+        scene.notes.insert(0, format!("The report has {omitted} more."));
+    }
+}
+
+fn resource_key<'a>(finding: &Finding, inventory: &Inventory<'a>) -> Option<&'a ResourceKey> {
+    let subject = &finding.resource;
+    let kind = subject.kind?;
+    let named = inventory.seen.desired.iter().find(|one| one.key.kind == kind && one.name == subject.name);
+    inventory.lookup.key_of(kind, &subject.id).or(named.map(|resource| &resource.key))
+}
+
+/// Returns the parts that stand for a resource. Route tables and ACLs are shown by their subnets.
+fn parts_of<'a>(scene: &'a mut Scene, network: &Network, key: &ResourceKey) -> Vec<&'a mut Part> {
+    // The role of a rule, route or entry starts with that of its group, table or ACL.
+    let role = key.role.split('/').next().unwrap_or_default();
+    let zones = network.zones().iter().zip(&mut scene.zones);
+    match key.kind {
+        Kind::Vpc => vec![&mut scene.vpc],
+        Kind::InternetGateway => scene.internet_gateway.iter_mut().collect(),
+        Kind::GatewayEndpoint => scene.services.iter_mut().collect(),
+        Kind::InterfaceEndpoint => zones.filter_map(|(_, drawn)| drawn.gateway.as_mut()).collect(),
+        Kind::NatGateway | Kind::ElasticIp => zones
+            .filter(|(zone, _)| zone.name.as_str() == role)
+            .filter_map(|(_, drawn)| drawn.gateway.as_mut())
+            .collect(),
+        Kind::Instance | Kind::Volume | Kind::VolumeAttachment => {
+            zones.flat_map(|(_, drawn)| &mut drawn.nodes).filter(|node| node.title == role).collect()
+        }
+        Kind::LoadBalancer
+        | Kind::Listener
+        | Kind::ListenerRule
+        | Kind::TargetGroup
+        | Kind::TargetRegistration
+        | Kind::Certificate => scene.balancer.iter_mut().collect(),
+        Kind::SecurityGroup | Kind::SecurityGroupRule => match role {
+            "lb" => scene.balancer.iter_mut().collect(),
+            "nodes" | "monitoring" => vec![&mut scene.groups],
+            _ => Vec::new(),
+        },
+        Kind::Subnet
+        | Kind::RouteTable
+        | Kind::Route
+        | Kind::RouteTableAssociation
+        | Kind::NetworkAcl
+        | Kind::NetworkAclEntry
+        | Kind::NetworkAclAssociation => {
+            let mut subnets = Vec::new();
+            for (zone, drawn) in zones {
+                if role == "private" || role == zone.private_role() {
+                    subnets.push(&mut drawn.private);
+                } else if role == "public" || role == zone.public_role() {
+                    subnets.extend(drawn.public.as_mut());
+                }
+            }
+            subnets
+        }
+        _ => Vec::new(),
+    }
+}

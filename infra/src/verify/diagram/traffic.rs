@@ -1,0 +1,269 @@
+//! Turns the entries of the reachability matrix, and the packets of findings, into labelled wires and their senders.
+//!
+//! What a wider source may do is not repeated for the sources within it. Where a wire's labels do not say which of its
+//! senders has which port, a note does.
+
+use std::collections::BTreeMap;
+
+use ipnet::IpNet;
+use packets::{PacketBlock, PacketSet, all_addresses};
+
+use super::drawing::scene::{Label, Link, Origin, Scene, Tone};
+use super::findings::{NumberedFinding, PacketPath};
+use super::parts::Inventory;
+use crate::network::ProtocolPorts;
+use crate::verify::layers::groups::RuleTraffic;
+use crate::verify::layers::routes::packets_to;
+use crate::verify::matrix::{Role, Source, SourceKind, TrafficEntry, TrafficMatrix, TrafficState, ports_label};
+
+/// The most notes about ports. Another note refers to the matrix for the rest.
+const MAX_NOTES: usize = 10;
+/// The number of labels for which every wire has room.
+const CERTAINLY_SHOWN: usize = 3;
+
+struct Wiring<'a> {
+    scene: &'a mut Scene,
+    inventory: &'a Inventory<'a>,
+    matrix: &'a TrafficMatrix,
+    /// The ports of each source on a link, by the source's index.
+    senders: BTreeMap<Link, BTreeMap<usize, Vec<String>>>,
+}
+
+/// Adds the wires and their senders, and records which findings lie on a wire.
+pub(super) fn add(
+    scene: &mut Scene,
+    inventory: &Inventory<'_>,
+    matrix: &TrafficMatrix,
+    findings: &mut [NumberedFinding<'_>],
+) {
+    let mut wiring = Wiring { scene, inventory, matrix, senders: BTreeMap::new() };
+    for entry in &matrix.entries {
+        if wiring.is_worth_showing(entry) {
+            wiring.add_entry(entry, label(entry, findings));
+        }
+    }
+    for finding in findings.iter_mut().filter(|finding| !finding.is_placed) {
+        finding.is_placed = wiring.add_packet(finding);
+    }
+
+    wiring.add_s3_endpoint();
+    wiring.add_senders();
+    wiring.add_notes();
+}
+
+/// Returns an entry's label, with the number of the first finding about its ports.
+fn label(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
+    let is_dropped = matches!(entry.state, TrafficState::Unrouted | TrafficState::Filtered | TrafficState::Blocked);
+    let mut label = Label { text: entry.ports.clone(), is_dropped, ..Label::default() };
+    if !entry.state.is_violation() {
+        return Label { tone: if is_dropped { Tone::Idle } else { Tone::Normal }, ..label };
+    }
+
+    // A finding has one packet, but a defect can block several flows. The others belong to some blocking finding.
+    let is_blocked = entry.state == TrafficState::Blocked;
+    let has_cause = is_blocked && findings.iter().any(|one| one.tone == Tone::Bad && one.may_block());
+    label.tone = if has_cause { Tone::Bad } else { Tone::Warning };
+
+    let about = findings.iter_mut().filter(|one| one.path.as_ref().is_some_and(|path| path.is_about(entry)));
+    let mut about: Vec<&mut NumberedFinding<'_>> = about.collect();
+    // Two findings about the same ports each get the label that has their own packet.
+    about.sort_by_key(|one| !one.path.as_ref().is_some_and(|path| entry.packets.contains(&path.request)));
+    if let Some(finding) = about.first_mut() {
+        finding.is_placed = true;
+        label.tone = finding.tone.max(Tone::Warning);
+        label.finding = Some(finding.number);
+    }
+    label
+}
+
+const fn origin(kind: SourceKind) -> Origin {
+    match kind {
+        SourceKind::Internet => Origin::Internet,
+        SourceKind::Network => Origin::Networks,
+        SourceKind::Vpc | SourceKind::Group | SourceKind::Balancer | SourceKind::Nodes => Origin::Vpc,
+    }
+}
+
+/// Whether `outer` is a block around all of `inner`.
+fn surrounds(outer: &Source, inner: &Source) -> bool {
+    let [block] = outer.addresses.as_slice() else { return false };
+    outer.kind <= SourceKind::Vpc
+        && !inner.addresses.is_empty()
+        && inner.addresses.iter().all(|one| block.contains(one))
+}
+
+impl Wiring<'_> {
+    fn is_worth_showing(&self, entry: &TrafficEntry) -> bool {
+        let source = &self.matrix.sources[entry.source];
+        let is = |ports| entry.traffic == Some(RuleTraffic::of_packets(ports, Vec::new()));
+        let api = self.inventory.network.ports().api;
+        let is_api = entry.traffic.as_ref().is_some_and(|traffic| traffic.ports == (api..=api));
+        if entry.to == Role::Outbound || (source.kind == SourceKind::Balancer && is_api) {
+            return true;
+        }
+
+        if !entry.state.is_violation() {
+            let is_idle_internet = source.kind == SourceKind::Internet && entry.state == TrafficState::Unrouted;
+            let is_own_client = source.kind == SourceKind::Nodes && entry.to == Role::LoadBalancer;
+            if is(ProtocolPorts::TOO_LARGE) || is_idle_internet || is_own_client {
+                return false;
+            }
+        }
+        !self.matrix.entries.iter().any(|other| {
+            let says_it = other.state == entry.state
+                || (entry.state == TrafficState::Filtered && other.state == TrafficState::Open);
+            let is_wider = other.source != entry.source && surrounds(&self.matrix.sources[other.source], source);
+            other.to == entry.to && other.traffic == entry.traffic && says_it && is_wider
+        })
+    }
+
+    fn add_entry(&mut self, entry: &TrafficEntry, label: Label) {
+        let kind = self.matrix.sources[entry.source].kind;
+        let link = match (entry.to, kind) {
+            (Role::Outbound, _) => return self.add_outbound(entry, &label),
+            (Role::Nodes, SourceKind::Balancer) => return self.add_forwarded(entry, &label),
+            (Role::Nodes, SourceKind::Nodes) => Link::Peers,
+            (Role::Nodes, _) => Link::ToNodes(origin(kind)),
+            (Role::LoadBalancer, _) => Link::ToBalancer(origin(kind)),
+        };
+        self.add_from(entry.source, link, label);
+    }
+
+    /// Adds a label to each zone's wire from the load balancer. A violation appears only in the zones that it affects.
+    fn add_forwarded(&mut self, entry: &TrafficEntry, label: &Label) {
+        for (index, zone) in self.inventory.network.zones().iter().enumerate() {
+            if !entry.state.is_violation() || entry.packets.overlaps(&packets_to(vec![zone.private.into()])) {
+                self.add_label(Link::Forward(index), label.clone());
+            } else if entry.state == TrafficState::Blocked {
+                self.add_label(Link::Forward(index), Label { text: label.text.clone(), ..Label::default() });
+            }
+        }
+    }
+
+    fn add_outbound(&mut self, entry: &TrafficEntry, label: &Label) {
+        let network = self.inventory.network;
+        if network.vpc_id().is_some() {
+            return self.add_label(Link::Services, label.clone());
+        }
+
+        let working = Label { text: label.text.clone(), ..Label::default() };
+        for (index, zone) in network.zones().iter().enumerate() {
+            let from_zone = PacketSet::of(&[PacketBlock::between(vec![zone.private.into()], all_addresses())]);
+            if entry.state.is_violation() && entry.packets.overlaps(&from_zone) {
+                self.add_label(Link::Egress(index), label.clone());
+            } else if network.is_offline() {
+                self.add_label(Link::Egress(index), working.clone());
+            } else if self.inventory.nat_zone(zone).is_some() {
+                // The ports stand once, on the uplink.
+                self.add_label(Link::Egress(index), Label::default());
+                self.add_label(Link::Uplink, working.clone());
+            }
+        }
+    }
+
+    /// Draws the packet of a finding that no entry shows. Returns whether the picture has its path.
+    fn add_packet(&mut self, finding: &NumberedFinding<'_>) -> bool {
+        let Some(path) = finding.path.as_ref().filter(|_| finding.tone > Tone::Normal) else { return false };
+        let PacketPath { request, source, to, is_dropped, .. } = *path;
+        let label =
+            Label { text: ports_label(&path.traffic()), tone: finding.tone, is_dropped, finding: Some(finding.number) };
+        let zones = self.inventory.network.zones();
+        let zone_of = |address| zones.iter().position(|zone| IpNet::V4(zone.private).contains(&address));
+        let kind = self.matrix.sources[source].kind;
+
+        let link = match (to, kind) {
+            (Role::Outbound, _) if self.inventory.network.vpc_id().is_some() => Some(Link::Services),
+            // A packet that takes a wrong route does not pass the gateway.
+            (Role::Outbound, _) if finding.is_about_routes() && !is_dropped => None,
+            (Role::Outbound, _) => zone_of(request.source).map(Link::Egress),
+            (Role::Nodes, SourceKind::Balancer) => zone_of(request.destination).map(Link::Forward),
+            (Role::Nodes, SourceKind::Nodes) => Some(Link::Peers),
+            (Role::Nodes, _) => Some(Link::ToNodes(origin(kind))),
+            (Role::LoadBalancer, _) => self.scene.balancer.is_some().then_some(Link::ToBalancer(origin(kind))),
+        };
+        link.inspect(|link| self.add_from(source, *link, label)).is_some()
+    }
+
+    fn add_from(&mut self, source: usize, link: Link, label: Label) {
+        let ports = self.senders.entry(link).or_default().entry(source).or_default();
+        if !ports.contains(&label.text) {
+            ports.push(label.text.clone());
+        }
+        self.add_label(link, label);
+    }
+
+    fn add_label(&mut self, link: Link, label: Label) {
+        // A single node has no peer.
+        if link == Link::Peers && self.inventory.network.nodes().len() == 1 && label.tone == Tone::Normal {
+            return;
+        }
+        let labels = &mut self.scene.wires.entry(link).or_default().labels;
+        // Findings about the same ports on one wire share the label of the first.
+        let is_same = |other: &Label| *other == Label { finding: other.finding, ..label.clone() };
+        if let Some(known) = labels.iter_mut().find(|other| is_same(other)) {
+            known.finding = known.finding.or(label.finding);
+        } else {
+            labels.push(label);
+        }
+    }
+
+    fn add_s3_endpoint(&mut self) {
+        let exists = self.scene.services.as_ref().is_some_and(|endpoint| !endpoint.is_missing);
+        if exists && self.inventory.network.vpc_id().is_none() {
+            self.add_label(Link::Services, Label { text: "tcp/443".to_owned(), ..Label::default() });
+        }
+    }
+
+    fn add_senders(&mut self) {
+        let card = |title, links: &[Link]| {
+            let mut sources: Vec<usize> =
+                links.iter().filter_map(|link| self.senders.get(link)).flat_map(BTreeMap::keys).copied().collect();
+            sources.sort_unstable();
+            sources.dedup();
+            let lines: Vec<String> = sources.iter().map(|index| describe(&self.matrix.sources[*index])).collect();
+            (!lines.is_empty()).then(|| self.inventory.part(title, &lines))
+        };
+        let both = |origin| [Link::ToBalancer(origin), Link::ToNodes(origin)];
+
+        let internet = card("Internet", &both(Origin::Internet));
+        let networks = card("Private networks", &both(Origin::Networks));
+        let vpc_clients = card("Clients in the VPC", &[Link::ToBalancer(Origin::Vpc)]);
+        let vpc_hosts = card("Hosts in the VPC", &[Link::ToNodes(Origin::Vpc)]);
+        self.scene.internet = internet.or(self.scene.internet.take());
+        self.scene.networks = networks;
+        self.scene.vpc_clients = vpc_clients;
+        self.scene.vpc_hosts = vpc_hosts;
+    }
+
+    fn add_notes(&mut self) {
+        let mut notes = Vec::new();
+        for (link, senders) in &self.senders {
+            let Some(first) = senders.values().next() else { continue };
+            if first.len() <= CERTAINLY_SHOWN && senders.values().all(|ports| ports == first) {
+                continue;
+            }
+            let receiver = if matches!(link, Link::ToBalancer(_)) { "the load balancer" } else { "the nodes" };
+            for (source, ports) in senders {
+                let way = match link {
+                    Link::Peers => "Between the nodes".to_owned(),
+                    _ => format!("From {} to {receiver}", self.matrix.sources[*source].name),
+                };
+                notes.push(format!("{way}: {}", ports.join(", ")));
+            }
+        }
+
+        if notes.len() > MAX_NOTES {
+            notes.truncate(MAX_NOTES);
+            notes.push("For all sources, run: kvctl verify reachability".to_owned());
+        }
+        self.scene.notes.append(&mut notes);
+    }
+}
+
+/// Returns a source's line on its card, whose title already says "Internet" or "VPC".
+fn describe(source: &Source) -> String {
+    match source.addresses.as_slice() {
+        [block] if source.kind <= SourceKind::Vpc => block.to_string(),
+        _ => source.name.clone(),
+    }
+}

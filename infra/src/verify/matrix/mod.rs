@@ -1,0 +1,148 @@
+//! Who can reach what: the ports on which each source reaches each role of a cluster.
+//!
+//! `sources` divides all addresses into rows, `cells` compares each row's traffic with the specification, and `text`
+//! prints the result. The matrix uses the same layers as the checks, and decides no verdict.
+
+mod cells;
+mod sources;
+mod text;
+
+use packets::PacketSet;
+use serde::{Serialize, Serializer};
+
+pub(super) use self::sources::{Source, SourceKind};
+use super::checks::reachability::REQUIRED_KINDS;
+use super::layers::groups::{ResolvedGroups, RuleTraffic};
+use super::render::redact_text;
+use super::snapshot::Snapshot;
+use crate::network::{ClusterGroup, Network};
+use crate::resource::DesiredResource;
+
+/// The port of AWS's services.
+pub(super) const HTTPS: u16 = 443;
+
+/// A cluster's specification, and what was observed of it.
+#[derive(Clone, Copy)]
+pub struct ObservedNetwork<'a> {
+    pub network: &'a Network,
+    pub desired: &'a [DesiredResource],
+    pub snapshot: &'a Snapshot,
+    /// The values that must not be shown.
+    pub sensitive: &'a [String],
+}
+
+/// The traffic between sources and roles. It is serialized as the list of its entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TrafficMatrix {
+    /// The rows, from the outermost source to the nodes.
+    pub(super) sources: Vec<Source>,
+    pub(super) roles: Vec<Role>,
+    pub(super) entries: Vec<TrafficEntry>,
+    /// Whether the VPC's routes and ACLs are known. Those of an existing VPC are followed only for intended traffic.
+    is_own_vpc: bool,
+}
+
+/// A column of the matrix.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Role {
+    LoadBalancer,
+    Nodes,
+    /// The internet, or without NAT gateways the VPC endpoints.
+    Outbound,
+}
+
+/// The ports of one rule, from one source to one role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(super) struct TrafficEntry {
+    /// The index in [`TrafficMatrix::sources`].
+    #[serde(skip)]
+    pub(super) source: usize,
+    from: String,
+    pub(super) to: Role,
+    /// For example `tcp/8080`.
+    pub(super) ports: String,
+    pub(super) state: TrafficState,
+    /// The protocols and ports, without addresses; `None` if they cannot be read.
+    #[serde(skip)]
+    pub(super) traffic: Option<RuleTraffic>,
+    /// The packets that are in this state.
+    #[serde(skip)]
+    pub(super) packets: PacketSet,
+}
+
+/// How some traffic compares with the specification, in ascending order of urgency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum TrafficState {
+    /// A rule of the specification admits it, but no route leads from the source to the role.
+    Unrouted,
+    /// It is intended, and arrives.
+    Allowed,
+    /// The rule's sources or ports could not be read.
+    Unknown,
+    /// It is not intended. A security group admits it, but a network ACL or a route drops it.
+    Filtered,
+    /// It is intended, but some of it does not arrive.
+    Blocked,
+    /// It is not intended, and some of it arrives.
+    Open,
+}
+
+impl TrafficState {
+    pub(super) fn is_violation(self) -> bool {
+        self > Self::Allowed
+    }
+}
+
+impl TrafficMatrix {
+    /// Returns `None` if the cluster has no security groups, or if a layer could not be read.
+    #[must_use]
+    pub fn of(seen: ObservedNetwork<'_>) -> Option<Self> {
+        let ObservedNetwork { network, desired, snapshot, sensitive } = seen;
+        let plan = super::plan_drift_repair(desired, snapshot);
+        let groups = ResolvedGroups::of(network, snapshot, &plan);
+        let mut unread = snapshot.observed.unseen.iter().flat_map(|unseen| &unseen.kinds);
+        if unread.any(|kind| REQUIRED_KINDS.contains(kind))
+            || ClusterGroup::ALL.iter().all(|one| groups.id(*one).is_none())
+        {
+            return None;
+        }
+
+        let receivers = cells::receivers(seen, &plan, &groups);
+        let mut sources = sources::list(network, &groups, &receivers);
+        let mut entries = cells::entries(seen, &plan, &receivers, &sources);
+
+        for source in &mut sources {
+            source.name = redact_text(&source.name, sensitive);
+        }
+        for entry in &mut entries {
+            entry.from.clone_from(&sources[entry.source].name);
+            entry.ports = redact_text(&entry.ports, sensitive);
+        }
+        let roles = receivers.iter().map(|receiver| receiver.role).chain([Role::Outbound]).collect();
+        Some(Self { sources, roles, entries, is_own_vpc: network.vpc_id().is_none() })
+    }
+
+    fn cell(&self, source: usize, role: Role) -> impl Iterator<Item = &TrafficEntry> {
+        self.entries.iter().filter(move |entry| entry.source == source && entry.to == role)
+    }
+}
+
+impl Serialize for TrafficMatrix {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.entries.serialize(serializer)
+    }
+}
+
+/// Describes a protocol and its ports in one word. ICMP has its type and code, as in cluster.yaml.
+pub(super) fn ports_label(traffic: &RuleTraffic) -> String {
+    let label = traffic.ports_label();
+    let Some((protocol @ ("icmp" | "icmpv6"), ports)) = label.split_once('/') else { return label };
+    let [kind, code] = traffic.ports.start().to_be_bytes();
+    match traffic.ports.len() {
+        _ if ports == "all" => label.clone(),
+        1 => format!("{protocol}/{kind}/{code}"),
+        _ => format!("{protocol}/{kind}"),
+    }
+}

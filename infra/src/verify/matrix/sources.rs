@@ -1,0 +1,173 @@
+//! Divides all addresses into the rows of the matrix.
+//!
+//! An address belongs to the narrowest source that has it: the members of a security group, then the blocks that rules
+//! and routes name, the VPC among them, and finally the internet.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use ipnet::IpNet;
+use packets::{PacketBlock, PacketSet, all_addresses};
+
+use super::cells::Receiver;
+use crate::network::{ClusterGroup, Network, PRIVATE_CIDRS, RulePeer};
+use crate::resource::Peer;
+use crate::verify::layers::groups::{GroupRule, ResolvedGroups, RulePeerKind};
+use crate::verify::layers::internet::is_internet;
+
+/// The most rows for blocks that only unintended rules name. Further blocks count as part of the source around them.
+const MAX_UNINTENDED_BLOCKS: usize = 8;
+
+/// A row of the matrix.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) name: String,
+    pub(crate) kind: SourceKind,
+    /// The addresses, with those of the narrower sources among them.
+    pub(crate) addresses: Vec<IpNet>,
+    /// All packets from the addresses that belong to no narrower source.
+    pub(crate) packets: PacketSet,
+}
+
+/// Where a source is, from the outside inwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SourceKind {
+    Internet,
+    /// Private addresses that are not known to be in the VPC.
+    Network,
+    Vpc,
+    /// The members of a security group that is not the cluster's.
+    Group,
+    Balancer,
+    Nodes,
+}
+
+impl Source {
+    fn new(name: &str, kind: SourceKind, addresses: Vec<IpNet>) -> Self {
+        Self { name: name.to_owned(), kind, packets: packets_from(&addresses), addresses }
+    }
+}
+
+fn packets_from(addresses: &[IpNet]) -> PacketSet {
+    PacketSet::of(&[PacketBlock::between(addresses.to_vec(), all_addresses())])
+}
+
+/// Returns the sources, which share no address, from the outside inwards.
+pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Receiver<'_>]) -> Vec<Source> {
+    let mut sources = Vec::new();
+    let mut taken = PacketSet::none();
+    let mut add = |mut source: Source, taken: &mut PacketSet| {
+        source.packets = source.packets.difference(taken);
+        *taken = taken.union(&source.packets);
+        if !source.packets.is_empty() || source.kind >= SourceKind::Balancer {
+            sources.push(source);
+        }
+    };
+
+    // The narrowest come first, because each source takes its addresses from the later ones.
+    for source in group_sources(network, groups, receivers) {
+        add(source, &mut taken);
+    }
+    taken = taken.union(&packets_from(&groups.placeholder_addresses()));
+    let mut blocks = Vec::from_iter(named_blocks(network, receivers));
+    blocks.sort_by_key(|block| (Reverse(block.prefix_len()), *block));
+    for block in blocks {
+        add(block_source(network, block), &mut taken);
+    }
+
+    // Unreadable rules have no addresses, but need a row.
+    let unread = receivers.iter().flat_map(|receiver| &receiver.rules).filter(|rule| rule.form.is_err());
+    let names: BTreeSet<String> = unread.map(|rule| peer_name(rule)).collect();
+    sources.extend(names.iter().map(|name| Source::new(name, SourceKind::Network, Vec::new())));
+
+    sources.sort_by_key(|source| (source.kind, source.addresses.first().map(IpNet::prefix_len)));
+    sources
+}
+
+/// Returns the name of the row for a rule whose peer is not a known block.
+pub(super) fn peer_name(rule: &GroupRule<'_>) -> String {
+    match (&rule.peer, &rule.rule.peer) {
+        (RulePeerKind::Foreign(name), _) if !name.is_empty() => (*name).to_owned(),
+        (_, Peer::Cidr(text) | Peer::PrefixList(text)) => text.clone(),
+        (_, Peer::Group(group)) => group.to_string(),
+    }
+}
+
+fn group_sources(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Receiver<'_>]) -> Vec<Source> {
+    let members = |group| groups.id(group).map(|id| groups.members_of(id)).unwrap_or_default();
+    let mut nodes: Vec<IpNet> = network.nodes().iter().map(|node| IpNet::V4(node.address.into())).collect();
+    nodes.extend([ClusterGroup::Nodes, ClusterGroup::Monitoring].into_iter().flat_map(members));
+    let mut sources = vec![Source::new("nodes", SourceKind::Nodes, nodes)];
+    if network.has_load_balancer() {
+        sources.push(Source::new("load balancer", SourceKind::Balancer, members(ClusterGroup::LoadBalancer)));
+    }
+
+    for receiver in receivers {
+        for intended in &receiver.intended {
+            if let RulePeer::Foreign(id) = intended.rule.other {
+                sources.push(Source::new(&id.to_string(), SourceKind::Group, intended.form.remotes.clone()));
+            }
+        }
+    }
+    for rule in receivers.iter().flat_map(|receiver| &receiver.rules) {
+        if let (RulePeerKind::Foreign(_), Ok(form)) = (&rule.peer, &rule.form) {
+            sources.push(Source::new(&peer_name(rule), SourceKind::Group, form.remotes.clone()));
+        }
+    }
+    sources
+}
+
+fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet> {
+    let mut blocks = BTreeSet::from([IpNet::default()]);
+    // An existing VPC is not trusted as a whole, so no rule is about its block.
+    if network.vpc_id().is_none() {
+        blocks.insert(network.vpc().into());
+    }
+    blocks.extend(network.joined_routes().iter().map(|route| IpNet::V4(route.destination)));
+    for intended in receivers.iter().flat_map(|receiver| &receiver.intended) {
+        if let RulePeer::Cidr(block) = intended.rule.other {
+            blocks.insert(block.into());
+        }
+    }
+
+    let mut unintended = BTreeSet::new();
+    for receiver in receivers {
+        let rules =
+            receiver.rules.iter().filter(|rule| matches!(rule.peer, RulePeerKind::Addresses | RulePeerKind::List));
+        for form in rules.filter_map(|rule| rule.form.as_ref().ok()) {
+            if !receiver.unintended_packets(form).is_empty() {
+                unintended.extend(form.remotes.iter().map(IpNet::trunc));
+            }
+        }
+    }
+    // IPv6 has no row of its own to fall back on.
+    if unintended.iter().any(|block| block.addr().is_ipv6()) {
+        blocks.insert(IpNet::V6(ipnet::Ipv6Net::default()));
+    }
+    unintended.retain(|block| !blocks.contains(block) && !is_internet(&[*block], &[]));
+    blocks.extend(unintended.into_iter().take(MAX_UNINTENDED_BLOCKS));
+    blocks
+}
+
+fn block_source(network: &Network, block: IpNet) -> Source {
+    let is_own_vpc = network.vpc_id().is_none();
+    let vpc = IpNet::V4(network.vpc());
+    let is_private = PRIVATE_CIDRS.iter().any(|private| private.contains(&block))
+        || network.joined_routes().iter().any(|route| IpNet::V4(route.destination).contains(&block));
+    let faces_internet = is_own_vpc || (network.has_load_balancer() && !network.is_internal());
+
+    let kind = if network.known_vpc().is_some() && vpc.contains(&block) {
+        SourceKind::Vpc
+    } else if is_private || !faces_internet {
+        SourceKind::Network
+    } else {
+        SourceKind::Internet
+    };
+    let name = match kind {
+        SourceKind::Internet if block == IpNet::default() => "the internet",
+        SourceKind::Network if block == IpNet::default() => "any address",
+        SourceKind::Vpc if block == vpc => "the VPC",
+        _ => &block.to_string(),
+    };
+    Source::new(name, kind, vec![block])
+}

@@ -1,0 +1,205 @@
+//! Prints the matrix as a table of at most 80 columns, or as Markdown.
+//!
+//! Violations have marks as well as colours, and a legend explains the marks that occur.
+
+use super::{Role, SourceKind, TrafficEntry, TrafficMatrix, TrafficState};
+use crate::verify::render::{ReportHighlight, escape_cell};
+
+const MAX_WIDTH: usize = 80;
+const GAP: &str = "  ";
+/// Fits a security group's id. Longer names continue on the next line.
+const MAX_SOURCE_WIDTH: usize = 20;
+/// Fits `!(tcp/10000-20000)`. Three such columns and the sources fill [`MAX_WIDTH`].
+const MIN_CELL_WIDTH: usize = 18;
+
+const OWNER_NOTE: &str = "The VPC owner's routes and ACLs are followed only for the cluster's own traffic.";
+
+/// Each state that has a mark, with its meaning.
+const LEGEND: [(TrafficState, &str); 5] = [
+    (TrafficState::Open, "not in the specification, and it arrives"),
+    (TrafficState::Filtered, "not in the specification; only an ACL or a route stops it"),
+    (TrafficState::Blocked, "in the specification, but blocked"),
+    (TrafficState::Unknown, "the rule's sources could not be read"),
+    (TrafficState::Unrouted, "in the specification, but no route leads there"),
+];
+
+/// A word of a cell.
+struct Word {
+    text: String,
+    highlight: Option<ReportHighlight>,
+}
+
+impl Word {
+    fn plain(text: &str) -> Self {
+        Self { text: text.to_owned(), highlight: None }
+    }
+
+    fn marked(ports: &str, state: TrafficState) -> Self {
+        let (text, highlight) = match state {
+            TrafficState::Allowed => (ports.to_owned(), None),
+            TrafficState::Unrouted => (format!("({ports})"), None),
+            TrafficState::Unknown => (format!("?{ports}"), Some(ReportHighlight::Warning)),
+            TrafficState::Filtered => (format!("!({ports})"), Some(ReportHighlight::Warning)),
+            TrafficState::Blocked => (format!("✗{ports}"), Some(ReportHighlight::Bad)),
+            TrafficState::Open => (format!("!{ports}"), Some(ReportHighlight::Bad)),
+        };
+        Self { text, highlight }
+    }
+
+    fn width(&self) -> usize {
+        self.text.chars().count()
+    }
+}
+
+impl Role {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::LoadBalancer => "load balancer",
+            Self::Nodes => "nodes",
+            Self::Outbound => "outbound",
+        }
+    }
+}
+
+impl TrafficMatrix {
+    /// Renders the table and its legend. The caller supplies a function that colours words.
+    pub fn render_table(&self, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
+        let titles =
+            std::iter::once("FROM \\ TO".to_owned()).chain(self.roles.iter().map(|role| role.name().to_uppercase()));
+        let mut rows: Vec<Vec<Vec<Word>>> = vec![titles.map(|title| vec![Word::plain(&title)]).collect()];
+        for (index, source) in self.sources.iter().enumerate() {
+            let cells = self.roles.iter().map(|role| self.words(index, *role));
+            rows.push(std::iter::once(name_pieces(&source.name)).chain(cells).collect());
+        }
+
+        let widths = column_widths(&rows);
+        let mut lines: Vec<String> = rows.iter().flat_map(|row| row_lines(row, &widths, paint)).collect();
+
+        let mut footnotes = Vec::new();
+        for (word, meaning) in self.legend() {
+            footnotes.push(format!("{}{GAP}{meaning}", cell_line(&[&word], 7, paint)));
+        }
+        if !self.is_own_vpc {
+            footnotes.push(OWNER_NOTE.to_owned());
+        }
+        if !footnotes.is_empty() {
+            lines.push(String::new());
+            lines.append(&mut footnotes);
+        }
+        lines.join("\n")
+    }
+
+    /// Renders the table and its legend as Markdown.
+    #[must_use]
+    pub fn render_markdown(&self) -> String {
+        let code = |word: &Word| match word.highlight {
+            Some(_) => format!("**`{}`**", word.text),
+            None => format!("`{}`", word.text),
+        };
+        let titles: Vec<&str> = self.roles.iter().map(|role| role.name()).collect();
+        let mut text = format!("| from | {} |\n|---|{}", titles.join(" | "), "---|".repeat(titles.len()));
+        for (index, source) in self.sources.iter().enumerate() {
+            text.push_str(&format!("\n| {} |", escape_cell(&source.name)));
+            for role in &self.roles {
+                let words: Vec<String> = self.cell(index, *role).map(|entry| code(&entry_word(entry))).collect();
+                text.push_str(&format!(" {} |", words.join(" ")));
+            }
+        }
+
+        for (word, meaning) in self.legend() {
+            text.push_str(&format!("\n\n{}: {meaning}", code(&word)));
+        }
+        if !self.is_own_vpc {
+            text.push_str(&format!("\n\n{OWNER_NOTE}"));
+        }
+        text
+    }
+
+    /// Returns a cell's words. It has a dash if nothing is admitted, and is blank if the pair is not evaluated.
+    fn words(&self, source: usize, role: Role) -> Vec<Word> {
+        let mut words: Vec<Word> = self.cell(source, role).map(entry_word).collect();
+        let is_evaluated = match role {
+            Role::LoadBalancer => self.sources[source].kind != SourceKind::Balancer,
+            Role::Nodes => true,
+            Role::Outbound => false,
+        };
+        if words.is_empty() && is_evaluated {
+            words.push(Word::plain("-"));
+        }
+        words
+    }
+
+    fn legend(&self) -> impl Iterator<Item = (Word, &'static str)> {
+        let used = LEGEND.into_iter().filter(|(state, _)| self.entries.iter().any(|entry| entry.state == *state));
+        used.map(|(state, meaning)| (Word::marked("port", state), meaning))
+    }
+}
+
+fn entry_word(entry: &TrafficEntry) -> Word {
+    Word::marked(&entry.ports, entry.state)
+}
+
+/// Cuts a name into pieces that fit its column. Only ASCII is kept as it is, because it has a known width and cannot
+/// control a terminal.
+fn name_pieces(name: &str) -> Vec<Word> {
+    let mut letters = Vec::new();
+    for letter in name.chars() {
+        if letter == ' ' || letter.is_ascii_graphic() {
+            letters.push(letter);
+        } else {
+            letters.extend(letter.escape_default());
+        }
+    }
+    letters.chunks(MAX_SOURCE_WIDTH).map(|piece| Word::plain(&String::from_iter(piece))).collect()
+}
+
+/// Returns the width of each column: that of its longest cell, less what the widest columns must give up.
+fn column_widths(rows: &[Vec<Vec<Word>>]) -> Vec<usize> {
+    let natural = |column: usize| {
+        let widths = rows.iter().map(|row| row[column].iter().map(|word| word.width() + 1).sum::<usize>());
+        widths.max().unwrap_or(0).saturating_sub(1)
+    };
+    let mut widths: Vec<usize> = (0..rows[0].len()).map(natural).collect();
+    widths[0] = widths[0].min(MAX_SOURCE_WIDTH);
+
+    while widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1) > MAX_WIDTH {
+        let Some(widest) = widths[1..].iter_mut().filter(|width| **width > MIN_CELL_WIDTH).max() else { break };
+        *widest -= 1;
+    }
+    widths
+}
+
+fn row_lines(row: &[Vec<Word>], widths: &[usize], paint: &dyn Fn(ReportHighlight, &str) -> String) -> Vec<String> {
+    let cells: Vec<Vec<Vec<&Word>>> = row.iter().zip(widths).map(|(words, width)| wrap(words, *width)).collect();
+    let line = |index: usize| {
+        let parts = cells
+            .iter()
+            .zip(widths)
+            .map(|(lines, width)| cell_line(lines.get(index).map_or(&[], Vec::as_slice), *width, paint));
+        parts.collect::<Vec<_>>().join(GAP).trim_end().to_owned()
+    };
+    (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
+}
+
+fn wrap(words: &[Word], width: usize) -> Vec<Vec<&Word>> {
+    let mut lines: Vec<Vec<&Word>> = Vec::new();
+    for word in words {
+        match lines.last_mut() {
+            Some(line) if line.iter().map(|one| one.width() + 1).sum::<usize>() + word.width() <= width => {
+                line.push(word);
+            }
+            _ => lines.push(vec![word]),
+        }
+    }
+    lines
+}
+
+/// Joins words and pads them to the width, which colours do not count towards.
+fn cell_line(words: &[&Word], width: usize, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
+    let used = words.iter().map(|word| word.width() + 1).sum::<usize>().saturating_sub(1);
+    let painted: Vec<String> = words
+        .iter()
+        .map(|word| word.highlight.map_or_else(|| word.text.clone(), |highlight| paint(highlight, &word.text)))
+        .collect();
+    format!("{}{}", painted.join(" "), " ".repeat(width.saturating_sub(used)))
+}

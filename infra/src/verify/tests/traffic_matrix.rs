@@ -1,0 +1,147 @@
+//! Tests the matrix of `verify reachability`: its table, and that it agrees with the checks on every seeded defect.
+
+use super::fixture::VerifyFixture;
+use super::{defects, fixture_with_edits};
+use crate::network::{NetworkSpec, RouteSpec, RuleSpec};
+use crate::verify::check::Topic;
+use crate::verify::finding::VerifyVerdict;
+use crate::verify::matrix::{ObservedNetwork, TrafficMatrix, TrafficState};
+use crate::verify::verify;
+
+impl VerifyFixture {
+    pub(super) fn observed_network(&self) -> ObservedNetwork<'_> {
+        ObservedNetwork { network: &self.network, desired: &self.desired, snapshot: &self.snapshot, sensitive: &[] }
+    }
+}
+
+fn table(fixture: &VerifyFixture) -> String {
+    let matrix = TrafficMatrix::of(fixture.observed_network()).expect("the cluster exists");
+    let text = matrix.render_table(&|_, word| word.to_owned());
+    assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    text
+}
+
+#[test]
+fn reference_network_has_no_marks() {
+    insta::assert_snapshot!(table(&VerifyFixture::healthy()), @r"
+    FROM \ TO      LOAD BALANCER      NODES                   OUTBOUND
+    the internet   tcp/8080 icmp/3/4  -
+    the VPC        tcp/8080 icmp/3/4  tcp/8080 tcp/9090
+                                      tcp/9100
+    load balancer                     tcp/8080 tcp/9090
+                                      tcp/9100
+    nodes          tcp/8080 icmp/3/4  tcp/7946 tcp/8080       tcp/53 tcp/443 udp/53
+                                      tcp/9090 tcp/9100       udp/123
+                                      udp/7947
+    ");
+}
+
+#[test]
+fn each_kind_of_violation_has_its_mark() {
+    let edits = "sg-add nodes in tcp 22 0.0.0.0/0; sg-add lb in tcp 8443 198.51.100.0/24; \
+        sg-add nodes in tcp 8080 pl-unread; sg-neighbour sg-jenkins vpc 10.0.96.20; \
+        sg-add nodes in tcp 7946 sg-jenkins; acl-remove private in 220; route-remove private-us-east-1b 0.0.0.0/0";
+    insta::assert_snapshot!(table(&fixture_with_edits(edits)), @r"
+    FROM \ TO        LOAD BALANCER         NODES                 OUTBOUND
+    the internet     tcp/8080 icmp/3/4     !(tcp/22)
+    198.51.100.0/24  tcp/8080 !tcp/8443    !(tcp/22)
+                     icmp/3/4
+    pl-unread        -                     ?tcp/8080
+    the VPC          tcp/8080 icmp/3/4     !tcp/22 tcp/8080
+                                           tcp/9090 tcp/9100
+    sg-jenkins-name  tcp/8080 icmp/3/4     !(tcp/22) !tcp/7946
+                                           tcp/8080 tcp/9090
+                                           tcp/9100
+    load balancer                          !(tcp/22) tcp/8080
+                                           tcp/9090 tcp/9100
+    nodes            tcp/8080 icmp/3/4     !(tcp/22) tcp/7946    ✗tcp/53 ✗tcp/443
+                                           tcp/8080 tcp/9090     ✗udp/53 ✗udp/123
+                                           tcp/9100 ✗udp/7947
+
+    !port    not in the specification, and it arrives
+    !(port)  not in the specification; only an ACL or a route stops it
+    ✗port    in the specification, but blocked
+    ?port    the rule's sources could not be read
+    ");
+}
+
+#[test]
+fn internal_load_balancer_is_reached_only_through_routes() {
+    let route = RouteSpec { destination: "172.16.0.0/12".to_owned(), target: "pcx-01234567".to_owned() };
+    let [group, direction, protocol, ports, peer, description] =
+        ["nodes", "in", "tcp", "9200", "192.168.0.0/16", "search"].map(str::to_owned);
+    let spec = NetworkSpec {
+        load_balancer: Some("internal".to_owned()),
+        routes: vec![route],
+        rules: vec![RuleSpec { group, direction, protocol, ports, peer, description }],
+        ..NetworkSpec::default()
+    };
+    let fixture = VerifyFixture::of(spec);
+
+    assert_eq!(fixture.report().findings, Vec::new());
+    insta::assert_snapshot!(table(&fixture), @r"
+    FROM \ TO       LOAD BALANCER         NODES                 OUTBOUND
+    the internet    (tcp/8080)            -
+                    (icmp/3/4)
+    172.16.0.0/12   tcp/8080 icmp/3/4     -
+    192.168.0.0/16  (tcp/8080)            (tcp/9200)
+                    (icmp/3/4)
+    the VPC         tcp/8080 icmp/3/4     tcp/8080 tcp/9090
+                                          tcp/9100
+    load balancer                         tcp/8080 tcp/9090
+                                          tcp/9100
+    nodes           tcp/8080 icmp/3/4     tcp/7946 tcp/8080     tcp/53 tcp/443
+                                          tcp/9090 tcp/9100     udp/53 udp/123
+                                          udp/7947
+
+    (port)   in the specification, but no route leads there
+    ");
+}
+
+#[test]
+fn long_names_and_wide_cells_fit_and_control_no_terminal() {
+    let mut fixture = fixture_with_edits(
+        "sg-neighbour sg-other vpc 10.0.96.20; sg-add nodes in tcp 10000-20000 sg-other; \
+         sg-add lb in udp 10000-20000 0.0.0.0/0; sg-add lb in tcp 100-1000 0.0.0.0/0; \
+         sg-add nodes in udp 10000-20000 2001:db8:1234:5678:9abc:def0::/96",
+    );
+    let groups = fixture.snapshot.surroundings.groups.as_mut().expect("taken");
+    groups.get_mut("sg-other").expect("added").name = "\u{1b}[2J名前".repeat(9);
+
+    let text = table(&fixture);
+
+    assert!(text.contains(r"\u{1b}[2J") && text.is_ascii(), "{text}");
+}
+
+#[test]
+fn a_route_of_any_zone_opens_the_nodes() {
+    for zone in ["a", "b", "c"] {
+        let fixture = fixture_with_edits(&format!(
+            "sg-add nodes in tcp 7946 198.51.100.0/24; acl-add private in 90 allow 6 7946 0.0.0.0/0; \
+             route-target private-us-east-1{zone} 0.0.0.0/0 igw"
+        ));
+        let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
+
+        assert!(table(&fixture).contains("!tcp/7946"), "{zone}");
+        assert_eq!(report.findings.iter().map(|one| one.id.as_str()).collect::<Vec<_>>(), ["KV-REACH-002"], "{zone}");
+    }
+}
+
+#[test]
+fn reachability_alone_fails_if_the_matrix_shows_open_or_blocked_traffic() {
+    let stride = if std::env::var_os("KVSTORE_DEEP").is_some() { 1 } else { 9 };
+    let mut wrong = Vec::new();
+    for defect in defects().filter(|defect| defect.file != "attributes.txt").step_by(stride) {
+        let fixture = fixture_with_edits(defect.edits);
+        let Some(matrix) = TrafficMatrix::of(fixture.observed_network()) else { continue };
+        let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
+
+        // Path MTU discovery is no connection, and has checks of its own.
+        let mut entries = matrix.entries.iter().filter(|entry| entry.ports != "icmp/3/4");
+        let is_marked = entries.any(|entry| entry.state >= TrafficState::Blocked);
+        if is_marked != (report.verdict == VerifyVerdict::Fail) {
+            wrong.push(format!("{}\n{}\n{:?}", defect.line, table(&fixture), report.findings));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
