@@ -28,10 +28,13 @@ for candidate in python3.13 python3.12 python3.11 python3; do
     fi
 done
 [ -n "$python" ] || give_up "Python 3.11 or newer with venv is missing (get it: apt install python3 python3-venv)"
+echo "Installing the AWS emulator in $folder. This happens once, and takes a minute or two." >&2
+quiet=--quiet
+[ ! -t 2 ] || quiet=
 rm -rf "$folder"
 mkdir -p "$folder"
 "$python" -m venv "$folder/venv" >&2
-"$folder/venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps --requirement "$requirements" >&2 ||
+"$folder/venv/bin/python" -m pip install $quiet --disable-pip-version-check --no-deps --requirement "$requirements" >&2 ||
     give_up "its packages cannot be installed (see above)"
 "$folder/venv/bin/python" -m pip check >&2 || give_up "its packages do not fit together (see above)"
 echo "$wanted" >"$folder/made-from"

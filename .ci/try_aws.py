@@ -1,7 +1,8 @@
 """Starts the AWS emulator, opens a shell whose `kvctl` and `aws` reach only it, and removes everything afterwards.
 
 Usage: try_aws.py PROGRAMS [--nodes]. `try-aws.sh` installs what this needs, and passes `--nodes` inside a network
-namespace, where the emulator's instances can run the real kvnode.
+namespace, where the emulator's instances can run the real kvnode. `try_aws_relay.py` lets the user's browser into that
+namespace, and `try_aws_tour.py` prompts for the steps of the tour.
 """
 
 import argparse
@@ -17,6 +18,8 @@ from pathlib import Path
 from types import FrameType
 
 import supervise
+import try_aws_relay
+import try_aws_tour
 
 REPOSITORY = Path(__file__).resolve().parents[1]
 EMULATOR = REPOSITORY / "kvctl/tests/aws/emulator"
@@ -29,15 +32,23 @@ This shell's `kvctl` and `aws` talk to an emulator on this machine. They do not 
   {nodes}
 The tour is in docs/aws/try.md. `exit` stops everything, and deletes this directory.
 """
-REAL_NODES = "real       kvctl, and a kvnode process for each instance"
+REAL_NODES = "real       kvctl, and a kvnode process for each instance; `kvctl dashboard` shows them"
 NO_NODES = """no nodes   the emulator calls every instance healthy, so commands for keys and nodes fail.
              Real nodes need `ip`, `curl` and unprivileged user namespaces."""
+# Only one port leads from the user's browser into the shell's network.
+ON_RELAYED_PORT = """if [ "$1" = dashboard ]; then
+    case " $* " in
+    *" --port"*) echo "your browser can reach only --port {port} of this shell" >&2 ;;
+    *) set -- "$@" --port {port} ;;
+    esac
+fi
+"""
 
 
-def write_command(path: Path, command: list[str], environment: dict[str, str]) -> None:
+def write_command(path: Path, command: list[str], environment: dict[str, str], prelude: str = "") -> None:
     """Writes a wrapper that sets its own environment, so that no variable of the shell can redirect the command."""
     variables = [f"{name}={value}" for name, value in environment.items()]
-    path.write_text(f'#!/bin/sh\nexec env -i {shlex.join(variables + command)} "$@"\n')
+    path.write_text(f'#!/bin/sh\n{prelude}exec env -i {shlex.join(variables + command)} "$@"\n')
     path.chmod(0o755)
 
 
@@ -68,7 +79,7 @@ def run_nodes_on_instances(port: int, directory: Path) -> None:
         sys.exit("the emulator refused to run nodes; delete target/emulator to install it again")
 
 
-def install_commands(programs: Path, directory: Path, port: int, environment: dict[str, str]) -> None:
+def install_commands(programs: Path, directory: Path, port: int, environment: dict[str, str], prelude: str) -> None:
     aws = environment | {
         "AWS_ENDPOINT_URL": f"http://127.0.0.1:{port}",
         "AWS_ACCESS_KEY_ID": "testing",
@@ -82,7 +93,7 @@ def install_commands(programs: Path, directory: Path, port: int, environment: di
     commands = directory / "bin"
     # The emulator is faster than AWS, so kvctl polls more often.
     kvctl = aws | {"KVCTL_AWS_LOOPBACK_ONLY": "1", "KVCTL_AWS_HASTE": "10", "KVCTL_AWS_RATE": "1000"}
-    write_command(commands / "kvctl", [str(programs / "kvctl")], kvctl)
+    write_command(commands / "kvctl", [str(programs / "kvctl")], kvctl, prelude)
     cli = aws | {"PYTHONPATH": str(REPOSITORY / "target/tools/aws-cli")}
     write_command(commands / "aws", [sys.executable, "-m", "awscli"], cli)
     plugin = shlex.join([sys.executable, "-B", str(EMULATOR / "session_manager_plugin.py")])
@@ -96,14 +107,20 @@ def run_shell(programs: Path, directory: Path, has_nodes: bool) -> None:
     (directory / "bin").mkdir()
     environment = {name: os.environ[name] for name in INHERITED if name in os.environ}
     environment |= {"HOME": str(home), "TMPDIR": str(directory), "PATH": f"{directory / 'bin'}:{os.environ['PATH']}"}
+
+    print("Starting the emulator.", flush=True)
     port = start_emulator(directory, environment)
+    prelude = ""
     if has_nodes:
         run_nodes_on_instances(port, directory)
-    install_commands(programs, directory, port, environment)
+        prelude = ON_RELAYED_PORT.format(port=try_aws_relay.start())
+    install_commands(programs, directory, port, environment, prelude)
+
     print(BANNER.format(nodes=REAL_NODES if has_nodes else NO_NODES), flush=True)
     # The user's own start-up files could export credentials, or put another kvctl first.
-    shell = ["bash", "--noprofile", "--norc"]
-    subprocess.run(shell, cwd=home, env=environment | {"PS1": "(emulated AWS) $ "}, check=False)
+    start_up = directory / "bashrc"
+    start_up.write_text(try_aws_tour.start_up_file((REPOSITORY / "docs/aws/try.md").read_text()))
+    subprocess.run(["bash", "--noprofile", "--rcfile", str(start_up)], cwd=home, env=environment, check=False)
 
 
 def stop(number: int, _frame: FrameType | None) -> None:

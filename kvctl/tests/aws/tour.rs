@@ -1,7 +1,7 @@
 //! The tour of `docs/aws/try.md` runs as printed in the shell of `make try-aws`, for a user who has credentials.
 
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use testkit::transcript::{self, Step};
@@ -15,6 +15,19 @@ $ kvctl kv get greeting
 hello
 $ kvctl cluster status
 HEALTHY...";
+
+/// Serves the dashboard until [`BROWSER`] has seen it. `OUTSIDE` stands for the directory that both use.
+const DASHBOARD: &str = "
+$ kvctl dashboard >OUTSIDE/link &
+$ for _ in $(seq 600); do [ -e OUTSIDE/seen ] && break; sleep 0.1; done; kill $!";
+
+/// Opens the dashboard's link from outside the shell and its network, and prints the dashboard and the nodes.
+const BROWSER: &str = r#"
+until [ -s link ]; do [ -e "$PWD" ] || exit; sleep 0.1; done
+link=$(cat link)
+get() { curl --silent --show-error --noproxy '*' --max-time 25 --location --cookie jar --cookie-jar jar "$1"; }
+get "$link" && get "${link%%/\?*}/v1/nodes"
+touch seen"#;
 
 /// Variables that would lead elsewhere, if the shell or its commands kept them.
 const OWN_SETTINGS: [(&str, &str); 4] = [
@@ -41,14 +54,21 @@ fn processes_in(directory: &Path) -> Vec<String> {
     ours.map(|process| read(&process, "cmdline")).collect()
 }
 
+fn programs_argument() -> String {
+    format!("PROGRAMS={}", Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a directory").display())
+}
+
+fn repository_root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
 /// Types the steps into the shell, and returns its greeting. Programs in `home` come first in `PATH`.
 fn take_tour(home: &Path, steps: &[Step]) -> String {
     let temporary = home.join("tmp");
     std::fs::create_dir(&temporary).expect("a directory");
-    let programs = Path::new(env!("CARGO_BIN_EXE_kvctl")).parent().expect("a directory");
     let mut make = Command::new("make");
-    make.arg("try-aws").arg(format!("PROGRAMS={}", programs.display()));
-    make.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).env_remove("MAKEFLAGS");
+    make.arg("try-aws").arg(programs_argument());
+    make.current_dir(repository_root()).env_remove("MAKEFLAGS");
     make.env("PATH", format!("{}:{}", home.display(), std::env::var("PATH").expect("PATH")));
     make.env("TMPDIR", &temporary).envs(OWN_SETTINGS);
     let mut shell = make.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("make runs");
@@ -78,7 +98,15 @@ fn tour_runs_as_printed_with_real_nodes() {
         return;
     }
     let home = tempfile::tempdir().expect("a directory");
-    let greeting = take_tour(home.path(), &tour_steps(WITH_NODES));
+    let mut browser = Command::new("sh");
+    browser.args(["-c", BROWSER]).current_dir(home.path()).stdout(Stdio::piped());
+    let browser = browser.spawn().expect("a shell");
+
+    let steps = WITH_NODES.to_owned() + &DASHBOARD.replace("OUTSIDE", &home.path().display().to_string());
+    let greeting = take_tour(home.path(), &tour_steps(&steps));
+    let seen = String::from_utf8_lossy(&browser.wait_with_output().expect("a child of this test").stdout).into_owned();
+
+    assert!(seen.contains("<html") && seen.contains(r#""a1""#), "{seen}");
     assert!(greeting.contains("a kvnode process for each instance"), "{greeting}");
 }
 
@@ -100,4 +128,25 @@ fn leaving_the_shell_stops_running_nodes() {
     }
     let home = tempfile::tempdir().expect("a directory");
     take_tour(home.path(), &transcript::parse("\n$ kvctl cluster up --provider aws --yes\n$ setsid -f sleep 600"));
+}
+
+#[test]
+fn shell_on_a_terminal_prints_the_next_step() {
+    if !is_installed() || !testkit::requires("script") {
+        return;
+    }
+    let mut terminal = Command::new("script");
+    terminal.args(["--quiet", "--command", &format!("make try-aws '{}'", programs_argument()), "/dev/null"]);
+    terminal.current_dir(repository_root()).env_remove("MAKEFLAGS").env("SHELL", "/bin/sh").env("TERM", "dumb");
+    let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
+
+    // Another command, the up arrow for the first step, and a later step that fails because nothing exists yet.
+    let mut keyboard = terminal.stdin.take().expect("piped");
+    keyboard.write_all(b"true\n\x1b[A\x1b[A\nkvctl verify reachability\nexit\n").expect("typed");
+    let screen =
+        String::from_utf8_lossy(&terminal.wait_with_output().expect("a child of this test").stdout).into_owned();
+
+    let prompted = screen.lines().filter_map(|line| line.split_once("recalls it):")).map(|(_, step)| step.trim());
+    let expected = ["kvctl cluster plan --provider aws", "kvctl cluster up --provider aws --yes"];
+    assert_eq!(prompted.collect::<Vec<_>>(), expected, "{screen}");
 }
