@@ -22,6 +22,8 @@ pub struct Interruption {
 struct StopState {
     is_graceful: bool,
     is_quiet: bool,
+    /// Whether the command has reported how it stops.
+    is_acknowledged: bool,
     progress: StopProgress,
     /// The number of live [`CleanupGuard`]s.
     cleanups: usize,
@@ -93,6 +95,17 @@ impl Interruption {
     /// Waits until a stop is requested.
     pub async fn wait(&self) {
         self.wait_until(|state| state.progress != StopProgress::Running).await;
+    }
+
+    /// Records that the command has reported how it stops.
+    pub(crate) fn acknowledge(&self) {
+        self.state.send_modify(|state| state.is_acknowledged = true);
+    }
+
+    /// Whether the command is stopping gracefully, and has not reported that.
+    pub(crate) fn needs_acknowledgement(&self) -> bool {
+        let state = self.state.borrow();
+        state.progress == StopProgress::Requested && !state.is_acknowledged
     }
 
     /// Requests a graceful stop. Returns false if the command has none, or if it was already requested.
@@ -169,6 +182,21 @@ mod tests {
         assert!(interruption.accept());
         assert!(interruption.is_requested());
         assert!(!interruption.accept(), "the second one ends it");
+    }
+
+    #[test]
+    fn only_a_graceful_stop_needs_an_acknowledgement() {
+        let interruption = Interruption::default();
+        interruption.end_orderly();
+        assert!(!interruption.needs_acknowledgement());
+        interruption.accept();
+        assert!(interruption.needs_acknowledgement());
+        interruption.acknowledge();
+        assert!(!interruption.needs_acknowledgement());
+
+        let aborted = Interruption::default();
+        aborted.abort();
+        assert!(!aborted.needs_acknowledgement());
     }
 
     #[test]

@@ -49,6 +49,10 @@ pub struct GlobalArgs {
     /// Do not print progress or hints
     #[arg(short, long, global = true)]
     pub quiet: bool,
+    /// On a terminal, list every resource, finding and step, as in a pipe
+    #[arg(short, long, global = true, hide_short_help = true)]
+    #[doc(hidden)]
+    pub verbose: bool,
     /// Colour: auto (honours NO_COLOR), always or never
     #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
     pub color: Color,
@@ -81,6 +85,8 @@ pub struct Settings {
     pub yes: bool,
     /// Whether progress and hints are suppressed.
     pub quiet: bool,
+    /// Whether a terminal gets the full output too.
+    pub(crate) verbose: bool,
     /// Whether standard output may be coloured.
     pub color: bool,
     /// Whether standard error is a terminal that shows progress in place.
@@ -264,6 +270,7 @@ impl Settings {
             form: global.output,
             yes: global.yes,
             quiet: global.quiet,
+            verbose: global.verbose,
             color,
             terminal: stderr && !environment.dumb,
             interactive: stdin && stderr,

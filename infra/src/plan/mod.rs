@@ -8,6 +8,7 @@ mod build;
 mod compare;
 mod comparison;
 mod decide;
+mod differences;
 mod matching;
 mod order;
 mod outage;
@@ -30,6 +31,8 @@ use serde::{Deserialize, Serialize};
 
 pub use build::with_manager_tag;
 pub use comparison::{DuplicateResource, ExtraResource, MatchedResource, ResourceComparison};
+#[doc(hidden)]
+pub use differences::{DifferenceState, ResourceDifference};
 pub use outage::Outage;
 pub use public_access::NewPublicAccess;
 #[doc(hidden)]

@@ -65,6 +65,23 @@ impl Plan {
         }
         text
     }
+
+    /// Returns the selected steps without columns, which a terminal has no room for. Each line ends with a newline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compact_steps(&self, is_listed: &dyn Fn(&PlanStep) -> bool) -> String {
+        let replaced = self.replaced();
+        let mut text = String::new();
+        for step in self.steps.iter().filter(|step| is_listed(step)) {
+            let StepRow { verb, noun, name, detail, changes } = row(step, &replaced);
+            let line = format!("{verb:<8} {noun} {name}  {}", detail.trim_start());
+            let _infallible = writeln!(text, "{}", line.trim_end());
+            for change in changes {
+                let _infallible = writeln!(text, "           {change}");
+            }
+        }
+        text
+    }
 }
 
 struct StepRow {
@@ -110,7 +127,7 @@ fn truncate(text: &str) -> String {
 }
 
 /// Describes the settings that distinguish a resource from others of its kind.
-fn describe_settings(spec: &Spec) -> String {
+pub(super) fn describe_settings(spec: &Spec) -> String {
     match spec {
         Spec::Vpc(vpc) => vpc.cidr.to_string(),
         Spec::Subnet(subnet) => format!("{} in {}", subnet.cidr, subnet.zone),

@@ -5,7 +5,11 @@
 mod lock_wait;
 mod signals;
 
+use std::convert::Infallible;
 use std::process::ExitCode;
+use std::time::Duration;
+
+use kvnode_runtime::clock;
 
 use crate::cli::{self, Cli, Command};
 use crate::cluster::dispatch::{ClusterHandle, Target};
@@ -16,6 +20,9 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::settings::{Environment, Settings};
 use crate::ui;
+
+/// The time in which a command may stop, or say how it will, before Ctrl-C gets the general answer.
+const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(700);
 
 /// Runs a parsed command line, and prints its error.
 pub(crate) fn run(cli: Cli) -> ExitCode {
@@ -83,10 +90,21 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
             () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
             done = Box::pin(lock_wait::run(session, locked, run)) => done,
             never = ui::idle_notice::show_when_idle(), if shows_waits => match never {},
+            never = acknowledge_interruption(session), if session.settings.terminal => match never {},
         }
     });
     ui::idle_notice::clear();
     result
+}
+
+/// Answers Ctrl-C for a command that first finishes what it has started.
+async fn acknowledge_interruption(session: &Session) -> Infallible {
+    session.interruption.wait().await;
+    clock::sleep(ACKNOWLEDGEMENT_DELAY).await;
+    if session.interruption.needs_acknowledgement() {
+        session.ui.warn("stopping after the current step; press Ctrl-C again to stop immediately");
+    }
+    std::future::pending().await
 }
 
 /// Warns if connection flags were typed for a command that uses the credentials in the state directory.

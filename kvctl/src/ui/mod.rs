@@ -1,19 +1,23 @@
 //! Terminal output, and the only module that prints. Data goes to standard output, everything else to standard error.
 //!
-//! `table` draws rows, `progress` shows running tasks, and `json` writes documents. `idle_notice` covers waits without
-//! a progress task, `prompt` asks questions, and `keyboard` reads keys. `stdout` handles a closed pipe.
-//! Commands in messages are completed here; data is printed unchanged.
+//! `table` draws rows, `progress` shows running tasks with `spinners`, and `json` writes documents. `idle_notice` covers
+//! waits without a progress task, `prompt` asks questions, and `keyboard` reads keys. `stdout` handles a closed pipe.
+//! Messages get their commands completed, and `screen` fits them to a terminal with `wrap`. Data is printed unchanged.
 
 pub(crate) mod idle_notice;
 pub mod json;
 pub(crate) mod keyboard;
 pub mod progress;
 mod prompt;
+mod screen;
+mod spinners;
 mod stdout;
 pub mod table;
+mod wrap;
 
 use std::io::{self, IsTerminal, Write};
 
+pub(crate) use self::screen::Stream;
 use crate::advice::{Grammar, HintCompleter};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -38,6 +42,7 @@ pub struct Ui {
     pub(crate) interruption: Interruption,
     color: bool,
     quiet: bool,
+    verbose: bool,
     terminal: bool,
     interactive: bool,
     yes: bool,
@@ -45,7 +50,7 @@ pub struct Ui {
 
 impl Ui {
     pub(crate) fn with_grammar(grammar: Grammar, settings: &Settings) -> Self {
-        let Settings { color, quiet, terminal, interactive, yes, .. } = *settings;
+        let Settings { color, quiet, verbose, terminal, interactive, yes, .. } = *settings;
         if let Some(width) = settings.width {
             table::set_terminal_width(width);
         }
@@ -55,7 +60,12 @@ impl Ui {
             settings.repeated.clone(),
             settings.shell_context.clone(),
         );
-        Self { caller, interruption: Interruption::default(), color, quiet, terminal, interactive, yes }
+        Self { caller, interruption: Interruption::default(), color, quiet, verbose, terminal, interactive, yes }
+    }
+
+    /// Whether text for this stream may be summarized. Scripts read pipes and files, so those always get everything.
+    pub(crate) fn is_short(&self, stream: Stream) -> bool {
+        !self.verbose && stream.screen().is_some()
     }
 
     /// Writes a line of data.
@@ -66,12 +76,17 @@ impl Ui {
         self.bytes(format!("{}\n", text.as_ref()).as_bytes())
     }
 
-    /// Writes a line to standard output, completing the kvctl commands in it.
+    /// Writes text for people to standard output, wrapped on a terminal.
+    pub(crate) fn text(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
+        self.line(Stream::Stdout.fit(text.as_ref()))
+    }
+
+    /// Writes text for people to standard output, completing the kvctl commands in it.
     ///
     /// # Errors
     /// See [`Ui::line`].
     pub fn advise(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
-        self.line(self.caller.complete(text.as_ref()))
+        self.text(self.caller.complete(text.as_ref()))
     }
 
     /// Writes the result of a completed action. `--quiet` omits it, since the exit code suffices.
@@ -87,8 +102,8 @@ impl Ui {
     /// # Errors
     /// See [`Ui::line`].
     pub fn picture(&self, text: &str) -> Result<(), CommandError> {
-        match terminal_size::terminal_size_of(io::stdout()) {
-            Some((_, height)) => self.bytes(redraw_sequence(text, usize::from(height.0)).as_bytes()),
+        match Stream::Stdout.screen() {
+            Some(screen) => self.bytes(redraw_sequence(text, usize::from(screen.rows)).as_bytes()),
             None => self.line(format!("{text}\n")),
         }
     }
@@ -96,12 +111,12 @@ impl Ui {
     /// Wraps text to the terminal's width, because [`Ui::picture`] clips long lines.
     #[must_use]
     pub fn fitted(&self, sentence: &str) -> String {
-        wrap_words(sentence, self.terminal_width())
+        wrap::wrap(sentence, self.terminal_width())
     }
 
     /// The terminal's columns, or 80 without one.
     pub(crate) fn terminal_width(&self) -> usize {
-        terminal_size::terminal_size_of(io::stdout()).map_or(80, |(width, _)| usize::from(width.0))
+        Stream::Stdout.screen().map_or(80, |screen| usize::from(screen.columns))
     }
 
     /// Writes a stored value: escaped on a terminal, and otherwise unchanged.
@@ -209,31 +224,17 @@ fn escape_for_terminal(bytes: &[u8]) -> String {
 
 fn print_stderr(text: &str) {
     idle_notice::clear();
-    let _ignored = writeln!(io::stderr().lock(), "{text}");
+    let text = Stream::Stderr.fit(text);
+    let _ignored = spinners::print_above(|| writeln!(io::stderr().lock(), "{text}"));
 }
 
 /// Prints an error at the very end of a run.
 pub(crate) fn print_error(error: &CommandError) {
+    spinners::remove_all();
     let text = error.render();
     if !text.is_empty() {
         print_stderr(&text);
     }
-}
-
-/// Wraps text between words. Colour codes count toward the width, which only shortens a line.
-fn wrap_words(text: &str, width: usize) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for paragraph in text.lines() {
-        let mut line = String::new();
-        for word in paragraph.split_inclusive(' ') {
-            if !line.is_empty() && line.chars().count() + word.trim_end().chars().count() > width {
-                lines.push(std::mem::take(&mut line).trim_end().to_owned());
-            }
-            line.push_str(word);
-        }
-        lines.push(line);
-    }
-    lines.join("\n")
 }
 
 /// A number with a regular noun: `1 key`, `2 keys`.
@@ -256,13 +257,6 @@ mod tests {
     }
     use crate::settings::Environment;
     use crate::settings::GlobalArgs;
-
-    #[test]
-    fn wraps_at_word_boundaries() {
-        let text = "DEGRADED  b2 is dead; one more failure stops keys\nlook";
-        assert_eq!(wrap_words(text, 21), "DEGRADED  b2 is dead;\none more failure\nstops keys\nlook");
-        assert_eq!(wrap_words(text, usize::MAX), text);
-    }
 
     #[test]
     fn frame_redraws_in_place_and_fits_the_height() {

@@ -1,89 +1,114 @@
-//! Shows progress: spinners on a terminal, and plain lines elsewhere.
+//! Shows progress: a spinner with a clock for each running task on a terminal, and a line when the task finishes.
 //!
-//! Without a terminal, each task prints a heartbeat every few seconds with what it is waiting for, and a line when it
-//! finishes. `--quiet` suppresses both.
+//! Without a terminal, each task prints a heartbeat every few seconds with what it is waiting for. `--quiet` suppresses
+//! all of it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use kvnode_runtime::clock;
 use parking_lot::Mutex;
 
 use super::idle_notice::IdleNoticeSuppressor;
+use super::spinners;
 
 /// Interval between a task's heartbeats: long enough not to fill a log, short enough to show activity.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// Delay before the first heartbeat.
 const FIRST_HEARTBEAT: Duration = Duration::from_secs(2);
-const SPINNER_TICK: Duration = Duration::from_millis(100);
 
 /// A display of concurrent tasks.
 #[derive(Debug, Clone)]
 pub struct ProgressDisplay {
-    bars: Option<MultiProgress>,
+    terminal: bool,
     quiet: bool,
 }
 
 /// A task in progress. It disappears if it is dropped unfinished.
 #[derive(Debug, Clone)]
 pub struct ProgressTask {
-    bar: Option<ProgressBar>,
+    spinner: Option<ProgressBar>,
     quiet: bool,
-    label: String,
-    since: Instant,
-    /// When the next heartbeat is due.
-    due: Arc<Mutex<Instant>>,
+    state: Arc<Mutex<TaskState>>,
     _covered: Arc<IdleNoticeSuppressor>,
 }
 
+/// The state that a task shares with its clones and its spinner.
+#[derive(Debug)]
+struct TaskState {
+    label: String,
+    awaited: String,
+    since: Instant,
+    next_heartbeat: Instant,
+    /// The mark of the last line that reported the task's end.
+    end_mark: Option<char>,
+}
+
+impl TaskState {
+    fn seconds(&self, now: Instant) -> u64 {
+        now.duration_since(self.since).as_secs()
+    }
+
+    fn spinner_text(&self, now: Instant) -> String {
+        let gap = if self.awaited.is_empty() { "" } else { "  " };
+        format!("{}{gap}{} ({} s)", self.label, self.awaited, self.seconds(now))
+    }
+
+    /// Returns a heartbeat line, if one is due.
+    fn take_heartbeat(&mut self, now: Instant) -> Option<String> {
+        if now < self.next_heartbeat {
+            return None;
+        }
+
+        self.next_heartbeat = now + HEARTBEAT;
+        let what = self.awaited.trim_start_matches("waiting for ");
+        let colon = if what.is_empty() { "" } else { ": " };
+        Some(format!("   {}  still waiting{colon}{what} ({} s)", self.label, self.seconds(now)))
+    }
+}
+
 impl ProgressDisplay {
-    pub(super) fn new(terminal: bool, quiet: bool) -> Self {
-        let bars = (terminal && !quiet).then(|| MultiProgress::with_draw_target(ProgressDrawTarget::stderr()));
-        Self { bars, quiet }
+    pub(super) const fn new(terminal: bool, quiet: bool) -> Self {
+        Self { terminal, quiet }
     }
 
     /// Adds a task to the display.
     #[must_use]
     pub fn task(&self, label: impl Into<String>) -> ProgressTask {
-        let label = label.into();
-        let (now, covered) = (clock::monotonic_now(), IdleNoticeSuppressor::new());
-        let bar = self.bars.as_ref().map(|bars| {
-            let bar = bars.add(ProgressBar::new_spinner());
-            bar.set_style(
-                ProgressStyle::with_template(" {spinner} {msg}").unwrap_or_else(|_| ProgressStyle::default_spinner()),
-            );
-            bar.enable_steady_tick(SPINNER_TICK);
-            bar.set_message(label.clone());
-            bar
-        });
-        ProgressTask {
-            bar,
-            quiet: self.quiet,
-            label,
+        let now = clock::monotonic_now();
+        let state = Arc::new(Mutex::new(TaskState {
+            label: label.into(),
+            awaited: String::new(),
             since: now,
-            due: Arc::new(Mutex::new(now + FIRST_HEARTBEAT)),
-            _covered: covered,
-        }
+            next_heartbeat: now + FIRST_HEARTBEAT,
+            end_mark: None,
+        }));
+
+        // This erases the idle notice, so it comes before the spinner.
+        let covered = IdleNoticeSuppressor::new();
+        let shown = Arc::clone(&state);
+        let describe = move || shown.lock().spinner_text(clock::monotonic_now());
+        let spinner = (self.terminal && !self.quiet).then(|| spinners::add(describe));
+        ProgressTask { spinner, quiet: self.quiet, state, _covered: covered }
     }
 }
 
 impl ProgressTask {
     /// Updates what the task is waiting for. `what` may be empty.
     pub fn waiting(&self, what: &str) {
-        let now = clock::monotonic_now();
-        let seconds = now.duration_since(self.since).as_secs();
-        if let Some(bar) = &self.bar {
-            let gap = if what.is_empty() { "" } else { "  " };
-            bar.set_message(format!("{}{gap}{what} ({seconds} s)", self.label));
+        what.clone_into(&mut self.state.lock().awaited);
+        self.beat();
+    }
+
+    /// Prints a heartbeat if one is due, for a task that has no news. A spinner's clock runs without this.
+    pub(crate) fn beat(&self) {
+        if self.quiet || self.spinner.is_some() {
             return;
         }
-        let mut due = self.due.lock();
-        if !self.quiet && now >= *due {
-            *due = now + HEARTBEAT;
-            let what = what.trim_start_matches("waiting for ");
-            let colon = if what.is_empty() { "" } else { ": " };
-            super::print_stderr(&format!("   {}  still waiting{colon}{what} ({seconds} s)", self.label));
+        let heartbeat = self.state.lock().take_heartbeat(clock::monotonic_now());
+        if let Some(line) = heartbeat {
+            super::print_stderr(&line);
         }
     }
 
@@ -98,17 +123,19 @@ impl ProgressTask {
     }
 
     fn finish(&self, mark: char, text: &str) {
-        let line = format!(" {mark} {}  {text}", self.label);
-        match &self.bar {
-            Some(bar) => {
-                bar.set_style(
-                    ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_spinner()),
-                );
-                bar.finish_with_message(line.trim_end().to_owned());
-            }
-            None if !self.quiet => super::print_stderr(line.trim_end()),
+        let mut state = self.state.lock();
+        let line = format!(" {mark} {}  {text}", state.label);
+        let is_repeated = state.end_mark.replace(mark) == Some(mark);
+        // A redraw takes this lock too.
+        drop(state);
+
+        match &self.spinner {
+            Some(_) if is_repeated => return,
+            Some(spinner) => spinner.finish_and_clear(),
+            None if self.quiet => return,
             None => {}
         }
+        super::print_stderr(line.trim_end());
     }
 }
 

@@ -3,10 +3,10 @@
 //! That is no error: the rest of the output is discarded, so a command finishes and exits with its own code. A command
 //! whose only purpose is its output calls [`Ui::stop_if_output_closed`] between writes.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Ui, idle_notice};
+use super::{Ui, idle_notice, spinners};
 use crate::error::CommandError;
 
 // A process has one standard output, however many sessions it creates.
@@ -23,8 +23,13 @@ impl Ui {
         }
 
         idle_notice::clear();
-        let mut stdout = io::stdout().lock();
-        match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        let write = || {
+            let mut stdout = io::stdout().lock();
+            stdout.write_all(bytes).and_then(|()| stdout.flush())
+        };
+        // A full pipe must not block the spinners, and with them every message.
+        let written = if io::stdout().is_terminal() { spinners::print_above(write) } else { write() };
+        match written {
             // A socket in the place of a pipe is reset if its reader leaves data unread.
             Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {
                 IS_CLOSED.store(true, Ordering::Relaxed);

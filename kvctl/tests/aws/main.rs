@@ -35,6 +35,8 @@ mod state;
 mod sweep;
 #[path = "../it/target_cases.rs"]
 mod target_cases;
+#[path = "../it/terminal.rs"]
+mod terminal;
 mod terraform;
 mod tour;
 mod verify;

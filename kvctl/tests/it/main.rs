@@ -18,4 +18,5 @@ mod readme;
 mod security_groups;
 mod streams;
 mod target_cases;
+mod terminal;
 mod test_runner;

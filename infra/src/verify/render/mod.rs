@@ -1,14 +1,15 @@
 //! Renders a report as text for people, CI systems and code scanning tools. It is pure.
 //!
 //! Each format has its own file; JSON is the serialized document itself. Rendering never changes a finding, and only
-//! `comment`, the Markdown for the changes of a plan, omits what exceeds its size limit. `redaction` hides sensitive
-//! values beforehand.
+//! `screen` and `comment`, the Markdown for the changes of a plan, omit what exceeds their room. `redaction` hides
+//! sensitive values beforehand.
 
 mod comment;
 mod junit;
 mod markdown;
 mod redaction;
 mod sarif;
+mod screen;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,8 @@ pub(super) use markdown::escape_cell;
 #[doc(hidden)]
 pub use redaction::redact_text;
 pub use sarif::render_sarif;
+#[doc(hidden)]
+pub use screen::{ReportRoom, render_screen, screen_rank};
 pub use table::{ReportHighlight, finding_line, headline, render_table};
 
 /// The source of the verified data.

@@ -1,4 +1,4 @@
-//! Renders a report for the terminal: the verdict, then each finding with its evidence, most severe first.
+//! Renders a report as text: the verdict, then each finding with its evidence, most severe first.
 //!
 //! Undetermined findings with the same cause are shown once. The caller supplies a function that colours words.
 
@@ -19,9 +19,35 @@ pub enum ReportHighlight {
     Bad,
 }
 
+/// A finding as text, or several undetermined ones with the same cause.
+pub(super) struct FindingBlock<'a> {
+    pub(super) finding: &'a Finding,
+    pub(super) title: String,
+    evidence: Vec<(&'static str, String)>,
+}
+
+impl FindingBlock<'_> {
+    /// Returns the title and the evidence, each line preceded by a line break.
+    pub(super) fn render(&self) -> String {
+        let mut text = format!("\n{}", self.title);
+        for (label, row) in &self.evidence {
+            text.push_str(&format!("\n      {label:<9}  {}", replace_control_chars(row)));
+        }
+        text
+    }
+}
+
 /// Renders the whole report as text.
 pub fn render_table(document: &VerifyDocument, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
-    let mut text = headline(document, paint);
+    let findings: String = finding_blocks(document, paint).iter().map(FindingBlock::render).collect();
+    format!("{}{findings}{}", headline(document, paint), changes_section(document))
+}
+
+pub(super) fn finding_blocks<'a>(
+    document: &'a VerifyDocument,
+    paint: &dyn Fn(ReportHighlight, &str) -> String,
+) -> Vec<FindingBlock<'a>> {
+    let mut blocks = Vec::new();
     let mut reported: Vec<&Finding> = Vec::new();
     for finding in &document.findings {
         if finding.status == FindingStatus::Unknown && finding.traffic.is_none() && finding.accepted.is_none() {
@@ -31,18 +57,23 @@ pub fn render_table(document: &VerifyDocument, paint: &dyn Fn(ReportHighlight, &
             }
             reported.push(finding);
             let ids = document.findings.iter().filter(same).map(|one| one.id.as_str());
-            text.push_str(&unknown_block(finding, &ids_line(ids.collect()), paint));
+            blocks.push(unknown_block(finding, &ids_line(ids.collect()), paint));
         } else {
-            text.push_str(&finding_block(finding, paint));
+            let title = finding_line(finding, paint);
+            blocks.push(FindingBlock { finding, title, evidence: evidence_rows(finding).collect() });
         }
     }
-    if let Some(changes) = &document.changes {
-        text.push_str(&format!("\n\n{}", changes_summary(changes)));
-        for change in changes {
-            let location = change.location.as_ref().map(|location| format!(" ({location})")).unwrap_or_default();
-            text.push_str(&format!("\n{}", replace_control_chars(&format!("{}{location}", change.group))));
-            change_lines(change).for_each(|line| text.push_str(&format!("\n  {line}")));
-        }
+    blocks
+}
+
+/// Lists what a plan opens and closes, after an empty line. It is empty for other reports.
+pub(super) fn changes_section(document: &VerifyDocument) -> String {
+    let Some(changes) = &document.changes else { return String::new() };
+    let mut text = format!("\n\n{}", changes_summary(changes));
+    for change in changes {
+        let location = change.location.as_ref().map(|location| format!(" ({location})")).unwrap_or_default();
+        text.push_str(&format!("\n{}", replace_control_chars(&format!("{}{location}", change.group))));
+        change_lines(change).for_each(|line| text.push_str(&format!("\n  {line}")));
     }
     text
 }
@@ -144,21 +175,14 @@ pub fn finding_line(finding: &Finding, paint: &dyn Fn(ReportHighlight, &str) -> 
     format!("{}  {}  {}", paint(mark, &word.to_uppercase()), finding.id, replace_control_chars(&finding.summary))
 }
 
-fn finding_block(finding: &Finding, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
-    let mut text = format!("\n{}", finding_line(finding, paint));
-    for (title, row) in evidence_rows(finding) {
-        text.push_str(&format!("\n      {title:<9}  {}", replace_control_chars(&row)));
-    }
-    text
-}
-
-fn unknown_block(finding: &Finding, ids: &str, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
+fn unknown_block<'a>(
+    finding: &'a Finding,
+    ids: &str,
+    paint: &dyn Fn(ReportHighlight, &str) -> String,
+) -> FindingBlock<'a> {
     let word = paint(ReportHighlight::Warning, "UNKNOWN");
-    format!(
-        "\n{word}  {ids}  {}\n      fix        {}",
-        replace_control_chars(&finding.summary),
-        replace_control_chars(&finding.fix)
-    )
+    let title = format!("{word}  {ids}  {}", replace_control_chars(&finding.summary));
+    FindingBlock { finding, title, evidence: vec![("fix", finding.fix.clone())] }
 }
 
 /// Replaces control characters, so that untrusted names and tags cannot inject terminal escape sequences.

@@ -113,6 +113,30 @@ fn paint_plain(_: ReportHighlight, word: &str) -> String {
 }
 
 #[test]
+fn screen_puts_reachable_findings_first_and_says_what_it_omits() {
+    let mut reachable = Finding { id: "KV-SG-001".to_owned(), severity: Severity::Medium, ..open_port_finding() };
+    reachable.witness.as_mut().expect("a witness").arrives = Some(true);
+    let findings = vec![open_port_finding(), finding_with_markup(), reachable, unknown_finding("KV-FLOW-001")];
+    let report = VerifyReport { verdict: VerifyVerdict::Fail, checks: Vec::new(), findings };
+    let document = VerifyDocument::new(report, "dev".to_owned(), ReportSource::Live, String::new(), 0);
+    let last_lines = |rows: usize| {
+        let room = ReportRoom { rows, count_rows: &|text| text.lines().count() };
+        let text = render_screen(&document, &|_, word| word.to_owned(), &room);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[1].starts_with("MEDIUM  KV-SG-001") && lines[6].contains("fix"), "{text}");
+        lines[7..].join("\n")
+    };
+
+    assert_eq!(last_lines(0), "and 3 more (1 high, 1 unknown, 1 accepted); to list all, add --verbose");
+    insta::assert_snapshot!(last_lines(9), @r"
+    HIGH  KV-SG-004  the whole internet reaches the nodes' peer port (kvstore-dev-sg-nodes)
+    and 2 more (1 unknown, 1 accepted); to list all, add --verbose
+    ");
+    assert!(last_lines(11).ends_with("accepted by waiver)\nfor the evidence and fix of each finding, add --verbose"));
+    assert!(last_lines(usize::MAX).ends_with("renamed in March"));
+}
+
+#[test]
 fn table_shows_verdict_then_evidence() {
     insta::assert_snapshot!(render_table(&document(), &paint_plain), @r#"
     FAIL  1 finding, 1 accepted, 1 check passed, 2 could not be determined, 1 skipped  kvstore-dev, live, read 14:02:11, 9 calls

@@ -4,13 +4,16 @@
 //! then one with the result.
 
 use infra::verify::finding::{Finding, GroupChange, VerifyVerdict};
-use infra::verify::render::{self, CheckCounts, ReportHighlight, ReportSource, VerifyDocument};
+use infra::verify::render::{self, CheckCounts, ReportHighlight, ReportRoom, ReportSource, VerifyDocument};
 use serde::Serialize;
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::{OutputFormat, OutputMode, Tone};
+use crate::ui::{OutputFormat, OutputMode, Stream, Tone};
+
+/// The rows of a screen that a report leaves for its command line, the hint below it, and the next prompt.
+const RESERVED_ROWS: usize = 4;
 
 /// A finding as a `jsonl` line.
 #[derive(Serialize)]
@@ -61,6 +64,24 @@ pub(super) fn highlight_painter(session: &Session) -> impl Fn(ReportHighlight, &
     }
 }
 
+/// Renders the report as text: all of it, or on a terminal what fits one screen.
+pub(super) fn render_text(session: &Session, document: &VerifyDocument) -> String {
+    let paint = highlight_painter(session);
+    let Some(screen) = Stream::Stdout.screen() else { return render::render_table(document, &paint) };
+
+    let is_short = session.ui.is_short(Stream::Stdout);
+    let rows = if is_short { usize::from(screen.rows).saturating_sub(RESERVED_ROWS) } else { usize::MAX };
+    let count_rows = |text: &str| screen.count_rows(&session.ui.caller.complete(text));
+    render::render_screen(document, &paint, &ReportRoom { rows, count_rows: &count_rows })
+}
+
+fn first_shown(document: &VerifyDocument) -> Option<&Finding> {
+    match Stream::Stdout.screen() {
+        Some(_) => document.findings.iter().min_by_key(|finding| render::screen_rank(finding)),
+        None => document.findings.first(),
+    }
+}
+
 /// Prints the whole report in the selected format.
 ///
 /// # Errors
@@ -68,8 +89,8 @@ pub(super) fn highlight_painter(session: &Session) -> impl Fn(ReportHighlight, &
 pub(super) fn print_report(session: &Session, document: &VerifyDocument) -> Result<(), CommandError> {
     match session.settings.form {
         OutputFormat::Table => {
-            session.ui.advise(render::render_table(document, &highlight_painter(session)))?;
-            if let Some(first) = document.findings.first() {
+            session.ui.advise(render_text(session, document))?;
+            if let Some(first) = first_shown(document) {
                 let code = document.exit_code;
                 session.ui.note(format!("exit {code}        for details: kvctl explain {}", first.id));
             }

@@ -104,7 +104,7 @@ fn print_initial(session: &Session, document: &VerifyDocument) -> Result<(), Com
         OutputFormat::Jsonl => document.findings.iter().try_for_each(|finding| {
             session.ui.json_line(&FindingChangeEvent { event: "new", at: &document.taken, finding })
         }),
-        _ => session.ui.line(render::render_table(document, &output::highlight_painter(session))),
+        _ => session.ui.text(output::render_text(session, document)),
     }
 }
 
@@ -119,11 +119,11 @@ fn print_changes(session: &Session, last: &VerifyDocument, document: &VerifyDocu
             session.ui.json_line(&FindingChangeEvent { event, at, finding })?;
         } else {
             let line = render::finding_line(finding, &output::highlight_painter(session));
-            session.ui.line(format!("{at}  {event:<4}  {line}"))?;
+            session.ui.text(format!("{at}  {event:<4}  {line}"))?;
         }
     }
     if changed && session.settings.form == OutputFormat::Table {
-        session.ui.line(render::headline(document, &output::highlight_painter(session)))?;
+        session.ui.text(render::headline(document, &output::highlight_painter(session)))?;
     }
     Ok(())
 }

@@ -147,6 +147,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
             let text =
                 format!("finishing {}, then stopping; press Ctrl-C again to stop immediately", nodes.join(" and "));
             self.session.ui.warn(text);
+            self.session.interruption.acknowledge();
         }
     }
 

@@ -1,6 +1,6 @@
 //! The progress of a roll: one line for each batch, with the gates it passed and the one it waits for.
 //!
-//! With `-o jsonl` each event is also printed as data.
+//! A terminal gets the passed gates only with `--verbose`. With `-o jsonl` each event is also printed as data.
 
 use infra::topology::NodeName;
 
@@ -9,7 +9,7 @@ use crate::rolling::event::{RollEvent, RollEventKind};
 use crate::rolling::observation::ClusterObservation;
 use crate::session::Session;
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
-use crate::ui::{OutputMode, pluralize};
+use crate::ui::{OutputMode, Stream, pluralize};
 
 /// The shortest duration that the progress display shows.
 const MIN_SHOWN_DURATION_MS: u64 = 100;
@@ -70,6 +70,7 @@ impl<'a> RollDisplay<'a> {
                 self.task.get_or_insert_with(|| progress.task("next"));
                 self.waiting = what;
             }
+            RollEventKind::Passed { .. } if self.session.ui.is_short(Stream::Stderr) => self.waiting.clear(),
             RollEventKind::Passed { what, took_ms, .. } => {
                 self.waiting.clear();
                 let seconds = if took_ms < MIN_SHOWN_DURATION_MS {
@@ -87,7 +88,9 @@ impl<'a> RollDisplay<'a> {
             }
             RollEventKind::Finished { took_ms } => {
                 if let Some(task) = self.task.take() {
-                    task.done(&format!("{}  ({})", self.passed.join("  "), format_seconds(took_ms)));
+                    let is_short = self.session.ui.is_short(Stream::Stderr);
+                    let gates = if is_short { "back in service".to_owned() } else { self.passed.join("  ") };
+                    task.done(&format!("{gates}  ({})", format_seconds(took_ms)));
                 }
                 self.passed.clear();
             }

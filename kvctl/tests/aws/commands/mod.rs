@@ -16,6 +16,7 @@ mod refusals;
 mod region;
 pub(crate) mod safeguards;
 mod saved_plans;
+mod screens;
 pub(crate) mod services;
 mod specification;
 mod target;

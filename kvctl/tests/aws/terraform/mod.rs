@@ -16,6 +16,7 @@ mod managers;
 mod parity;
 mod policy;
 mod safeguards;
+mod screens;
 mod services;
 mod state;
 mod tools;

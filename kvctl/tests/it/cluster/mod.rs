@@ -34,6 +34,7 @@ mod rolling_refused;
 mod rolling_resumed;
 mod runbook_fixes;
 mod runbooks;
+mod screens;
 mod signals;
 mod state;
 mod target;

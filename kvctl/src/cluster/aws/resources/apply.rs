@@ -22,8 +22,8 @@ use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::provider::aws::clock::RunClock;
 use crate::session::Session;
-use crate::ui::OutputMode;
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
+use crate::ui::{OutputMode, Stream};
 
 /// Interval between redraws of the elapsed wait times.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +33,8 @@ struct ApplyDisplay<'a> {
     progress: ProgressDisplay,
     board: PlanProgress,
     tasks: BTreeMap<Kind, ProgressTask>,
+    /// In the short output, the line for the whole plan. A kind that is done then leaves no line of its own.
+    total: Option<ProgressTask>,
     failed: Option<CommandError>,
 }
 
@@ -55,6 +57,14 @@ impl ApplyDisplay<'_> {
 
     fn draw(&mut self, kind: Kind, now_ms: u64) {
         let Some(line) = self.board.line(kind, now_ms) else { return };
+        if let Some(total) = &self.total {
+            total.waiting(&self.board.total());
+            if line.state == ProgressState::Done {
+                self.tasks.remove(&kind);
+                return;
+            }
+        }
+
         let progress = &self.progress;
         let task = self.tasks.entry(kind).or_insert_with(|| progress.task(line.label.clone()));
         match line.state {
@@ -63,6 +73,16 @@ impl ApplyDisplay<'_> {
             ProgressState::Done => task.done(&line.text),
             ProgressState::Failed => task.failed(&line.text),
         }
+    }
+
+    /// Returns the error from writing the event stream, if any.
+    fn end(self) -> Option<CommandError> {
+        match &self.total {
+            Some(total) if self.board.is_done() => total.done(&self.board.total()),
+            Some(total) => total.failed(&self.board.total()),
+            None => {}
+        }
+        self.failed
     }
 }
 
@@ -111,6 +131,8 @@ pub(crate) async fn apply_plan_with_wait_flag(
         progress: session.ui.progress(),
         board: PlanProgress::new(plan),
         tasks: BTreeMap::new(),
+        total: (session.ui.is_short(Stream::Stderr) && !plan.is_empty())
+            .then(|| session.ui.progress().task("resources")),
         failed: None,
     });
     let mut sink = |event: ApplyEvent| screen.lock().handle_event(&event);
@@ -130,7 +152,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
         Either::Right((never, _)) => never,
     };
 
-    if let Some(error) = screen.into_inner().failed {
+    if let Some(error) = screen.into_inner().end() {
         return Err(error);
     }
     let outcome = outcome.map_err(|error| CommandError::failed(error.to_string()).hint("this plan was not started"))?;

@@ -3,7 +3,7 @@
 //! `observe` reads and plans, and `preflight` finds what AWS would refuse. `apply` runs the steps while `progress`
 //! displays them. `overview` counts resources, `remains` lists those that still cost money, and `kept_bucket` the
 //! backups that outlive a cluster.
-//! `review` warns of a specification's risks.
+//! `review` warns of a specification's risks, and `short_plan` fits a plan to a terminal.
 
 pub(super) mod apply;
 pub(super) mod kept_bucket;
@@ -15,3 +15,4 @@ pub(super) mod progress;
 mod progress_tests;
 pub(super) mod remains;
 pub(super) mod review;
+pub(super) mod short_plan;

@@ -2,13 +2,12 @@
 //!
 //! The prices are in `infra::pricing`.
 
-use std::collections::BTreeMap;
-
 use infra::network::Network;
 use infra::pricing;
 use infra::resource::DesiredResource;
 use serde::Serialize;
 
+use super::short_plan::count_by_kind;
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::ui::{OutputMode, Ui};
@@ -19,12 +18,11 @@ const KINDS_PER_LINE: usize = 4;
 
 /// Counts the kinds of the resources that a plan creates. `noun` names a kind for a given count.
 pub(crate) fn render_creations<K: Ord>(kinds: impl Iterator<Item = K>, noun: impl Fn(K, usize) -> String) -> String {
-    let mut counts: BTreeMap<K, usize> = BTreeMap::new();
-    kinds.for_each(|kind| *counts.entry(kind).or_default() += 1);
-    if counts.values().sum::<usize>() < MIN_SUMMARIZED {
+    let kinds: Vec<K> = kinds.collect();
+    if kinds.len() < MIN_SUMMARIZED {
         return String::new();
     }
-    let items: Vec<String> = counts.into_iter().map(|(kind, count)| format!("{count} {}", noun(kind, count))).collect();
+    let items = count_by_kind(kinds, noun);
     let lines: Vec<String> = items.chunks(KINDS_PER_LINE).map(|line| line.join(", ")).collect();
     format!("summary  {}\n", lines.join(",\n         "))
 }

@@ -117,6 +117,17 @@ impl PlanProgress {
         Some(ProgressLine { label: pluralize_kind(kind, row.total), text, state })
     }
 
+    /// Counts the finished steps of all kinds, for example `57/190`.
+    pub(crate) fn total(&self) -> String {
+        let done: usize = self.rows.values().map(|row| row.done).sum();
+        let total: usize = self.rows.values().map(|row| row.total).sum();
+        format!("{done}/{total}")
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.rows.values().all(|row| row.done == row.total)
+    }
+
     /// Returns the resource kinds that have started and have neither finished nor failed.
     pub(crate) fn active_kinds(&self) -> Vec<Kind> {
         let is_active = |row: &KindProgress| row.begun && !row.failed && row.done < row.total;

@@ -63,9 +63,14 @@ impl StatePlan {
         !self.shares_secrets && self.deletion_protection.is_none()
     }
 
-    pub(crate) fn render(self) -> String {
-        let secrets = "secrets  the CA key and the admin token go to AWS, encrypted with a key in Secrets Manager\n         \
-                       (0.40 USD a month); `share_secrets: false` in cluster.yaml keeps them on this machine\n";
+    pub(crate) fn render(self, is_short: bool) -> String {
+        let secrets = if is_short {
+            "secrets  the CA key and the admin token go to AWS, encrypted (0.40 USD a month); \
+             `share_secrets: false` in cluster.yaml keeps them on this machine\n"
+        } else {
+            "secrets  the CA key and the admin token go to AWS, encrypted with a key in Secrets Manager\n         \
+             (0.40 USD a month); `share_secrets: false` in cluster.yaml keeps them on this machine\n"
+        };
         let protection = match self.deletion_protection {
             Some(true) => "protect  deletion protection is turned on, at no cost\n",
             Some(false) => "protect  deletion protection is turned OFF\n",

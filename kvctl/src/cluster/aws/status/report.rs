@@ -1,5 +1,5 @@
-//! `cluster status` in AWS: a verdict, the nodes with their conditions, then the existing and desired resources by
-//! kind.
+//! `cluster status` in AWS: a verdict, the resources that differ, the cluster's ids, the nodes with their conditions,
+//! then the existing and desired resources by kind, which the short output omits.
 //!
 //! The verdict is the worse of the nodes' own and that on the resources. If the nodes cannot be asked from this
 //! machine, `service` stands in for them, and the report says so. Nothing is changed.
@@ -7,17 +7,19 @@
 use std::collections::BTreeMap;
 
 use infra::observed::{ObservedCluster, ResourceStatus};
-use infra::plan::StepAction;
+use infra::plan::{Blocker, Plan, ResourceDifference, StepAction};
 use infra::resource::{Kind, Spec};
 use kvnode_api::types::Severity;
 use serde::Serialize;
 
 use super::health;
+use super::resources::{ClusterIds, difference_lines, render_row};
 use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
-use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::cluster::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
+use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::safeguards::{alerts, lost_data};
 use crate::cluster::health::certificates;
@@ -28,13 +30,22 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::table::draw_table;
-use crate::ui::{OutputMode, Tone};
+use crate::ui::{Stream, Tone};
 
 #[derive(Serialize)]
 struct AwsStatusReport<'a> {
     cluster: &'a str,
     verdict: &'static str,
     reasons: &'a [String],
+    #[serde(flatten)]
+    ids: ClusterIds,
+    /// Empty for a cluster that is absent.
+    differences: Vec<ResourceDifference>,
+    /// The obstacles that keep `up` from repairing the differences.
+    blockers: Vec<String>,
+    /// The short output's lines for the resources that are not ready.
+    #[serde(skip)]
+    waiting: Vec<String>,
     kinds: Vec<ResourceKindRow>,
     #[serde(flatten)]
     maintenance: &'a MaintenanceReport,
@@ -167,28 +178,24 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         Box::pin(alerts::add_notices(&mut maintenance, &target.network, &connected)).await;
         alerts::add_unconfirmed_notice(&mut maintenance, observed);
     }
-    let mut reasons = describe_resource_problems(&rows, observed, lost_data::is_lost(target, observed)?);
+    let mut reasons = describe_resource_problems(&rows, &observation, lost_data::is_lost(target, observed)?);
     reasons.extend(maintenance.notices.iter().filter(|one| one.is_failure()).map(|one| one.message.clone()));
     let verdict = evaluate_resources(&rows, &observation, &maintenance);
     let mut status = AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None };
     if !is_absent(observed) {
         status.add_service(session, target, observed).await;
     }
+
     let nodes = status.nodes.as_ref();
-    if session.settings.output == OutputMode::Table {
-        session.ui.advise(status.headline(session, target))?;
-        maintenance.notices.iter().try_for_each(|notice| session.ui.advise(notice.to_string()))?;
-        print_status(session, nodes, &rows)?;
-        maintenance.unread.iter().for_each(|why| session.ui.note(why));
-        if let Some(why) = &status.nodes_not_asked {
-            session.ui.note(format!("the nodes were not asked: {why}"));
-        }
-        return Ok(status.verdict.exit);
-    }
+    let endpoint = find_endpoint(session, target, &connected, observed).await;
     let document = AwsStatusReport {
         cluster: target.name.as_str(),
         verdict: status.verdict.word,
         reasons: &status.reasons,
+        ids: ClusterIds::of(&target.network, observed, endpoint),
+        differences: if is_absent(observed) { Vec::new() } else { observation.plan.differences(observed) },
+        blockers: describe_blockers(&observation.plan),
+        waiting: waiting_lines(&rows, &observation.plan),
         kinds: rows,
         maintenance: &maintenance,
         read_at: &observation.at,
@@ -197,11 +204,25 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         details: nodes.and_then(ClusterAssessment::details),
         nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
     };
-    match session.settings.output {
-        OutputMode::Jsonl => session.ui.json_line(&document)?,
-        _ => session.ui.json(&document)?,
-    }
+    print_result(session, &document, |ui| {
+        ui.advise(status.headline(session, target))?;
+        print_details(session, &document, nodes)
+    })?;
     Ok(status.verdict.exit)
+}
+
+/// The verdict does not depend on the endpoint, so a failed read only costs a note.
+async fn find_endpoint(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    observed: &ObservedCluster,
+) -> Option<String> {
+    observed.of(Kind::LoadBalancer).next()?;
+    connected.endpoint(target, CommandStage::Untouched).await.unwrap_or_else(|error| {
+        session.ui.note(format!("the endpoint is not known: {}", error.message()));
+        None
+    })
 }
 
 /// Describes expiring certificates with their advice, if no node's health document does.
@@ -215,18 +236,46 @@ fn unreported_expiries(target: &AwsTarget, nodes: Option<&ClusterAssessment>) ->
     warnings.map(|condition| condition.summary.clone()).chain(advice).collect()
 }
 
-fn print_status(
+/// Prints the text below the headline.
+fn print_details(
     session: &Session,
+    report: &AwsStatusReport<'_>,
     nodes: Option<&ClusterAssessment>,
-    rows: &[ResourceKindRow],
 ) -> Result<(), CommandError> {
-    if let Some(nodes) = nodes.filter(|nodes| nodes.health().is_some()) {
-        for line in nodes.transfer_lines() {
-            session.ui.line(line)?;
-        }
-        nodes.draw_nodes(session)?;
-        session.ui.line("")?;
+    let ui = &session.ui;
+    let is_short = ui.is_short(Stream::Stdout);
+    report.maintenance.notices.iter().try_for_each(|notice| ui.advise(notice.to_string()))?;
+
+    let mut lines = difference_lines(&report.differences, is_short);
+    lines.extend(report.blockers.iter().map(|blocker| render_row("blocked", blocker)));
+    if is_short {
+        lines.extend_from_slice(&report.waiting);
     }
+    lines.extend(report.ids.lines());
+    lines.iter().try_for_each(|line| ui.text(line))?;
+
+    if let Some(nodes) = nodes.filter(|nodes| nodes.health().is_some()) {
+        nodes.transfer_lines().iter().try_for_each(|line| ui.text(line))?;
+        nodes.draw_nodes(session)?;
+        ui.line("")?;
+    }
+    if !is_short {
+        print_kinds(session, &report.kinds)?;
+    }
+
+    report.maintenance.unread.iter().for_each(|why| ui.note(why));
+    if let Some(why) = report.nodes_not_asked {
+        ui.note(format!("the nodes were not asked: {why}"));
+    }
+    if report.verdict == AwsVerdict::ABSENT.word {
+        ui.note("to create the cluster: kvctl cluster up");
+    } else if !report.differences.is_empty() {
+        ui.note("to see the effect: kvctl verify; to repair it: kvctl cluster up");
+    }
+    Ok(())
+}
+
+fn print_kinds(session: &Session, rows: &[ResourceKindRow]) -> Result<(), CommandError> {
     let cells = |row: &ResourceKindRow| {
         let odd = if row.changed == 0 { String::new() } else { row.changed.to_string() };
         [row.kind.clone(), format!("{} of {}", row.there, row.desired), odd, row.not_ready.join(", ")]
@@ -235,12 +284,34 @@ fn print_status(
     session.ui.advise(draw_table(["kind", "there", "differs", "not ready"], &cells))
 }
 
+/// Names the resources that are not ready. The rows have their ids, which may be ARNs wider than a screen.
+fn waiting_lines(rows: &[ResourceKindRow], plan: &Plan) -> Vec<String> {
+    let line = |row: &ResourceKindRow| {
+        let mut text = format!("{}: {}", row.kind, row.not_ready.join(", "));
+        for step in &plan.steps {
+            if let StepAction::Await { id, .. } = &step.action {
+                text = text.replace(&format!(" {id} "), &format!(" {} ", step.name));
+            }
+        }
+        render_row("not ready", &text)
+    };
+    rows.iter().filter(|row| !row.not_ready.is_empty()).map(line).collect()
+}
+
+const fn changes_existing(action: &StepAction) -> bool {
+    matches!(action, StepAction::Update { .. } | StepAction::Delete { .. })
+}
+
+/// Leaves out the refused reads, which are reasons of their own.
+fn describe_blockers(plan: &Plan) -> Vec<String> {
+    plan.blockers.iter().filter(|blocker| !matches!(blocker, Blocker::Unseen(_))).map(ToString::to_string).collect()
+}
+
 fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPlan) -> Vec<ResourceKindRow> {
     let row = |(kind, desired): (&Kind, &usize)| {
         let steps = || observation.plan.steps.iter().filter(|step| step.kind() == *kind);
         let missing = steps().filter(|step| matches!(step.action, StepAction::Create { .. })).count();
-        let changed =
-            steps().filter(|step| matches!(step.action, StepAction::Update { .. } | StepAction::Delete { .. })).count();
+        let changed = steps().filter(|step| changes_existing(&step.action)).count();
         let not_ready = observation.observed.of(*kind).filter_map(|found| match &found.condition {
             ResourceStatus::Ready | ResourceStatus::Gone => None,
             ResourceStatus::Pending { state } | ResourceStatus::Deleting { state } => {
@@ -259,7 +330,8 @@ fn resource_kind_rows(desired: &BTreeMap<Kind, usize>, observation: &ObservedPla
     desired.iter().map(row).collect()
 }
 
-fn describe_resource_problems(rows: &[ResourceKindRow], observed: &ObservedCluster, is_lost: bool) -> Vec<String> {
+fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPlan, is_lost: bool) -> Vec<String> {
+    let ObservedPlan { observed, plan, .. } = observation;
     let mut reasons: Vec<String> =
         observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
     let kept = existing_kinds(observed).count();
@@ -270,9 +342,13 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observed: &ObservedClust
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
     let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
-    let changed: usize = rows.iter().map(|row| row.changed).sum();
+    // An extra resource may be of a kind that has no row.
+    let changed = plan.steps.iter().filter(|step| changes_existing(&step.action)).count();
+    let blocked = describe_blockers(plan).len();
     let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
-    for (count, what) in [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready")] {
+    for (count, what) in
+        [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready"), (blocked, "blocked")]
+    {
         if count > 0 {
             reasons.push(format!("{count} {what}"));
         }

@@ -19,7 +19,7 @@ use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::resources::remains::Remains;
-use crate::cluster::aws::resources::{kept_bucket, observe};
+use crate::cluster::aws::resources::{kept_bucket, observe, short_plan};
 use crate::cluster::aws::safeguards::alerts;
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::DownOptions;
@@ -28,7 +28,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::state::ClusterDir;
-use crate::ui::pluralize;
+use crate::ui::{Stream, pluralize};
 
 /// Maximum number of removal plans per run. Later rounds delete resources that became visible in the meantime.
 const MAX_ROUNDS: u32 = 3;
@@ -76,7 +76,9 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     let mut deleted = 0;
     if !plan.is_empty() {
         failure::refuse_blocked(&plan, AwsEngine::Sdk, CommandStage::Untouched)?;
-        session.ui.note(plan.listing().trim_end());
+        let steps =
+            if session.ui.is_short(Stream::Stderr) { short_plan::render_removal(&plan) } else { plan.listing() };
+        session.ui.note(steps.trim_end());
         let what = format!("This deletes {} of cluster {}", format_resource_count(plan.steps.len()), target.name,);
         session.ui.confirm(&what, target.name.as_str())?;
         if !session.settings.yes {
@@ -180,8 +182,18 @@ fn format_resource_count(resources: usize) -> String {
 }
 
 fn print_plan(session: &Session, plan: &Plan, remains: &Remains) -> Result<Exit, CommandError> {
-    let text = format!("{}\n{}", plan.verdict(), plan.listing()).trim_end().to_owned() + &remains.render();
-    print_result(session, plan, |ui| ui.line(text))?;
+    let is_short = session.ui.is_short(Stream::Stdout);
+    let steps = if is_short {
+        short_plan::with_verdict(&plan.verdict(), &short_plan::render_removal(plan))
+    } else {
+        format!("{}\n{}", plan.verdict(), plan.listing())
+    };
+    let mut text = steps.trim_end().to_owned() + &remains.render();
+    if is_short && !plan.steps.is_empty() && plan.blockers.is_empty() {
+        text.push_str(&short_plan::applying_command());
+    }
+
+    print_result(session, plan, |ui| ui.text(text))?;
     failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
     Ok(if plan.is_empty() { Exit::Ok } else { Exit::Findings })
 }

@@ -17,6 +17,7 @@ use crate::cluster::aws::observation::PendingChange;
 use crate::cluster::aws::resources::observe::ObservedPlan;
 use crate::cluster::aws::resources::overview::{self, print_result};
 use crate::cluster::aws::resources::progress::pluralize_kind;
+use crate::cluster::aws::resources::short_plan;
 use crate::cluster::aws::safeguards::lost_data;
 use crate::cluster::aws::state::StatePlan;
 use crate::cluster::options::UpOptions;
@@ -24,7 +25,7 @@ use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::Tone;
+use crate::ui::{Stream, Tone};
 
 /// The JSON output of a plan.
 #[derive(Serialize)]
@@ -83,7 +84,12 @@ pub(crate) async fn run(
         state: pending.state,
         plan,
     };
-    print_result(session, &document, |ui| ui.line(render(session, target, &connected, &pending)))?;
+    let is_short = session.ui.is_short(Stream::Stdout);
+    let mut text = render(session, target, &connected, &pending, is_short);
+    if is_short && document.verdict == PlanVerdict::Changes && out.is_none() {
+        text.push_str(&short_plan::applying_command());
+    }
+    print_result(session, &document, |ui| ui.text(text))?;
     lost_data::warn(session, target, observed)?;
 
     if let Some(path) = out {
@@ -109,7 +115,7 @@ fn verdict(pending: &PendingChange<'_>) -> PlanVerdict {
     }
 }
 
-fn render_headline(session: &Session, pending: &PendingChange<'_>) -> String {
+fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: bool) -> String {
     let ObservedPlan { observed, plan, calls, at } = &pending.resources;
     let word = match verdict(pending) {
         PlanVerdict::NoChanges => session.ui.paint(Tone::Good, "NO CHANGES"),
@@ -125,6 +131,9 @@ fn render_headline(session: &Session, pending: &PendingChange<'_>) -> String {
     } else {
         &format!("{}: no resource changes", plan.cluster)
     };
+    if is_short && observed.unseen.is_empty() {
+        return format!("{word}  {summary}");
+    }
     let denied = if observed.unseen.is_empty() { "no".to_owned() } else { observed.unseen.len().to_string() };
     format!("{word}  {summary}      (read {at}, {calls} calls, {denied} reads denied)")
 }
@@ -135,25 +144,33 @@ pub(super) fn render(
     target: &AwsTarget,
     connected: &AwsConnection,
     pending: &PendingChange<'_>,
+    is_short: bool,
 ) -> String {
     let plan = &pending.resources.plan;
-    let created = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }));
-    let summary = overview::render_creations(created.map(PlanStep::kind), pluralize_kind);
-    let mut text = format!("{}\n{summary}{}", render_headline(session, pending), plan.listing());
+    let headline = render_headline(session, pending, is_short);
+    let mut text = if is_short {
+        short_plan::with_verdict(&headline, &short_plan::render_steps(plan))
+    } else {
+        let created = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }));
+        let summary = overview::render_creations(created.map(PlanStep::kind), pluralize_kind);
+        format!("{headline}\n{summary}{}", plan.listing())
+    };
 
     text.extend(pending.nodes.outage(plan).map(|outage| format!("outage   {outage}; requires --accept-outage\n")));
     text.extend(plan.openings(plan).iter().map(|opening| format!("opens    {opening}\n")));
     if let Some(PreflightReport { problems, warnings, facts }) = &pending.preflight {
         text.extend(problems.iter().map(|problem| format!("refused  {}\n         {}\n", problem.what, problem.fix)));
         text.extend(warnings.iter().map(|warning| format!("warning  {warning}\n")));
-        text.extend(facts.iter().map(|fact| format!("checked  {fact}\n")));
+        if !is_short {
+            text.extend(facts.iter().map(|fact| format!("checked  {fact}\n")));
+        }
     }
     if failure::describe_other_manager(&plan.blockers).is_some() {
         text.extend(failure::switch_engine_hints(AwsEngine::Sdk).map(|line| format!("manager  {line}\n")));
     }
 
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
-    text.push_str(&pending.state.render());
+    text.push_str(&pending.state.render(is_short));
     if verdict(pending) != PlanVerdict::NoChanges {
         text.push_str(&overview::render_cost(&target.network, &connected.desired));
     }

@@ -24,13 +24,14 @@ use crate::cluster::aws::observation::PendingChange;
 use crate::cluster::aws::resources::apply::{apply_plan, apply_plan_with_wait_flag};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::resources::overview::print_result;
+use crate::cluster::aws::resources::short_plan;
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::state::{ClusterDir, ClusterLock, read_bounded};
-use crate::ui::pluralize;
+use crate::ui::{Stream, pluralize};
 
 /// Maximum number of plans applied per run. The second repairs the effects of a lost response or a stale read, and the
 /// rest are a safety margin.
@@ -81,7 +82,9 @@ impl<'a> SdkEngine<'a> {
             if round == MAX_ROUNDS || plan.risk() > max_risk {
                 break;
             }
-            session.ui.note(format!("{}\n{}", plan.verdict(), plan.listing().trim_end()));
+            let steps =
+                if session.ui.is_short(Stream::Stderr) { short_plan::render_steps(&plan) } else { plan.listing() };
+            session.ui.note(format!("{}\n{}", plan.verdict(), steps.trim_end()));
         }
 
         let message = format!("{} does not match the specification yet: {}", target.name, plan.verdict());
@@ -158,7 +161,7 @@ impl Engine for SdkEngine<'_> {
             return Ok(None);
         }
 
-        session.ui.note(render(session, target, &self.connected, pending));
+        session.ui.note(render(session, target, &self.connected, pending, session.ui.is_short(Stream::Stderr)));
         if !session.settings.yes {
             target.confirm_change(session)?;
             // The resources may have changed while the prompt was open.

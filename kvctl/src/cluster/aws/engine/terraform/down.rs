@@ -18,14 +18,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::driver::{BinaryUse, TerraformDriver, TerraformSetup};
-use super::{failure, validation_record};
+use super::{failure, output, validation_record};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
-use crate::cluster::aws::resources::kept_bucket;
 use crate::cluster::aws::resources::observe::ObservedPlan;
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::remains::Remains;
+use crate::cluster::aws::resources::{kept_bucket, short_plan};
 use crate::cluster::aws::safeguards::alerts;
 use crate::cluster::aws::state::{AwsCommand, Transaction};
 use crate::cluster::options::DownOptions;
@@ -34,6 +34,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, TerraformPlanFile};
 use crate::session::Session;
+use crate::ui::Stream;
 
 /// Address prefixes that Terraform must not destroy: the data volumes, and the bucket with its settings and objects.
 const DETACHED_PREFIXES: [&str; 2] = ["module.nodes.aws_ebs_volume.data[", "module.nodes.aws_s3_"];
@@ -81,8 +82,18 @@ impl DestroyPlan {
         self.changes.changes.len() + self.leftovers.len()
     }
 
-    fn render(&self, cluster: &str) -> String {
-        let mut text = format!("DOWN  {cluster}: {} to destroy\n{}", self.count(), self.changes.listing());
+    fn render(&self, cluster: &str, is_short: bool) -> String {
+        let mut text = if is_short {
+            let named = self.changes.changes.iter().map(|change| {
+                (
+                    change.kind.as_str(),
+                    if change.name.is_empty() { change.address.as_str() } else { change.name.as_str() },
+                )
+            });
+            short_plan::render_names("  delete  ", named, output::short_type_name)
+        } else {
+            self.changes.listing()
+        };
         for (name, why) in &self.leftovers {
             text.push_str(&format!("  delete   {name}  ({why})\n"));
         }
@@ -92,6 +103,9 @@ impl DestroyPlan {
         for note in self.kept_buckets.iter().chain(&self.kept_topic) {
             text.push_str(&format!("  keep     {}  ({})\n", note.name, note.text));
         }
+
+        let verdict = format!("DOWN  {cluster}: {} to destroy", self.count());
+        let text = if is_short { short_plan::with_verdict(&verdict, &text) } else { format!("{verdict}\n{text}") };
         text.trim_end().to_owned()
     }
 }
@@ -117,7 +131,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     }
 
     if !intent.is_empty() {
-        session.ui.note(intent.render(target.name.as_str()));
+        session.ui.note(intent.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
         let what = format!("This deletes {} resources of cluster {}", intent.count(), target.name,);
         session.ui.confirm(&what, target.name.as_str())?;
         if remote {
@@ -298,7 +312,13 @@ fn print_plan(
         "kept_bucket": intent.kept_buckets.first().map(|bucket| &bucket.name),
         "kept_buckets": intent.kept_buckets.iter().map(|bucket| &bucket.name).collect::<Vec<_>>(),
     });
-    print_result(session, &document, |ui| ui.line(intent.render(target.name.as_str()) + &remains.render()))?;
+
+    let is_short = session.ui.is_short(Stream::Stdout);
+    let mut text = intent.render(target.name.as_str(), is_short) + &remains.render();
+    if is_short && !intent.is_empty() {
+        text.push_str(&short_plan::applying_command());
+    }
+    print_result(session, &document, |ui| ui.text(text))?;
     Ok(if intent.is_empty() { Exit::Ok } else { Exit::Findings })
 }
 

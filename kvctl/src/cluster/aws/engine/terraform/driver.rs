@@ -317,10 +317,14 @@ impl<'a> TerraformDriver<'a> {
         work: impl AsyncFnOnce(&mut RunControl<'_>) -> Result<T, crate::provider::terraform::Error>,
     ) -> Result<T, CommandError> {
         let mut screen = TerraformDisplay::new(self.session, name, total);
+        let heartbeats = screen.heartbeats();
         let interrupted = || self.session.interruption.is_requested();
         let mut sink = |event: &infra::terraform::TerraformEvent| screen.handle_event(event);
         let mut watch = RunControl { sink: &mut sink, asked: &interrupted, deadline: Some(self.deadline) };
-        let done = work(&mut watch).await;
+        let done = tokio::select! {
+            done = work(&mut watch) => done,
+            never = heartbeats => match never {},
+        };
         screen.end(done.is_ok())?;
         done.map_err(|error| failure::from_terraform(&error, name))
     }

@@ -2,10 +2,12 @@
 //!
 //! The verdict comes first, then the changes by address.
 
+use std::path::Path;
+
 use infra::plan::{Plan, PlanStep};
 use infra::pricing::{self, CostEstimate};
 use infra::provider::aws::StateBucketStatus;
-use infra::terraform::{ChangeAction, ChangeCounts, TerraformResourceChange};
+use infra::terraform::{ChangeAction, ChangeCounts, TerraformChanges, TerraformResourceChange};
 use serde::Serialize;
 
 use super::apply::TerraformPlan;
@@ -13,10 +15,11 @@ use super::driver::TerraformDriver;
 use crate::cluster::aws::change::NodeChangePreview;
 use crate::cluster::aws::observation::PendingChange;
 use crate::cluster::aws::resources::overview::{self, print_result};
+use crate::cluster::aws::resources::short_plan::{self, MAX_LISTED_CREATIONS};
 use crate::cluster::aws::state::StatePlan;
 use crate::error::CommandError;
 use crate::session::Session;
-use crate::ui::Tone;
+use crate::ui::{Stream, Tone};
 
 /// The JSON output of a Terraform plan.
 #[derive(Serialize)]
@@ -63,6 +66,7 @@ pub(super) fn render_plan(
     plan: &TerraformPlan,
     bucket_status: &StateBucketStatus,
     pending: &PendingChange<'_>,
+    stream: Stream,
 ) -> String {
     let word = match is_unchanged(plan, bucket_status, pending) {
         true => driver.session.ui.paint(Tone::Good, "NO CHANGES"),
@@ -71,34 +75,59 @@ pub(super) fn render_plan(
     let changes = &plan.file.changes;
     let name = &driver.backend.bucket;
     let version = driver.workspace().program().version();
-    let mut text = format!("{word}  {}: {}      (Terraform {version})\n", driver.target.name, changes.verdict());
+    let headline = format!("{word}  {}: {}      (Terraform {version})", driver.target.name, changes.verdict());
 
-    let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
-    text.push_str(&overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone()));
-    match bucket_status {
-        StateBucketStatus::Complete => {}
-        StateBucketStatus::Absent => text.push_str(&format!("  create   state bucket  {name}\n")),
-        StateBucketStatus::Lacks(lacks) => {
-            text.push_str(&format!("  update   state bucket  {name}  (gets {})\n", lacks.join(", ")));
-        }
-    }
-    text.extend(plan.repairs.as_ref().map(Plan::listing));
-    text.push_str(&changes.listing());
+    let bucket = match bucket_status {
+        StateBucketStatus::Complete => String::new(),
+        StateBucketStatus::Absent => format!("  create   state bucket  {name}\n"),
+        StateBucketStatus::Lacks(lacks) => format!("  update   state bucket  {name}  (gets {})\n", lacks.join(", ")),
+    };
+    let is_short = driver.session.ui.is_short(stream);
+    let mut text = if is_short {
+        let repairs = plan.repairs.as_ref().map(short_plan::render_steps).unwrap_or_default();
+        short_plan::with_verdict(
+            &headline,
+            &format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(changes)),
+        )
+    } else {
+        let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
+        let summary = overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone());
+        let repairs = plan.repairs.as_ref().map(Plan::listing).unwrap_or_default();
+        format!("{headline}\n{summary}{bucket}{repairs}{}", changes.listing())
+    };
 
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
-    text.push_str(&pending.state.render());
+    text.push_str(&pending.state.render(is_short));
     if !changes.is_empty() {
         text.push_str(&overview::render_cost(&driver.target.network, &driver.connected.desired));
     }
     text.trim_end().to_owned()
 }
 
-/// Writes a plan to standard output.
+/// Counts what is only created, unless that is little, and lists the other changes.
+fn render_short_changes(changes: &TerraformChanges) -> String {
+    let (created, others): (Vec<_>, Vec<_>) =
+        changes.changes.iter().cloned().partition(|change| change.deed == ChangeAction::Create);
+    if created.len() <= MAX_LISTED_CREATIONS {
+        return changes.listing();
+    }
+
+    let kinds = created.iter().map(|change| change.kind.as_str()).collect();
+    short_plan::render_counts("create", kinds, short_type_name) + &TerraformChanges { changes: others }.listing()
+}
+
+/// Names a Terraform resource type without its provider, whatever the count.
+pub(super) fn short_type_name(kind: &str, _count: usize) -> String {
+    kind.trim_start_matches("aws_").to_owned()
+}
+
+/// Writes a plan to standard output. `out` is where it will be saved.
 pub(super) fn print_plan(
     driver: &TerraformDriver<'_>,
     plan: &TerraformPlan,
     bucket_status: &StateBucketStatus,
     pending: &PendingChange<'_>,
+    out: Option<&Path>,
 ) -> Result<(), CommandError> {
     let document = TerraformPlanReport {
         cluster: driver.target.name.as_str(),
@@ -114,5 +143,37 @@ pub(super) fn print_plan(
         nodes: pending.nodes.preview(),
         state: pending.state,
     };
-    print_result(driver.session, &document, |ui| ui.line(render_plan(driver, plan, bucket_status, pending)))
+
+    let mut text = render_plan(driver, plan, bucket_status, pending, Stream::Stdout);
+    if driver.session.ui.is_short(Stream::Stdout) && !is_unchanged(plan, bucket_status, pending) && out.is_none() {
+        text.push_str(&short_plan::applying_command());
+    }
+    print_result(driver.session, &document, |ui| ui.text(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn short_plan_counts_creations_and_lists_the_rest() {
+        let change = |address: String, actions: &[&str]| {
+            let kind = address.split('.').next().unwrap_or_default().to_owned();
+            json!({ "address": address, "mode": "managed", "type": kind, "change": { "actions": actions } })
+        };
+        let mut all: Vec<_> = (0..7).map(|at| change(format!("aws_subnet.new{at}"), &["create"])).collect();
+        all.push(change("aws_instance.a1".to_owned(), &["delete", "create"]));
+        all.push(change("aws_ebs_volume.b1".to_owned(), &["delete"]));
+        all.push(change("aws_vpc.main".to_owned(), &["update"]));
+        let changes = TerraformChanges::parse(&json!({ "resource_changes": all }).to_string()).expect("a plan");
+
+        insta::assert_snapshot!(render_short_changes(&changes), @r"
+        create   7 subnet (to list them, add --verbose)
+        !!delete   aws_ebs_volume.b1
+        ! replace  aws_instance.a1
+          update   aws_vpc.main
+        ");
+    }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn run(
     driver.init(remote).await?;
     let plan = TerraformPlan::create(&driver, &pending.resources, pending.nodes.outdated(), remote).await?;
 
-    output::print_plan(&driver, &plan, &bucket_status, &pending)?;
+    output::print_plan(&driver, &plan, &bucket_status, &pending, out)?;
     if let Some(outage) = pending.nodes.outage(&pending.resources.plan) {
         session.ui.note(format!("outage   {outage}; requires --accept-outage"));
     }

@@ -3,13 +3,18 @@
 //! [`ResourceProgress`] is pure. Warnings are shown at once; errors are reported when the command ends.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use infra::terraform::{DiagnosticSeverity, TerraformEvent, TerraformPhase};
+use kvnode_runtime::clock;
 
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::ui::OutputMode;
 use crate::ui::progress::ProgressTask;
+
+const HEARTBEAT_POLL: Duration = Duration::from_secs(1);
 
 /// The counts of finished, failed and pending resources.
 #[derive(Debug, Default)]
@@ -72,6 +77,17 @@ impl<'a> TerraformDisplay<'a> {
     pub(super) fn new(session: &'a Session, name: &str, total: usize) -> Self {
         let task = session.ui.progress().task(format!("terraform {name}"));
         Self { session, task, work: ResourceProgress { total, ..ResourceProgress::default() }, failed: None }
+    }
+
+    /// Keeps the heartbeats coming while Terraform is silent, as it is for most of a plan.
+    pub(super) fn heartbeats(&self) -> impl Future<Output = Infallible> + use<> {
+        let task = self.task.clone();
+        async move {
+            loop {
+                clock::sleep(HEARTBEAT_POLL).await;
+                task.beat();
+            }
+        }
     }
 
     pub(super) fn handle_event(&mut self, event: &TerraformEvent) {

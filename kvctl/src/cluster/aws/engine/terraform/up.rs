@@ -26,6 +26,7 @@ use crate::cluster::options::UpOptions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::TerraformPlanFile;
+use crate::ui::Stream;
 
 /// Maximum number of remaining differences listed in the report.
 const MAX_LISTED_DIFFERENCES: usize = 20;
@@ -112,7 +113,7 @@ impl Engine for TerraformEngine<'_> {
         let mut confirmed = None;
         if bucket_status != StateBucketStatus::Complete && self.options.plan.is_none() {
             let preview = self.plan(pending, bucket_status != StateBucketStatus::Absent).await?;
-            session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending));
+            session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending, Stream::Stderr));
             target.confirm_change(session)?;
             self.driver.ensure_bucket().await?;
             confirmed = Some(preview.file.changes);
@@ -123,7 +124,13 @@ impl Engine for TerraformEngine<'_> {
             return Ok(None);
         }
         if confirmed.as_ref() != Some(&plan.file.changes) {
-            session.ui.note(output::render_plan(&self.driver, &plan, &StateBucketStatus::Complete, pending));
+            session.ui.note(output::render_plan(
+                &self.driver,
+                &plan,
+                &StateBucketStatus::Complete,
+                pending,
+                Stream::Stderr,
+            ));
             target.confirm_change(session)?;
         }
         Ok(Some(plan))

@@ -1,0 +1,110 @@
+//! Renders a report for a terminal: the findings that a packet can reach first, and as much of them as fits.
+//!
+//! The first finding always has its evidence, and what a plan changes is always listed. `table` has the parts.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::table::{FindingBlock, ReportHighlight, changes_section, finding_blocks, headline, replace_control_chars};
+use super::{VerifyDocument, is_confirmed, severity_name};
+use crate::verify::finding::{Finding, Severity};
+
+/// The room that a report has.
+#[doc(hidden)]
+pub struct ReportRoom<'a> {
+    pub rows: usize,
+    /// Counts the rows that a text takes.
+    pub count_rows: &'a dyn Fn(&str) -> usize,
+}
+
+/// Renders the report, and says what it omits for lack of room.
+#[doc(hidden)]
+pub fn render_screen(
+    document: &VerifyDocument,
+    paint: &dyn Fn(ReportHighlight, &str) -> String,
+    room: &ReportRoom<'_>,
+) -> String {
+    let mut blocks = finding_blocks(document, paint);
+    blocks.sort_by_key(|block| screen_rank(block.finding));
+    let padded = headline(document, paint);
+    let columns: Vec<&str> = padded.split("  ").map(str::trim).filter(|column| !column.is_empty()).collect();
+    let headline = columns.join("  ");
+    let changes = changes_section(document);
+
+    // A long list of changes scrolls anyway, and must not push the findings out.
+    let rows = room.rows - (room.count_rows)(&changes).saturating_sub(1).min(room.rows / 2);
+    let render = |listed, detailed| format!("{headline}{}", render_blocks(&blocks, listed, detailed));
+    let fits = |listed, detailed| (room.count_rows)(&render(listed, detailed)) <= rows;
+
+    // Naming one more finding is worth more than the evidence of another.
+    let mut listed = blocks.len();
+    let mut detailed = blocks.len();
+    if !fits(listed, detailed) {
+        let least = blocks.len().min(1);
+        listed = (least..=blocks.len().min(rows)).rev().find(|listed| fits(*listed, least)).unwrap_or(least);
+        detailed = (least..=listed).rev().find(|detailed| fits(listed, *detailed)).unwrap_or(least);
+    }
+    render(listed, detailed) + &changes
+}
+
+/// Ranks a finding for a terminal, lowest first: reachable ones, then the others, then accepted ones.
+#[doc(hidden)]
+#[must_use]
+pub fn screen_rank(finding: &Finding) -> impl Ord + use<> {
+    let witness = finding.witness.as_ref();
+    let arrives = witness.is_some_and(|witness| witness.arrives == Some(true));
+    // A public web server is reachable too, but needs no attention.
+    let is_urgent = arrives && is_confirmed(finding) && finding.severity > Severity::Info;
+    let is_dropped = witness.is_some_and(|witness| witness.passes && witness.arrives == Some(false));
+
+    (finding.accepted.is_some(), !is_urgent, Reverse(finding.severity), !is_confirmed(finding), is_dropped)
+}
+
+/// Renders the first `listed` findings, of which the first `detailed` have their evidence.
+fn render_blocks(blocks: &[FindingBlock<'_>], listed: usize, detailed: usize) -> String {
+    let mut text: String = blocks[..detailed].iter().map(FindingBlock::render).collect();
+    text.extend(blocks[detailed..listed].iter().map(render_brief));
+
+    if listed < blocks.len() {
+        text.push_str(&format!("\nand {}; to list all, add --verbose", count_by_severity(&blocks[listed..])));
+    } else if detailed < listed {
+        text.push_str("\nfor the evidence and fix of each finding, add --verbose");
+    }
+    text
+}
+
+/// Renders a finding without its evidence, but with enough to find its resource.
+fn render_brief(block: &FindingBlock<'_>) -> String {
+    let Finding { resource, summary, location, accepted, .. } = block.finding;
+    let name = if resource.name.is_empty() { &resource.id } else { &resource.name };
+    let mut remarks = Vec::new();
+    if !summary.contains(name.as_str()) {
+        remarks.push(name.clone());
+    }
+    remarks.extend(location.as_ref().map(ToString::to_string));
+    remarks.extend(accepted.as_ref().map(|accepted| format!("accepted by {}", accepted.by)));
+
+    if remarks.is_empty() {
+        return format!("\n{}", block.title);
+    }
+    format!("\n{} ({})", block.title, replace_control_chars(&remarks.join(", ")))
+}
+
+/// Counts findings, for example `5 more (1 high, 3 low, 1 accepted)`.
+fn count_by_severity(blocks: &[FindingBlock<'_>]) -> String {
+    let mut confirmed = BTreeMap::new();
+    let mut others = BTreeMap::new();
+    for FindingBlock { finding, .. } in blocks {
+        let count: &mut usize = match finding.accepted {
+            Some(_) => others.entry("accepted").or_default(),
+            None if is_confirmed(finding) => confirmed.entry(finding.severity).or_default(),
+            None => others.entry("unknown").or_default(),
+        };
+        *count += 1;
+    }
+
+    let confirmed = confirmed.into_iter().map(|(severity, count)| (severity_name(severity), count));
+    let counts: Vec<String> =
+        confirmed.rev().chain(others.into_iter().rev()).map(|(label, count)| format!("{count} {label}")).collect();
+    format!("{} more ({})", blocks.len(), counts.join(", "))
+}
