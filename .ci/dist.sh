@@ -95,6 +95,12 @@ fill() {
     else
         cp -R docs "$1/share/doc/kvstore"
     fi
+    # Where Ansible looks for collections. The names are listed, because a clone may hold an operator's secrets there.
+    collection=$1/share/ansible/collections/ansible_collections/kvstore/cluster
+    mkdir -p "$collection"
+    tar --create --directory playbooks --exclude=__pycache__ README.md ansible.cfg galaxy.yml hosts.example.yml bootstrap.yml \
+        collect.yml decommission.yml prometheus.yml rolling-restart.yml upgrade.yml meta playbooks roles |
+        tar --extract --directory "$collection"
     sed "/^# Never on the root disk/d; /^AssertPathIsMountPoint=/d; s|/usr/local/bin/|$2/|" \
         terraform/nodes/kvnode.service >"$1/lib/systemd/system/kvnode.service"
     grep -q "^ExecStart=$2/kvnode " "$1/lib/systemd/system/kvnode.service" || die "the unit starts another program"

@@ -10,7 +10,7 @@
     - name: Check the credentials
       ansible.builtin.import_role:
         name: kvnode
-        tasks_from: inputs.yml
+        tasks_from: inputs
         handlers_from: none.yml
 
     - name: Check the host
@@ -29,11 +29,26 @@
         name: firewall
       when: kvstore_firewall | default(true) | bool
 
+    - name: Remove a node exporter of ours that competes with the host's own
+      ansible.builtin.include_role:
+        name: node_exporter
+        tasks_from: remove.yml
+      when: "'exporter' in kvstore_host_installed | intersect(kvstore_host_foreign)"
+
     - name: Export host metrics
       ansible.builtin.include_role:
         name: node_exporter
-      when: host_exporter | length > 0
+      when: kvstore_host_exporter | length > 0
 
     - name: Set up kvnode
       ansible.builtin.import_role:
         name: kvnode
+
+  # After the handlers, which may restart the node.
+  post_tasks:
+    - name: Check the ring
+      ansible.builtin.import_role:
+        name: kvnode
+        tasks_from: formed.yml
+        handlers_from: none.yml
+      when: kvstore_wait_for_ring | default(true) | bool and not ansible_check_mode

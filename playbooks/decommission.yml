@@ -5,6 +5,8 @@
   hosts: kvnode
   become: true
   gather_facts: false
+  vars:
+    kvstore_host_purpose: nothing
   tasks:
     - name: Refuse to remove the whole cluster without confirmation
       ansible.builtin.assert:
@@ -13,6 +15,20 @@
           This would stop every node of {{ kvstore_cluster }}. Name some (--limit a1), or say that all are meant
           (--extra-vars kvstore_whole_cluster=true). Nothing was changed.
         quiet: true
+
+    - name: Find out what the playbooks have installed
+      ansible.builtin.import_role:
+        name: host
+        tasks_from: inspect.yml
+
+    - name: Check that the cluster can spare the data
+      ansible.builtin.import_role:
+        name: kvnode
+        tasks_from: deletable.yml
+      when:
+        - kvstore_delete_data | default(false) | bool
+        - not kvstore_whole_cluster | default(false) | bool
+        - not kvstore_accept_data_loss | default(false) | bool
 
     - name: Remove the node
       ansible.builtin.import_role:
@@ -26,10 +42,17 @@
           ansible.builtin.import_role:
             name: node_exporter
             tasks_from: remove.yml
-          when: kvstore_node_exporter | default(true) | bool
+          when: kvstore_node_exporter | default(true) | bool and 'exporter' in kvstore_host_installed
       always:
         - name: Remove the firewall
           ansible.builtin.import_role:
             name: firewall
             tasks_from: remove.yml
-          when: kvstore_firewall | default(true) | bool
+          when: kvstore_firewall | default(true) | bool and 'prometheus' not in kvstore_host_installed
+
+        - name: Keep only the rules of Prometheus
+          ansible.builtin.include_role:
+            name: firewall
+          vars:
+            kvstore_host_is_node: false
+          when: kvstore_firewall | default(true) | bool and ['firewall', 'prometheus'] is subset(kvstore_host_installed)

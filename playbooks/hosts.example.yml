@@ -5,7 +5,7 @@ kvnode:
     b1: {ansible_host: 192.0.2.12, kvstore_zone: b}
     c1: {ansible_host: 192.0.2.13, kvstore_zone: c}
 
-# Only for prometheus.yml.
+# Only for prometheus.yml. To share a node's host, list that node here.
 prometheus:
   hosts:
     watch: {ansible_host: 192.0.2.20}
@@ -21,6 +21,8 @@ all:
     kvstore_address: "{{ ansible_host }}"
     kvstore_client_cidrs: [192.0.2.0/24]
     kvstore_monitoring_cidrs: [192.0.2.20/32]
+    # The firewall guards only kvstore's ports. `host` closes all other ports too, except ssh.
+    kvstore_firewall_scope: own-ports
 
     kvstore_program_file: "{{ inventory_dir }}/kvnode"
     # One directory per node, created by `kvnode make-credentials`.

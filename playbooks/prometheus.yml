@@ -6,7 +6,7 @@
   gather_facts: false
   force_handlers: true
   vars:
-    host_is_node: false
+    kvstore_host_purpose: prometheus
   tasks:
     - name: Check the host
       ansible.builtin.import_role:
@@ -19,7 +19,4 @@
     - name: Configure the firewall
       ansible.builtin.include_role:
         name: firewall
-      vars:
-        firewall_rules:
-          - {what: Prometheus, protocol: tcp, port: 9090, from: "{{ firewall_monitoring }}"}
       when: kvstore_firewall | default(true) | bool

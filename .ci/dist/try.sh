@@ -33,6 +33,7 @@ in_debian "dpkg --install /dist/kvstore_*_$(dpkg --print-architecture).deb
     gzip -t /usr/share/man/man1/kvctl-cluster-up.1.gz
     [ -s /usr/share/doc/kvstore/docs/runbooks/node-down.md ]
     [ -s /usr/share/doc/kvstore/html/docs/runbooks/node-down.html ]
+    [ -s /usr/share/ansible/collections/ansible_collections/kvstore/cluster/roles/kvnode/files/kvnode.service ]
     $cycle
     mkdir /var/lib/kvnode && touch /var/lib/kvnode/data
     dpkg --purge kvstore

@@ -121,6 +121,10 @@ impl CommandError {
         &self.message
     }
 
+    pub(crate) fn hints(&self) -> &[String] {
+        &self.hints
+    }
+
     #[must_use]
     pub fn exit(&self) -> Exit {
         self.exit

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::check::to_topology_spec;
 use super::setup::NO_JUMP;
-use super::{Host, HostOverrides, HostSpec, HostZoneSpec, Hosts, HostsSpec};
+use super::{DEFAULT_DATA_DIR, Host, HostOverrides, HostSpec, HostZoneSpec, Hosts, HostsSpec};
 use crate::topology::ValidationError;
 use crate::topology::layout::survives_zone_loss;
 
@@ -49,7 +49,10 @@ impl Hosts {
         for host in others {
             let ssh_jump = known.jump(host).map(|jump| jump.to_string());
             let ssh_jump = ssh_jump.or_else(|| setup.jump.as_ref().map(|_| NO_JUMP.to_owned()));
-            let own = HostOverrides { ssh_jump, own_volume: known.own_volume(host), ..known.setup_of(host) };
+            // Without a setting of its own, a leaving host would get the new file's directory.
+            let data_dir =
+                known.data_dir(host).or_else(|| setup.data_dir.as_ref().map(|_| DEFAULT_DATA_DIR.to_owned()));
+            let own = HostOverrides { ssh_jump, own_volume: known.own_volume(host), data_dir, ..known.setup_of(host) };
             if own != HostOverrides::default() {
                 setup.hosts.insert(host.node.api.ip().to_string(), own);
             }

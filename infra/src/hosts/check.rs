@@ -23,7 +23,7 @@ pub(super) fn parse(draft: HostsSpec, setup: HostsOptions) -> Result<Hosts, Vec<
     let clients = parse_cidrs(&draft.client_cidrs, "client_cidrs", &mut problems);
     let monitoring = parse_cidrs(&draft.monitoring_cidrs, "monitoring_cidrs", &mut problems);
     let (Some(host_keys), true) = (host_keys, problems.is_empty()) else { return Err(problems) };
-    let hosts = build_hosts(&draft, &addresses, &names)?;
+    let hosts = build_hosts(&draft, &setup, &addresses, &names)?;
     let nodes = hosts.iter().map(|host| host.node.clone()).collect();
     let topology = Topology::of_nodes(to_topology_spec(&draft), nodes)?;
     Ok(Hosts { draft, setup, topology, hosts, host_keys, clients, monitoring })
@@ -192,6 +192,7 @@ fn parse_cidrs(texts: &[String], key: &str, problems: &mut Vec<ValidationError>)
 
 fn build_hosts(
     draft: &HostsSpec,
+    setup: &HostsOptions,
     addresses: &[Ipv4Addr],
     names: &[NodeName],
 ) -> Result<Vec<Host>, Vec<ValidationError>> {
@@ -205,6 +206,10 @@ fn build_hosts(
         for (host, (node, address)) in zone.hosts.iter().zip(&mut places) {
             let at = |port| SocketAddrV4::new(*address, port);
             let ports = draft.ports;
+            let ssh_host = host.ssh_host.clone().unwrap_or_else(|| host.address.clone());
+            let login = setup.ssh_logins.get(&ssh_host).cloned().unwrap_or_default();
+            let configured_port = if setup.omits_ssh_port { login.port } else { None };
+            let configured_user = if setup.omits_ssh_user { login.user } else { None };
             hosts.push(Host {
                 node: TopologyNode {
                     name: node.clone(),
@@ -213,9 +218,9 @@ fn build_hosts(
                     peer: at(ports.peer),
                     gossip: at(ports.gossip),
                 },
-                ssh_host: host.ssh_host.clone().unwrap_or_else(|| host.address.clone()),
-                ssh_port: host.ssh_port.unwrap_or(draft.ssh.port),
-                ssh_user: host.ssh_user.clone().unwrap_or_else(|| draft.ssh.user.clone()),
+                ssh_host,
+                ssh_port: host.ssh_port.or(configured_port).unwrap_or(draft.ssh.port),
+                ssh_user: host.ssh_user.clone().or(configured_user).unwrap_or_else(|| draft.ssh.user.clone()),
             });
         }
     }

@@ -5,6 +5,7 @@
 
 mod change;
 mod check;
+mod firewall;
 mod setup;
 mod spec;
 #[cfg(test)]
@@ -14,6 +15,10 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
+#[doc(hidden)]
+pub use firewall::{FirewallRule, FirewallScope};
+#[doc(hidden)]
+pub use setup::SshLogin;
 pub use setup::{HostOverrides, HostsOptions, JumpHost};
 pub use spec::{HostSpec, HostZoneSpec, HostsSpec, SshSpec};
 
@@ -21,6 +26,10 @@ use crate::topology::{ClusterName, NodeName, Topology, TopologyNode, ValidationE
 
 /// The most CIDR blocks in a list. It must stay readable, and each block becomes a firewall rule on every host.
 pub const MAX_CIDRS: usize = 64;
+
+/// Where a node keeps its data unless `data_dir` is set.
+#[doc(hidden)]
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/kvnode/data";
 
 /// A validated cluster on existing hosts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +118,13 @@ impl Hosts {
     #[must_use]
     pub fn own_volume(&self, host: &Host) -> Option<bool> {
         self.setup_of(host).own_volume.or(self.setup.own_volume)
+    }
+
+    /// The directory of a host's data, if the file names one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn data_dir(&self, host: &Host) -> Option<String> {
+        self.setup_of(host).data_dir.or_else(|| self.setup.data_dir.clone())
     }
 
     /// Returns the original draft. [`Hosts::setup`] has the remaining settings.

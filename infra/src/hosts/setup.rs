@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-use super::HostsSpec;
+use super::{FirewallRule, FirewallScope, HostsSpec};
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
@@ -24,6 +24,24 @@ pub struct HostsOptions {
     pub own_volume: Option<bool>,
     /// Whether the firewall is installed; by default it is.
     pub firewall: Option<bool>,
+    /// The ports that the firewall guards; by default all of the host's.
+    #[doc(hidden)]
+    pub firewall_scope: Option<FirewallScope>,
+    /// Rules for the hosts' other services.
+    #[doc(hidden)]
+    pub firewall_more_rules: Vec<FirewallRule>,
+    /// The directory of each node's data.
+    #[doc(hidden)]
+    pub data_dir: Option<String>,
+    /// Whether the file leaves `ssh.user` to the operator's ssh configuration.
+    #[doc(hidden)]
+    pub omits_ssh_user: bool,
+    /// Whether the file leaves `ssh.port` to the operator's ssh configuration.
+    #[doc(hidden)]
+    pub omits_ssh_port: bool,
+    /// The logins of that configuration, by ssh destination. They belong to this machine and are never written to a file.
+    #[doc(hidden)]
+    pub ssh_logins: BTreeMap<String, SshLogin>,
     /// Whether the node exporter is installed; by default it is.
     pub node_exporter: Option<bool>,
     /// The settings of single hosts, by address. Hosts without any are absent.
@@ -40,6 +58,17 @@ pub struct HostOverrides {
     pub ssh_jump: Option<String>,
     /// Whether the host's node needs a volume at its data directory.
     pub own_volume: Option<bool>,
+    /// The directory of the node's data.
+    #[doc(hidden)]
+    pub data_dir: Option<String>,
+}
+
+/// The `User` and `Port` that an ssh configuration gives a destination.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SshLogin {
+    pub user: Option<String>,
+    pub port: Option<u16>,
 }
 
 /// A bastion through which ssh reaches a host. The user's ssh configuration supplies the missing parts.
@@ -93,9 +122,15 @@ impl HostsOptions {
     /// Reports every invalid setting.
     pub(super) fn check(&self, draft: &HostsSpec, problems: &mut Vec<ValidationError>) {
         check_jump("ssh.jump", self.jump.as_deref(), problems);
+        check_data_dir("data_dir", self.data_dir.as_deref(), problems);
+        for (index, rule) in self.firewall_more_rules.iter().enumerate() {
+            rule.check(&format!("firewall_more_rules[{index}]"), problems);
+        }
+
         for (path, host) in draft.hosts_with_paths() {
             let Some(own) = self.hosts.get(&host.address) else { continue };
             check_jump(&format!("{path}.ssh_jump"), own.ssh_jump.as_deref(), problems);
+            check_data_dir(&format!("{path}.data_dir"), own.data_dir.as_deref(), problems);
             let is_usable = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_multicast() || ip.is_broadcast());
             if let Some(text) = own.listen_address.as_ref().filter(|text| !text.parse().is_ok_and(is_usable)) {
                 let reason = format!("{text:?} is not an IPv4 address that other hosts can be forwarded to");
@@ -106,6 +141,18 @@ impl HostsOptions {
                 ));
             }
         }
+    }
+}
+
+/// The path goes into an inventory, a systemd unit and shell commands, each with special characters of its own.
+fn check_data_dir(path: &str, text: Option<&str>, problems: &mut Vec<ValidationError>) {
+    let Some(text) = text else { return };
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    let is_name = |part: &str| !["", ".", ".."].contains(&part) && part.chars().all(is_plain);
+    let parts = text.strip_prefix('/').map(|rest| rest.strip_suffix('/').unwrap_or(rest));
+    if !parts.is_some_and(|parts| parts.split('/').all(is_name)) {
+        let reason = format!("{text:?} is not an absolute path of letters, digits and ._-");
+        problems.push(validation_error(path, reason, "for example /srv/kvnode"));
     }
 }
 

@@ -376,6 +376,39 @@ node_exporter: false
 }
 
 #[test]
+fn firewall_and_data_settings_of_hosts_are_checked_and_survive_rendering() {
+    let text = "\
+provider: hosts
+zones: [{name: a, hosts: [10.0.1.11, 10.0.1.12, {address: 10.0.1.13, data_dir: /mnt/fast}]}]
+accept_zone_outage: true
+data_dir: /srv/kvnode
+firewall_scope: own-ports
+firewall_more_rules:
+- {what: web, protocol: tcp, port: 443, from: [0.0.0.0/0, '::/0']}
+- {what: voice, protocol: udp, port: 5000-5010, from: [10.0.0.7]}
+";
+    let hosts = parse_hosts(text);
+    let directories: Vec<String> = hosts.hosts().iter().filter_map(|host| hosts.data_dir(host)).collect();
+    assert_eq!(directories, ["/srv/kvnode", "/srv/kvnode", "/mnt/fast"]);
+    let specification = Specification::Hosts(Box::new(hosts));
+    assert_eq!(parse(&render(&specification)), Ok(specification));
+
+    for (right, wrong, path) in [
+        ("/mnt/fast", "'/mnt/{{ x }}'", "zones[0].hosts[2].data_dir"),
+        ("/srv/kvnode", "/", "data_dir"),
+        ("own-ports", "ours", "firewall_scope"),
+        ("web", "'a\" accept'", "firewall_more_rules[0].what"),
+        ("udp", "sctp", "firewall_more_rules[1].protocol"),
+        ("5000-5010", "5010-5000", "firewall_more_rules[1].port"),
+        ("10.0.0.7", "office", "firewall_more_rules[1].from[0]"),
+        (", from: [10.0.0.7]", "", "the rule has no from"),
+    ] {
+        let errors = format_parse_errors(&text.replace(right, wrong));
+        assert!(errors.starts_with("1 problem") && errors.contains(path), "{errors}");
+    }
+}
+
+#[test]
 fn reports_all_hosts_errors_with_line_numbers() {
     insta::assert_snapshot!(format_parse_errors("\
 provider: hosts
@@ -457,8 +490,12 @@ fn renders_commented_hosts_example() {
       - "172.16.0.0/12"
       - "192.168.0.0/16"
     monitoring_cidrs: []                # who may read the host metrics (TCP 9100)
-    # own_volume: true                  # never start without a volume at /var/lib/kvnode
+    # data_dir: "/srv/kvnode"           # default: /var/lib/kvnode/data
+    # own_volume: true                  # never start without the volume of the data
     # firewall: false                   # false installs no nftables rules
+    # firewall_scope: "own-ports"       # own-ports guards only ours; host, the default, closes all others
+    # firewall_more_rules:              # who may reach the hosts' other services
+    #   - {what: web, protocol: tcp, port: 443, from: [0.0.0.0/0]}
     # node_exporter: false              # false installs no exporter of host metrics
     "#);
 }

@@ -76,6 +76,8 @@ pub(crate) struct DownOptions {
     pub(crate) tools: ToolOptions,
     pub(crate) delete_data: bool,
     pub(crate) dry_run: bool,
+    /// Hosts only: whether hosts that cannot be reached are given up.
+    pub(crate) skip_unreachable: bool,
     /// Local only: the time between SIGTERM and SIGKILL.
     pub(crate) grace: Duration,
     /// Each provider has its own default.
@@ -124,6 +126,7 @@ impl TerraformOptions {
             tools: self.as_up().tools,
             delete_data: false,
             dry_run: false,
+            skip_unreachable: false,
             grace: Duration::ZERO,
             timeout: None,
         }

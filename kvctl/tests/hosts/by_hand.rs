@@ -76,7 +76,7 @@ fn write_inventory(cluster: &HostsCluster) {
 }
 
 #[track_caller]
-fn run_playbook(cluster: &HostsCluster, line: &str) -> String {
+pub(crate) fn run_playbook(cluster: &HostsCluster, line: &str) -> String {
     cluster.play(line).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
@@ -160,7 +160,13 @@ fn a_changed_setting_restarts_on_request(cluster: &HostsCluster) {
 #[test]
 fn every_documented_variable_is_used_by_a_test() {
     let readme = std::fs::read_to_string(playbooks_dir().join("README.md")).expect("the readme");
-    let tests = [include_str!("by_hand.rs"), include_str!("steps.rs"), include_str!("operator.rs")].concat();
+    let tests = [
+        include_str!("by_hand.rs"),
+        include_str!("steps.rs"),
+        include_str!("operator.rs"),
+        include_str!("recovery.rs"),
+    ]
+    .concat();
     let words = readme.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let unused: Vec<&str> = words.filter(|word| word.starts_with("kvstore_") && !tests.contains(word)).collect();
     assert_eq!(unused, [""; 0]);

@@ -27,7 +27,7 @@ pub(crate) fn ansible_bin_dir() -> PathBuf {
     needs::target_dir().join("ansible/venv/bin")
 }
 
-fn path_str(path: &Path) -> &str {
+pub(crate) fn path_str(path: &Path) -> &str {
     path.to_str().expect("a plain path")
 }
 
@@ -108,6 +108,8 @@ impl HostsCluster {
         let mut changes = vec![
             ("ansible_user: root".to_owned(), "ansible_user: keeper".to_owned()),
             ("192.0.2.0/24".to_owned(), format!("{BRIDGE_ADDRESS}/32")),
+            // Without the setting, the firewall is that of a dedicated host.
+            ("kvstore_firewall_scope: own-ports".to_owned(), String::new()),
             ("192.0.2.20".to_owned(), PROMETHEUS_HOST[1].to_owned()),
         ];
         for ([_, zone, address], (last, letter)) in NODES.into_iter().zip([(11, 'a'), (12, 'b'), (13, 'c')]) {

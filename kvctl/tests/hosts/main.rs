@@ -22,7 +22,9 @@ mod lab;
 mod load;
 #[path = "../machine/needs.rs"]
 mod needs;
+mod occupied;
 mod operator;
+mod recovery;
 mod remote;
 mod signals;
 mod steps;
@@ -94,6 +96,29 @@ fn playbooks_bootstrap_operate_and_decommission_hosts() {
     }
     steps::bundles_hold_no_secret(&cluster);
     steps::decommissioning_leaves_nothing(&cluster, &before);
+}
+
+#[test]
+fn lifecycle_leaves_an_occupied_host_as_it_was() {
+    if can_run() {
+        occupied::run_all(&HostsCluster::boot_with(
+            &needs::base_rootfs(),
+            &cluster::ansible_bin_dir(),
+            &occupied::MACHINES,
+        ));
+    }
+}
+
+#[test]
+#[ignore = "deep: machines"]
+fn installed_collection_survives_mistakes_and_removes_only_its_own() {
+    if can_run() {
+        recovery::run_all(&HostsCluster::boot_with(
+            &needs::base_rootfs(),
+            &cluster::ansible_bin_dir(),
+            &recovery::MACHINES,
+        ));
+    }
 }
 
 #[test]

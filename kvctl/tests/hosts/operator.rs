@@ -32,7 +32,8 @@ pub(crate) struct HostsOperator<'a> {
 
 impl<'a> HostsOperator<'a> {
     pub(crate) fn new(cluster: &'a HostsCluster) -> Self {
-        let ansible = cluster.ansible.display();
+        // A test may put its own ssh into the first directory.
+        let ansible = format!("{}:{}", cluster.file("bin").display(), cluster.ansible.display());
         let operator = Self { cluster, path: format!("{ansible}:{}", std::env::var("PATH").unwrap_or_default()) };
         operator.write_spec("cluster.yaml", &nodes().map(|[name, _, _]| name).collect::<Vec<_>>());
         operator

@@ -64,7 +64,7 @@ fn write_spec(cluster: &HostsCluster, a1: &str) {
 }
 
 #[track_caller]
-fn assert_contains_all(output: &str, expected: &[&str]) {
+pub(crate) fn assert_contains_all(output: &str, expected: &[&str]) {
     for expected in expected {
         assert!(output.contains(expected), "{expected:?} is missing in: {output}");
     }

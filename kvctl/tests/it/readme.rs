@@ -101,6 +101,7 @@ fn example_files_describe_what_they_claim() {
         infra::spec::parse(&text).expect("a valid file")
     };
     assert!(matches!(parse("local.yaml"), Specification::Local(_)));
+    assert!(matches!(parse("hosts.yaml"), Specification::Hosts(_)));
     assert!(matches!(parse("existing-vpc.yaml"), Specification::Aws(_)));
     let Specification::Aws(network) = parse("aws.yaml") else { panic!("aws.yaml is not for AWS") };
     assert_eq!(*network, Network::parse(NetworkSpec::default()).expect("the reference network"));

@@ -3,9 +3,11 @@
 //! This module reports unknown keys, missing keys and wrong types. `hosts` validates the values.
 
 use super::{OtherProviderKeys, YamlItem, YamlReader, YamlSection, aws, other_provider_keys, read_engine, read_ports};
-use crate::hosts::{HostOverrides, HostSpec, HostZoneSpec, HostsOptions, HostsSpec, SshSpec};
+use crate::hosts::{
+    FirewallRule, FirewallScope, HostOverrides, HostSpec, HostZoneSpec, HostsOptions, HostsSpec, SshSpec,
+};
 
-pub(super) const KEYS: [&str; 16] = [
+pub(super) const KEYS: [&str; 19] = [
     "cluster",
     "provider",
     "zones",
@@ -19,13 +21,17 @@ pub(super) const KEYS: [&str; 16] = [
     "api_certificate",
     "client_cidrs",
     "monitoring_cidrs",
+    "data_dir",
     "own_volume",
     "firewall",
+    "firewall_scope",
+    "firewall_more_rules",
     "node_exporter",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "hosts"];
-const HOST_KEYS: [&str; 8] =
-    ["name", "address", "ssh_host", "ssh_port", "ssh_user", "ssh_jump", "listen_address", "own_volume"];
+const HOST_KEYS: [&str; 9] =
+    ["name", "address", "ssh_host", "ssh_port", "ssh_user", "ssh_jump", "listen_address", "data_dir", "own_volume"];
+const RULE_KEYS: [&str; 4] = ["what", "protocol", "port", "from"];
 const SSH_KEYS: [&str; 5] = ["user", "port", "key_file", "host_keys", "jump"];
 
 pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
@@ -38,6 +44,11 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
     let mut setup = HostsOptions {
         own_volume: reader.flag(&root, "own_volume"),
         firewall: reader.flag(&root, "firewall"),
+        firewall_scope: read_firewall_scope(reader, &root),
+        firewall_more_rules: read_firewall_rules(reader, &root),
+        data_dir: reader.optional_text(&root, "data_dir"),
+        omits_ssh_user: true,
+        omits_ssh_port: true,
         node_exporter: reader.flag(&root, "node_exporter"),
         ..HostsOptions::default()
     };
@@ -62,9 +73,43 @@ fn read_cidrs(reader: &mut YamlReader, root: &YamlSection, key: &str) -> Option<
     reader.string_list(root, key, "write one block per line: - 10.0.0.0/8")
 }
 
+fn read_firewall_scope(reader: &mut YamlReader, root: &YamlSection) -> Option<FirewallScope> {
+    let word = reader.optional_text(root, "firewall_scope")?;
+    let scope = [FirewallScope::Host, FirewallScope::OwnPorts].into_iter().find(|scope| scope.word() == word);
+    if scope.is_none() {
+        reader.add_problem("firewall_scope", format!("unknown scope {word}"), "use own-ports or host");
+    }
+    scope
+}
+
+fn read_firewall_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<FirewallRule> {
+    let example = "for example: - {what: web, protocol: tcp, port: 443, from: [0.0.0.0/0]}";
+    let mut rules = Vec::new();
+    for item in reader.list(root, "firewall_more_rules", example).unwrap_or_default() {
+        // Keep an unreadable rule, so that later indexes stay correct.
+        let mut rule = FirewallRule::default();
+        if let Some(section) = reader.item(&item, &RULE_KEYS) {
+            let missing: Vec<&str> = RULE_KEYS.into_iter().filter(|key| !section.has(key)).collect();
+            if !missing.is_empty() {
+                reader.add_problem(&item.path, format!("the rule has no {}", missing.join(", no ")), example);
+            }
+            rule = FirewallRule {
+                what: reader.text(&section, "what").unwrap_or_default(),
+                protocol: reader.text(&section, "protocol").unwrap_or_default(),
+                port: reader.text(&section, "port").unwrap_or_default(),
+                from: read_cidrs(reader, &section, "from").unwrap_or_default(),
+            };
+        }
+        rules.push(rule);
+    }
+    rules
+}
+
 fn read_ssh(reader: &mut YamlReader, root: &YamlSection, default: SshSpec, setup: &mut HostsOptions) -> SshSpec {
     let Some(section) = reader.section(root, "ssh", &SSH_KEYS) else { return default };
     setup.jump = reader.optional_text(&section, "jump");
+    setup.omits_ssh_user = !section.has("user");
+    setup.omits_ssh_port = !section.has("port");
     SshSpec {
         user: reader.text(&section, "user").unwrap_or(default.user),
         port: reader.number(&section, "port").unwrap_or(default.port),
@@ -112,6 +157,7 @@ fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions)
         listen_address: reader.optional_text(&section, "listen_address"),
         ssh_jump: reader.optional_text(&section, "ssh_jump"),
         own_volume: reader.flag(&section, "own_volume"),
+        data_dir: reader.optional_text(&section, "data_dir"),
     };
     if own != HostOverrides::default() {
         setup.hosts.insert(draft.address.clone(), own);

@@ -3,7 +3,7 @@
 //! Optional keys that are not set are shown as comments with an example. Nothing is checked: a draft is written as is.
 
 use super::text::{YamlWriter, quote_yaml};
-use crate::hosts::{HostOverrides, HostSpec, HostsOptions, HostsSpec};
+use crate::hosts::{FirewallRule, FirewallScope, HostOverrides, HostSpec, HostsOptions, HostsSpec};
 
 pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     let mut text =
@@ -25,10 +25,35 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     text.certificates(draft.certificate_days, draft.api_certificate.as_ref());
     write_cidrs(&mut text, "client_cidrs", &draft.client_cidrs, "who may reach the API; the nodes always may");
     write_cidrs(&mut text, "monitoring_cidrs", &draft.monitoring_cidrs, "who may read the host metrics (TCP 9100)");
-    write_flag(&mut text, "own_volume", setup.own_volume, true, "never start without a volume at /var/lib/kvnode");
-    write_flag(&mut text, "firewall", setup.firewall, false, "false installs no nftables rules");
+    text.optional("data_dir", setup.data_dir.as_deref(), "/srv/kvnode", "default: /var/lib/kvnode/data");
+    write_flag(&mut text, "own_volume", setup.own_volume, true, "never start without the volume of the data");
+    write_firewall(&mut text, setup);
     write_flag(&mut text, "node_exporter", setup.node_exporter, false, "false installs no exporter of host metrics");
     text.finish()
+}
+
+fn write_firewall(text: &mut YamlWriter, setup: &HostsOptions) {
+    write_flag(text, "firewall", setup.firewall, false, "false installs no nftables rules");
+    let scope = setup.firewall_scope.map(FirewallScope::word);
+    text.optional(
+        "firewall_scope",
+        scope,
+        "own-ports",
+        "own-ports guards only ours; host, the default, closes all others",
+    );
+
+    if setup.firewall_more_rules.is_empty() {
+        text.line("# firewall_more_rules:", "who may reach the hosts' other services");
+        text.line("#   - {what: web, protocol: tcp, port: 443, from: [0.0.0.0/0]}", "");
+        return;
+    }
+    text.line("firewall_more_rules:", "who may reach the hosts' other services");
+    for FirewallRule { what, protocol, port, from } in &setup.firewall_more_rules {
+        let what = quote_yaml(what);
+        let port = quote_yaml(port);
+        let from = from.iter().map(|source| quote_yaml(source)).collect::<Vec<_>>().join(", ");
+        text.line(&format!("  - {{what: {what}, protocol: {protocol}, port: {port}, from: [{from}]}}"), "");
+    }
 }
 
 fn write_flag(text: &mut YamlWriter, key: &str, value: Option<bool>, example: bool, comment: &str) {
@@ -37,13 +62,15 @@ fn write_flag(text: &mut YamlWriter, key: &str, value: Option<bool>, example: bo
 
 fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {
     let HostSpec { name, address, ssh_host, ssh_port, ssh_user } = host;
-    let HostOverrides { listen_address, ssh_jump, own_volume } = &setup.hosts.get(address).cloned().unwrap_or_default();
+    let HostOverrides { listen_address, ssh_jump, own_volume, data_dir } =
+        &setup.hosts.get(address).cloned().unwrap_or_default();
     let texts = [
         ("name", name),
         ("ssh_host", ssh_host),
         ("ssh_user", ssh_user),
         ("ssh_jump", ssh_jump),
         ("listen_address", listen_address),
+        ("data_dir", data_dir),
     ];
     if ssh_port.is_none() && own_volume.is_none() && texts.iter().all(|(_, value)| value.is_none()) {
         return text.line(&format!("      - {}", quote_yaml(address)), "");
@@ -64,8 +91,16 @@ fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {
 
 fn write_ssh(text: &mut YamlWriter, draft: &HostsSpec, setup: &HostsOptions) {
     text.line("ssh:", "");
-    text.line(&format!("  user: {}", quote_yaml(&draft.ssh.user)), "root, or a user with passwordless sudo");
-    text.line(&format!("  port: {}", draft.ssh.port), "");
+    if setup.omits_ssh_user {
+        text.line("# user: \"admin\"", "needs passwordless sudo; default: from ~/.ssh/config, else root");
+    } else {
+        text.line(&format!("  user: {}", quote_yaml(&draft.ssh.user)), "root, or a user with passwordless sudo");
+    }
+    if setup.omits_ssh_port {
+        text.line("# port: 2222", "default: from ~/.ssh/config, else 22");
+    } else {
+        text.line(&format!("  port: {}", draft.ssh.port), "");
+    }
     match &draft.ssh.key_file {
         Some(file) => text.line(&format!("  key_file: {}", quote_yaml(file)), ""),
         None => text.line("# key_file: \"~/.ssh/id_ed25519\"", "default: the keys that ssh finds"),

@@ -103,6 +103,9 @@ pub(crate) async fn down(session: &Session, target: &Target, options: &DownOptio
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
     }
     refuse_foreign_options(provider, &options.tools, &[])?;
+    if options.skip_unreachable && provider != Provider::Hosts {
+        return Err(CommandError::usage("--skip-unreachable is for clusters on hosts").hint("leave it out"));
+    }
     match provider {
         Provider::Local => local::down(session, &target.request, options).await,
         Provider::Hosts => hosts::down(session, &target.request, options).await,

@@ -63,7 +63,11 @@ pub(crate) fn initial_specification(
             let example = hosts::HostsSpec::example(&zones);
             let cluster = name.map(str::to_owned).unwrap_or_else(|| example.cluster.clone());
             let draft = crate::cluster::hosts::apply_layout(layout, hosts::HostsSpec { cluster, ..example });
-            let hosts = Hosts::parse(draft).map_err(|problems| invalid_spec_error(&problems))?;
+            let mut options = hosts::HostsOptions::default();
+            options.firewall_scope = Some(hosts::FirewallScope::OwnPorts);
+            options.omits_ssh_user = true;
+            options.omits_ssh_port = true;
+            let hosts = Hosts::parse_with(draft, options).map_err(|problems| invalid_spec_error(&problems))?;
             Ok(Specification::Hosts(Box::new(hosts)))
         }
         Provider::Aws => {

@@ -14,7 +14,7 @@ use kvnode_runtime::clock;
 use super::change::RESUME_HINT;
 use super::requirements::Inspections;
 use super::target::{self, HostsTarget};
-use super::{failure, observation};
+use super::{failure, logins, observation};
 use crate::error::CommandError;
 use crate::provider::hosts::cluster_state;
 use crate::provider::hosts::inspection::{HostInspection, unreachable_peers};
@@ -37,6 +37,7 @@ pub(crate) async fn open_for_context(session: &Session, cluster: &str, needs_all
     if !needs_all && tunnel::any_is_direct(hosts.hosts()).await {
         return;
     }
+    let Ok(hosts) = logins::complete(session, &hosts, None) else { return };
     if let Ok(ssh) = Ssh::find(&session.settings.search_path, &hosts, &dir) {
         announce_tunnels(session, &tunnel::open(&ssh, hosts.hosts(), false).await);
     }
@@ -73,9 +74,10 @@ pub(super) async fn require_apis(
     session: &Session,
     ssh: &Ssh,
     hosts: &Hosts,
+    listening: &[Host],
     inspections: &Inspections,
 ) -> Result<(), CommandError> {
-    for blocked in tunnel::open(ssh, hosts.hosts(), true).await {
+    for blocked in tunnel::open(ssh, listening, true).await {
         let name = &blocked.host.node.name;
         let text = format!("{name}: {}", explain_blocked(hosts, &blocked, inspections.get(name)));
         match blocked.ssh_failure {

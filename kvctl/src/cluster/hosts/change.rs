@@ -9,6 +9,7 @@ use infra::hosts::{Host, Hosts};
 use infra::topology::{NodeName, TopologyNode};
 use serde_json::{Value, json};
 
+use super::absent::AbsentHosts;
 use super::failure;
 use super::observation::{self, HostObservation, is_set_up};
 use super::progress::AnsibleDisplay;
@@ -49,10 +50,13 @@ pub(super) struct HostChange {
     reached: Vec<Host>,
     /// The leaving hosts that are unreachable or belong to another cluster, each with the reason.
     pub(super) lost: Vec<(Host, String)>,
+    /// The hosts that stay or join, but cannot be observed. The ring is not changed without them.
+    pub(super) absent: AbsentHosts,
 }
 
 impl HostChange {
-    /// Builds the change from the observations of leaving hosts, and returns the observations of the others.
+    /// Builds the change from the observations of leaving hosts, and returns the observations of the others that
+    /// are not absent.
     ///
     /// # Errors
     /// There would be too many machines at once. Nothing was changed.
@@ -61,7 +65,8 @@ impl HostChange {
         seen: Vec<HostObservation<'a>>,
     ) -> Result<(Self, Vec<HostObservation<'a>>), CommandError> {
         let stays = |one: &HostObservation<'_>| target.desired.host(&one.host.node.name).is_some();
-        let (staying, leaving): (Vec<_>, Vec<_>) = seen.into_iter().partition(stays);
+        let (mut staying, leaving): (Vec<_>, Vec<_>) = seen.into_iter().partition(stays);
+        let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
         let own = observation::ca_digests(&target.dir)?;
         let (mut reached, mut nodes, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         for one in &leaving {
@@ -84,6 +89,7 @@ impl HostChange {
             leaving: leaving.iter().map(|one| one.host.node.clone()).collect(),
             reached,
             lost,
+            absent,
         };
         Ok((change, staying))
     }
@@ -94,9 +100,13 @@ impl HostChange {
         DesiredRing::direct(&self.dir, queryable, desired, &self.leaving)
     }
 
-    /// Previews the ring change, which is empty if no ring has been formed.
+    /// Previews the ring change, which is empty if no ring has been formed or a host is absent.
     pub(super) async fn preview_resize(&self, formed: bool) -> ResizePlan {
-        if formed { ResizePlan::observe(self.desired_ring()).await } else { ResizePlan::default() }
+        if formed && self.absent.is_empty() {
+            ResizePlan::observe(self.desired_ring()).await
+        } else {
+            ResizePlan::default()
+        }
     }
 
     /// Whether any host is leaving.
@@ -151,8 +161,14 @@ impl HostChange {
 }
 
 /// Returns the variables of `decommission.yml`. The firewall is removed even if cluster.yaml has since disabled it.
+/// kvctl has already checked that the ring no longer needs the data.
 pub(super) fn decommission_variables(is_whole_cluster: bool) -> Value {
-    json!({ "kvstore_whole_cluster": is_whole_cluster, "kvstore_delete_data": true, "kvstore_firewall": true })
+    json!({
+        "kvstore_whole_cluster": is_whole_cluster,
+        "kvstore_delete_data": true,
+        "kvstore_accept_data_loss": true,
+        "kvstore_firewall": true,
+    })
 }
 
 /// Returns the reason that a leaving host cannot be cleaned, if there is one.

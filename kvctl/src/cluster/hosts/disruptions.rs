@@ -3,6 +3,8 @@
 //! This file builds the driver that reaches the hosts over ssh. The procedures are in `runner::rolling` and
 //! `runner::drill`.
 
+use std::path::Path;
+
 use super::access;
 use super::failure::from_ssh;
 use super::observation::check_upgrade_compatible;
@@ -10,13 +12,15 @@ use super::target::{HostsTarget, resolve};
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::roll::{Error, HostsRollDriver};
+use crate::provider::hosts::roll::{Error, HostsRollDriver, MAX_CONFIG_BYTES};
+use crate::provider::hosts::settings;
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::artifacts;
 use crate::rolling::change::RollChange;
 use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
+use crate::state::read_bounded;
 
 pub(crate) async fn rolling_restart(
     session: &Session,
@@ -30,6 +34,9 @@ pub(crate) async fn rolling_restart(
     if let Some(binary) = change.program.as_deref().filter(|_| unfinished.is_none()) {
         check_upgrade_compatible(session, &target, binary).await?;
     }
+    if let Some(config) = &change.config {
+        warn_of_ignored_settings(session, config);
+    }
     // A dry run uploads nothing.
     let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
     if unfinished.is_none() && !options.dry_run {
@@ -39,6 +46,21 @@ pub(crate) async fn rolling_restart(
     access::open(session, &target).await?;
     let driver = build_driver(session, target, &uploaded)?;
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
+}
+
+/// The driver reports a file that cannot be read.
+fn warn_of_ignored_settings(session: &Session, config: &Path) {
+    let Ok(Some(bytes)) = read_bounded(config, MAX_CONFIG_BYTES) else { return };
+    let ignored = settings::find_ignored(&config.to_string_lossy(), &String::from_utf8_lossy(&bytes));
+    if ignored.is_empty() {
+        return;
+    }
+    let advice =
+        if ignored.contains(&"data-dir") { "; for data on another disk, set data_dir in cluster.yaml" } else { "" };
+    session.ui.warn(format!(
+        "warning: --config cannot change {}, which kvctl sets for each node{advice}",
+        ignored.join(", ")
+    ));
 }
 
 pub(crate) async fn drill(

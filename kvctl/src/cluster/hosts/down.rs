@@ -1,13 +1,15 @@
 //! `cluster down` on hosts: stops and disables every node. `--delete-data` also removes kvnode, its data and the local
 //! state.
 //!
-//! All hosts are stopped in parallel, each within the timeout of its systemd unit.
+//! All hosts are stopped in parallel, each within the timeout of its systemd unit. Hosts that cannot be reached are
+//! reported at the end. The local state is kept for them, unless `--skip-unreachable` gives them up.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use infra::hosts::Host;
 
+use super::absent::AbsentHosts;
 use super::change::{decommission_variables, exclude_lost_hosts, stop_node};
 use super::progress::AnsibleDisplay;
 use super::target::HostsTarget;
@@ -19,7 +21,7 @@ use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
-use crate::provider::hosts::facts::SystemdService;
+use crate::provider::hosts::facts::{HostFacts, SystemdService};
 use crate::provider::hosts::inventory;
 use crate::provider::hosts::ssh::Ssh;
 use crate::session::Session;
@@ -28,22 +30,19 @@ use crate::ui::pluralize;
 /// The default timeout of the decommission playbook.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const RESUME_HINT: &str = "completed steps are kept; to resume: kvctl cluster down";
+
 pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOptions) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let (cluster, count) = (target.name(), target.hosts.hosts().len());
     if down.dry_run {
-        return dry_run(session, target, &ssh, down.delete_data).await;
+        return dry_run(session, target, &ssh, down).await;
     }
     if down.delete_data {
         let what = format!("Deletes all data of {cluster} from {}", pluralize(count, "host"));
         session.ui.confirm(&what, cluster.as_str())?;
     }
     let lock = target.dir.lock()?;
-    // Never stop a host that belongs to another cluster.
-    let seen = observation::refuse_unmanaged(
-        target,
-        exclude_lost_hosts(target, observation::observe(&ssh, &target.hosts).await)?,
-    )?;
+    let DownHosts { seen, absent } = observe(target, &ssh, down).await?;
     let hosts: Vec<Host> = seen.into_iter().map(|(host, _)| host.clone()).collect();
     let mut document = DownReport {
         cluster: cluster.to_string(),
@@ -67,8 +66,13 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOpti
             document.stopped.push(host.node.name.to_string());
         }
     }
-    if down.delete_data {
+    // An empty list would select all hosts.
+    if down.delete_data && !hosts.is_empty() {
         decommission(session, target, &hosts, down).await?;
+    }
+    report_absent(session, &absent, down)?;
+
+    if down.delete_data {
         target.dir.remove(&lock)?;
         let mut contexts = Contexts::load(&session.settings.state_dir)?;
         contexts.remove(cluster.as_str());
@@ -76,6 +80,43 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, down: &DownOpti
     }
     drop(lock);
     print_report(session, &document)
+}
+
+struct DownHosts<'a> {
+    seen: Vec<(&'a Host, HostFacts)>,
+    absent: AbsentHosts,
+}
+
+/// Observes the hosts, and refuses one that belongs to another cluster.
+async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, down: &DownOptions) -> Result<DownHosts<'a>, CommandError> {
+    let mut seen = exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?;
+    let absent = AbsentHosts::take_from(&mut seen);
+    if seen.is_empty() && !absent.is_empty() && !down.skip_unreachable {
+        return Err(absent.report("nothing was changed"));
+    }
+    Ok(DownHosts { seen: observation::refuse_unmanaged(target, seen)?, absent })
+}
+
+/// Fails if a host is absent, or only warns if the operator has given such hosts up.
+fn report_absent(session: &Session, absent: &AbsentHosts, down: &DownOptions) -> Result<(), CommandError> {
+    if absent.is_empty() {
+        return Ok(());
+    }
+    let names = absent.names();
+    if down.skip_unreachable {
+        session.ui.warn(format!("warning: skipping {names}; kvnode may still run there, and its data stays"));
+        return Ok(());
+    }
+
+    let outcome = if down.dry_run {
+        "nothing was changed"
+    } else if down.delete_data {
+        "kvnode and its data were removed from the other hosts; the state directory is kept"
+    } else {
+        "the other nodes are stopped"
+    };
+    let advice = format!("run the command again when you can reach {names}, or add --skip-unreachable");
+    Err(absent.report(outcome).hint(advice))
 }
 
 async fn decommission(
@@ -102,11 +143,9 @@ async fn decommission(
     done.map(drop).map_err(|error| failure::from_ansible(error, RESUME_HINT))
 }
 
-async fn dry_run(session: &Session, target: &HostsTarget, ssh: &Ssh, delete_data: bool) -> Result<Exit, CommandError> {
-    let seen = observation::refuse_unmanaged(
-        target,
-        exclude_lost_hosts(target, observation::observe(ssh, &target.hosts).await)?,
-    )?;
+async fn dry_run(session: &Session, target: &HostsTarget, ssh: &Ssh, down: &DownOptions) -> Result<Exit, CommandError> {
+    let DownHosts { seen, absent } = observe(target, ssh, down).await?;
+    let delete_data = down.delete_data;
     let running = seen.iter().filter(|(_, facts)| facts.service.as_ref().is_some_and(SystemdService::runs));
     let mut nothing = !delete_data;
     for (host, _) in running {
@@ -114,7 +153,11 @@ async fn dry_run(session: &Session, target: &HostsTarget, ssh: &Ssh, delete_data
         nothing = false;
     }
     if delete_data {
-        session.ui.line("would remove kvnode and its data from every host")?;
+        let except = if absent.is_empty() { String::new() } else { format!(" except {}", absent.names()) };
+        session.ui.line(format!("would remove kvnode and its data from every host{except}"))?;
+    }
+    report_absent(session, &absent, down)?;
+    if delete_data {
         session.ui.line(format!("would delete {}", target.dir.root().display()))?;
     }
     if nothing {

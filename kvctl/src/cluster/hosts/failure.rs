@@ -5,6 +5,7 @@
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::{ansible, ssh};
+use crate::shell::shell_quote;
 
 /// The hint for a missing or outdated Ansible.
 const INSTALL_ANSIBLE_HINT: &str = "nothing was changed; get it: python3 -m pip install ansible-core (or your system's package \
@@ -12,22 +13,41 @@ const INSTALL_ANSIBLE_HINT: &str = "nothing was changed; get it: python3 -m pip 
 
 /// Converts an ssh failure into a command error. `resume_hint` is the hint for resuming.
 pub(crate) fn from_ssh(error: ssh::Error, resume_hint: &str) -> CommandError {
+    match error {
+        ssh::Error::NoProgram | ssh::Error::State(_) => explain_ssh(error),
+        _ => explain_ssh(error).hint(resume_hint),
+    }
+}
+
+/// Converts an ssh failure into a command error whose hint is only about the cause.
+pub(super) fn explain_ssh(error: ssh::Error) -> CommandError {
     let text = error.to_string();
     match error {
         ssh::Error::NoProgram => CommandError::failed(text).hint("nothing was changed; install an OpenSSH client"),
         ssh::Error::Unreachable { words: output, .. } => {
             let exit = if is_auth_failure(&output) { Exit::Credentials } else { Exit::Error };
-            CommandError::new(exit, text).hint(connection_hint(&output)).hint(resume_hint)
+            let hint = changed_key_hint(&output).unwrap_or_else(|| connection_hint(&output).to_owned());
+            CommandError::new(exit, text).hint(hint)
         }
         ssh::Error::Failed { words: output, .. } if output.contains("sudo") => {
             CommandError::new(Exit::Credentials, text)
                 .hint("the ssh user must be root or have passwordless sudo (see ssh.user in cluster.yaml)")
-                .hint(resume_hint)
         }
-        ssh::Error::Failed { .. } => CommandError::failed(text).hint(resume_hint),
-        ssh::Error::Late { .. } => CommandError::new(Exit::TimedOut, text).hint(resume_hint),
+        ssh::Error::Failed { .. } => CommandError::failed(text),
+        ssh::Error::Late { .. } => CommandError::new(Exit::TimedOut, text),
         ssh::Error::State(error) => error.into(),
     }
+}
+
+/// Takes the file and the host from ssh's message. The file is usually the cluster's own, and the host may be a bastion
+/// or have a port.
+fn changed_key_hint(output: &str) -> Option<String> {
+    let line_after = |start: &str| output.split("; ").find_map(|line| line.strip_prefix(start));
+    let (_, place) = line_after("Offending ")?.split_once(" key in ")?;
+    let (file, _line) = place.rsplit_once(':')?;
+    let (host, _) = line_after("Host key for ")?.split_once(" has changed")?;
+    let command = format!("ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(host));
+    Some(format!("if this is the right machine, remove its old key: {command}"))
 }
 
 fn is_auth_failure(output: &str) -> bool {
@@ -36,7 +56,7 @@ fn is_auth_failure(output: &str) -> bool {
 
 fn connection_hint(output: &str) -> &'static str {
     if output.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") || output.contains("Host key verification failed") {
-        return "if this is the right machine, add its key to known_hosts, or remove the old key: ssh-keygen -R HOST";
+        return "if this is the right machine, add its key to ~/.ssh/known_hosts; see ssh.host_keys in cluster.yaml";
     }
     if output.contains("Permission denied") {
         return "see ssh.user and ssh.key_file in cluster.yaml; a key with a passphrase needs an agent (ssh-add)";

@@ -3,6 +3,7 @@
 //!
 //! Ansible configures each machine (`playbooks/`). This module decides which hosts may be changed, and in which order.
 
+mod absent;
 mod access;
 mod change;
 mod checks;
@@ -10,6 +11,7 @@ mod credentials;
 mod disruptions;
 mod down;
 mod failure;
+mod logins;
 mod logs;
 mod observation;
 mod plan;

@@ -35,10 +35,9 @@ pub(super) fn ssh_client(session: &Session, target: &HostsTarget) -> Result<Ssh,
 
 /// Gathers the facts of all hosts in parallel.
 pub(super) async fn observe<'a>(ssh: &Ssh, hosts: &'a Hosts) -> Vec<HostObservation<'a>> {
-    let observations = hosts
-        .hosts()
-        .iter()
-        .map(|host| async move { HostObservation { host, facts: facts::observe(ssh, host).await } });
+    let observations = hosts.hosts().iter().map(|host| async move {
+        HostObservation { host, facts: facts::observe_with_data_dir(ssh, host, hosts.data_dir(host).as_deref()).await }
+    });
     join_all(observations).await
 }
 
@@ -84,7 +83,8 @@ pub(super) fn refuse_unmanaged<'a>(
 pub(super) fn find_lost_data(target: &HostsTarget, seen: &[HostObservation<'_>]) -> Option<LostData> {
     let is_empty = |facts: &HostFacts| facts.lacks_store && !facts.service.as_ref().is_some_and(SystemdService::runs);
     let is_lost = target.state.formed && seen.iter().all(|one| one.facts.as_ref().is_ok_and(is_empty));
-    is_lost.then(|| LostData::new(&target.dir, "no host has a store in /var/lib/kvnode, or its volume is not mounted"))
+    is_lost
+        .then(|| LostData::new(&target.dir, "no host has a store in its data directory, or its volume is not mounted"))
 }
 
 /// Refuses a binary that one of the observed hosts cannot run.

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use infra::hosts::Host;
+use infra::hosts::{DEFAULT_DATA_DIR, FirewallScope, Host, Hosts};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::absent::{AbsentHost, AbsentHosts};
 use super::change::HostChange;
 use super::observation::{self, is_set_up};
 use super::progress::AnsibleDisplay;
@@ -22,6 +23,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
 use crate::provider::hosts::facts::HostFacts;
+use crate::provider::hosts::inspection::HostInspection;
 use crate::provider::hosts::inventory;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
@@ -50,6 +52,17 @@ struct HostPlanRow {
     host: String,
     action: &'static str,
     because: String,
+    /// The components that `up` installs on a host that is not a node yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    installs: Vec<String>,
+}
+
+impl HostPlanRow {
+    fn new(host: &Host, action: &'static str, because: String) -> Self {
+        let node = host.node.name.to_string();
+        let zone = host.node.zone.to_string();
+        Self { node, zone, host: host.ssh_host.clone(), action, because, installs: Vec::new() }
+    }
 }
 
 pub(super) async fn run(
@@ -70,16 +83,74 @@ pub(super) async fn run(
         &select_binary(session, target, binary)?,
         seen.iter().map(|(host, facts)| (*host, facts)),
     )?;
-    requirements::check(session, &ssh, &target.desired).await?;
+    let reached = change.absent.exclude_from(target.desired.hosts());
+    let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
     access::open(session, target).await?;
     let known: Vec<String> =
         seen.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
     // Check mode needs the cluster's secrets. If they do not exist yet, no host is set up either.
     let changes =
         if known.is_empty() { BTreeMap::new() } else { run_check_mode(session, target, ansible, &known).await? };
-    let rows = seen.iter().map(|(host, facts)| row(host, facts, &changes));
-    let rows = rows.chain(target.leaving().map(|host| leaving_row(host, &change.lost))).collect();
-    show(session, target, rows, &change.preview_resize(target.state.formed).await)
+
+    let mut rows = Vec::new();
+    for (host, facts) in &seen {
+        let mut row = row(host, facts, &changes);
+        if !is_set_up(facts)
+            && let Some(inspection) = inspections.get(&host.node.name)
+        {
+            row.installs = list_installs(&target.desired, host, inspection);
+        }
+        rows.push(row);
+    }
+    rows.extend(change.absent.all().iter().map(absent_row));
+    rows.extend(target.leaving().map(|host| leaving_row(host, &change.lost)));
+    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
+    warn_of_absent_hosts(session, &change.absent);
+    Ok(change.absent.exit().unwrap_or(exit))
+}
+
+fn warn_of_absent_hosts(session: &Session, absent: &AbsentHosts) {
+    if !absent.is_empty() {
+        let outcome = format!("without {}, up starts the other nodes but does not change the ring", absent.names());
+        session.ui.warn(absent.report(&outcome).render().trim_end());
+    }
+}
+
+/// Describes what the playbook installs on a new host.
+fn list_installs(hosts: &Hosts, host: &Host, inspection: &HostInspection) -> Vec<String> {
+    let options = hosts.setup();
+    let data_dir = hosts.data_dir(host).unwrap_or_else(|| DEFAULT_DATA_DIR.to_owned());
+    let mut installs =
+        vec![format!("kvnode, its service and user, with settings in /etc/kvstore and data in {data_dir}")];
+
+    if options.firewall != Some(false) {
+        let effect = match options.firewall_scope.unwrap_or_default() {
+            FirewallScope::Host => "closes every port without a rule, except ssh",
+            FirewallScope::OwnPorts if options.firewall_more_rules.is_empty() => "guards only kvstore's ports",
+            FirewallScope::OwnPorts => "guards only kvstore's ports and those of firewall_more_rules",
+        };
+        installs.push(format!("an nftables table that {effect}"));
+    }
+    installs.extend(inspection.packages.iter().map(|package| format!("the package {package}")));
+    if inspection.has_own_exporter && options.node_exporter != Some(false) {
+        installs.push("no node exporter, because the host has its own".to_owned());
+    }
+    installs
+}
+
+/// Lists what is installed, once for all hosts that get the same.
+fn render_installs(rows: &[HostPlanRow]) -> Vec<String> {
+    let mut nodes: BTreeMap<&[String], Vec<&str>> = BTreeMap::new();
+    for row in rows.iter().filter(|row| !row.installs.is_empty()) {
+        nodes.entry(&row.installs).or_default().push(&row.node);
+    }
+
+    let mut lines = Vec::new();
+    for (installs, nodes) in nodes {
+        lines.push(format!("On {}, up installs:", nodes.join(", ")));
+        lines.extend(installs.iter().map(|what| format!("  - {what}")));
+    }
+    lines
 }
 
 /// Runs the playbook in check mode, and returns the tasks that would change each host.
@@ -106,14 +177,17 @@ async fn run_check_mode(
 }
 
 fn row(host: &Host, facts: &HostFacts, changes: &BTreeMap<String, Vec<String>>) -> HostPlanRow {
-    let node = host.node.name.to_string();
-    let (action, because) = match (changes.get(&node), &facts.service) {
+    let (action, because) = match (changes.get(host.node.name.as_str()), &facts.service) {
         _ if !is_set_up(facts) => ("set up", format!("{}; it is not a node yet", facts.system)),
         (_, Some(service)) if !service.runs() => ("start", format!("its service is {}", service.state)),
         (Some(tasks), _) => ("change", tasks.join(", ")),
         (None, _) => ("keep", "it is as desired".to_owned()),
     };
-    HostPlanRow { node, zone: host.node.zone.to_string(), host: host.ssh_host.clone(), action, because }
+    HostPlanRow::new(host, action, because)
+}
+
+fn absent_row(absent: &AbsentHost) -> HostPlanRow {
+    HostPlanRow::new(&absent.host, "skip", "it cannot be reached".to_owned())
 }
 
 /// Returns the row for a host that the specification no longer lists.
@@ -123,9 +197,7 @@ fn leaving_row(host: &Host, lost: &[(Host, String)]) -> HostPlanRow {
         None => "it is no longer listed; its data is deleted too".to_owned(),
         Some((_, why)) => format!("it is no longer listed; the host is left as it is: {why}"),
     };
-    let Host { node, ssh_host, .. } = host;
-    let (name, zone) = (node.name.to_string(), node.zone.to_string());
-    HostPlanRow { node: name, zone, host: ssh_host.clone(), action: "remove", because }
+    HostPlanRow::new(host, "remove", because)
 }
 
 fn show(
@@ -148,10 +220,11 @@ fn show(
     let (tone, word) = if changes { (Tone::Warning, "CHANGES") } else { (Tone::Good, "NOTHING TO DO") };
     let total = rows.len();
     session.ui.line(format!("{}  {cluster}: {count} of {total} hosts{then}", session.ui.paint(tone, word)))?;
+    let installs = render_installs(&rows);
     let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
     let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
     session.ui.line(draw_ranked_table(["action", "zone", "node", "host", "because"], [0, 2, 4, 3, 1], &rows))?;
-    for line in ring.to_string().lines() {
+    for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
         session.ui.line(format!("  {line}"))?;
     }
     Ok(exit)
@@ -159,7 +232,7 @@ fn show(
 
 #[cfg(test)]
 mod tests {
-    use infra::hosts::{Hosts, HostsSpec};
+    use infra::hosts::HostsSpec;
 
     use super::*;
     use crate::provider::hosts::facts::SystemdService;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use infra::hosts::Hosts;
+use infra::hosts::{Host, Hosts};
 use infra::topology::NodeName;
 
 use super::failure;
@@ -17,14 +17,19 @@ use crate::session::Session;
 
 pub(super) type Inspections = BTreeMap<NodeName, HostInspection>;
 
-/// Inspects all hosts and prints their warnings.
+/// Inspects the `reached` hosts and prints their warnings.
 ///
 /// # Errors
 /// A host cannot be reached or lacks a requirement. Nothing was changed.
-pub(super) async fn check(session: &Session, ssh: &Ssh, hosts: &Hosts) -> Result<Inspections, CommandError> {
-    let inspected = join_all(hosts.hosts().iter().map(|host| inspect(ssh, hosts, host))).await;
+pub(super) async fn check(
+    session: &Session,
+    ssh: &Ssh,
+    hosts: &Hosts,
+    reached: &[Host],
+) -> Result<Inspections, CommandError> {
+    let inspected = join_all(reached.iter().map(|host| inspect(ssh, hosts, host))).await;
     let mut inspections = Inspections::new();
-    for (host, inspection) in hosts.hosts().iter().zip(inspected) {
+    for (host, inspection) in reached.iter().zip(inspected) {
         let inspection = inspection.map_err(|error| failure::from_ssh(error, "nothing was changed"))?;
         inspections.insert(host.node.name.clone(), inspection);
     }

@@ -9,6 +9,7 @@ use infra::hosts::{Host, Hosts, HostsSpec};
 use infra::spec::Specification;
 use infra::topology::ClusterName;
 
+use super::logins;
 use crate::cluster::layout::{LayoutOptions, invalid_spec_error};
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::spec_file::read_specification;
@@ -57,10 +58,11 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Hos
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, hosts.cluster());
     let memory = HostsState::load(&dir)?;
     if !memory.formed {
+        let hosts = logins::complete(session, &hosts, None)?;
         return Ok(HostsTarget { dir, state: memory, desired: hosts.clone(), hosts });
     }
-    let formed = read(&cluster_state::specification_file(&dir))?;
-    let desired = parse(draft.after(&formed))?;
+    let formed = logins::complete(session, &read(&cluster_state::specification_file(&dir))?, None)?;
+    let desired = logins::complete(session, &parse(draft.after(&formed))?, Some(&formed))?;
     refuse_immutable_changes(&formed, &desired)?;
     let leaving = formed.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
     let hosts = desired.with_hosts_of(&formed, leaving).map_err(|problems| invalid_spec_error(&problems))?;

@@ -1,14 +1,16 @@
 //! `cluster up` on hosts: sets the machines up as nodes and brings the cluster into service. It is idempotent.
 //!
 //! All checks run before a host is changed. The playbook configures all hosts in parallel and restarts no running node;
-//! pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring.
+//! pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring. If a host of a
+//! formed cluster is absent, the others are started, but the ring is not changed.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use infra::hosts::Hosts;
+use infra::hosts::{Host, Hosts};
+use kvnode_api::types::NodeDocument;
 use kvnode_runtime::clock;
-use serde_json::Value;
+use serde_json::json;
 
 use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
 use super::progress::AnsibleDisplay;
@@ -36,6 +38,9 @@ use crate::state::secrets;
 use crate::ui::pluralize;
 use crate::ui::progress::ProgressDisplay;
 
+/// How long the nodes get to serve requests while a host is absent. Without a quorum they never do.
+const DEGRADED_TIMEOUT: Duration = Duration::from_secs(30);
+
 pub(super) struct HostsUpOptions<'a> {
     pub(super) request: &'a ClusterRequest,
     pub(super) binary: Option<&'a Path>,
@@ -56,7 +61,8 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let mut target = resolve(session, options.request)?;
     let ansible = find_ansible(session, options.ansible).await?;
     let change = observe_all(session, &target, &ssh, options).await?;
-    let inspections = requirements::check(session, &ssh, &target.desired).await?;
+    let reached = change.absent.exclude_from(target.desired.hosts());
+    let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
     access::open(session, &target).await?;
     if target.state.formed {
         credentials::warn_of_other_tokens(session, &target).await;
@@ -77,6 +83,9 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
     let run =
         HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, deadline, timeout: options.timeout };
+    if !change.absent.is_empty() {
+        return Err(run.start_reachable_nodes(&target).await?);
+    }
     let formed = target.state.formed;
     let changed = run.apply(&mut target).await? || !formed || !reshape.is_empty();
     drop(lock);
@@ -99,7 +108,7 @@ async fn observe_all(
     }
     let (change, staying) = HostChange::begin(target, all)?;
     let seen = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
-    task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len()));
+    task.done(&format!("{} reached", target.hosts.hosts().len() - change.lost.len() - change.absent.all().len()));
     let binary = select_binary(session, target, options.binary)?;
     observation::check_binary_compatible(&binary, seen.iter().map(|(host, facts)| (*host, facts)))?;
     Ok(change)
@@ -174,7 +183,7 @@ impl HostsUpRun<'_> {
     /// Brings all hosts to their desired state. Returns whether Ansible changed anything.
     async fn apply(&self, target: &mut HostsTarget) -> Result<bool, CommandError> {
         let workspace = self.workspace(target, &target.hosts, "nothing was changed")?;
-        let mut changed = self.set_up(&workspace, &self.change.queryable).await?.changed();
+        let mut changed = self.set_up(&workspace, self.change.queryable.hosts()).await?.changed();
         let progress = self.session.ui.progress();
         let shapes = self.change.desired_ring().with_accepted_risk(self.session);
         let reshaping = RingResizer { desired_ring: shapes, progress: &progress, deadline: self.deadline.fixed() };
@@ -185,12 +194,48 @@ impl HostsUpRun<'_> {
             self.change.retire(self.session, self.ssh, &workspace, &reshaping).await?;
             // Run the playbook again, so that the remaining hosts' firewalls no longer admit the removed ones.
             let workspace = self.workspace(target, &target.desired, RESUME_HINT)?;
-            changed |= self.set_up(&workspace, &target.desired).await?.changed();
+            changed |= self.set_up(&workspace, target.desired.hosts()).await?.changed();
         }
         target.hosts = target.desired.clone();
         target.state.save(&target.dir, &target.hosts)?;
         cluster_state::remove_target_spec(&target.dir)?;
         Ok(changed)
+    }
+
+    /// Sets up and starts the nodes of the hosts that are there. Returns the error that reports the absent ones.
+    async fn start_reachable_nodes(&self, target: &HostsTarget) -> Result<CommandError, CommandError> {
+        let HostChange { absent, queryable, .. } = self.change;
+        let reached = absent.exclude_from(queryable.hosts());
+        self.set_up(&self.workspace(target, &target.hosts, "nothing was changed")?, &reached).await?;
+        access::require_apis(self.session, self.ssh, queryable, &reached, &self.inspections).await?;
+
+        // A host that is still to join has no part in serving.
+        let all_clients = NodeClients::new(&target.dir, queryable.topology())?;
+        let mut members = Vec::new();
+        for host in &reached {
+            let Some(client) = all_clients.of(&host.node.name) else { continue };
+            if !client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host)) {
+                members.push((host.node.name.clone(), client.clone()));
+            }
+        }
+        let task = self.session.ui.progress().task("probe");
+        let deadline = UpDeadline::new(clock::monotonic_now(), None, DEGRADED_TIMEOUT);
+        let has_members = !members.is_empty();
+        let serves = has_members && deadline.wait(&mut [], &task).probe(&members.into_iter().collect()).await.is_ok();
+        let service = if serves {
+            task.done("a quorum write and read through each running node");
+            "the cluster serves requests"
+        } else {
+            task.failed("");
+            "a write and read failed; see: kvctl cluster status"
+        };
+
+        let names = absent.names();
+        let running = pluralize(reached.len(), "node");
+        Ok(absent
+            .report(&format!("without {names}, the cluster has {running} running, and {service}"))
+            .hint(format!("the ring was not changed; when you can reach {names} again: kvctl cluster up"))
+            .hint("if a host is gone for good, replace it in cluster.yaml, and run up with that file"))
     }
 
     fn workspace(
@@ -205,11 +250,13 @@ impl HostsUpRun<'_> {
     }
 
     /// Runs the bootstrap playbook on `hosts`.
-    async fn set_up(&self, workspace: &AnsibleWorkspace, hosts: &Hosts) -> Result<PlaybookResult, CommandError> {
-        let screen = AnsibleDisplay::new(self.session, hosts.hosts());
-        let only: Vec<String> = hosts.hosts().iter().map(|host| host.node.name.to_string()).collect();
+    async fn set_up(&self, workspace: &AnsibleWorkspace, hosts: &[Host]) -> Result<PlaybookResult, CommandError> {
+        let screen = AnsibleDisplay::new(self.session, hosts);
+        let only: Vec<String> = hosts.iter().map(|host| host.node.name.to_string()).collect();
         let limit = self.timeout.unwrap_or(DEFAULT_TIMEOUT);
-        let playbook = Playbook { name: "bootstrap.yml", only: &only, variables: Value::Null, check: false, limit };
+        // kvctl waits for the ring itself, and can name what blocks it.
+        let variables = json!({ "kvstore_wait_for_ring": false });
+        let playbook = Playbook { name: "bootstrap.yml", only: &only, variables, check: false, limit };
         let done = workspace.run(&playbook, &mut |event| screen.handle_event(event)).await;
         screen.end(done.as_ref().ok());
         done.map_err(|error| failure::from_ansible(error, RESUME_HINT))
@@ -223,7 +270,8 @@ impl HostsUpRun<'_> {
         reshaping: &RingResizer<'_>,
     ) -> Result<(), CommandError> {
         let HostsTarget { dir, state, hosts, desired } = target;
-        access::require_apis(self.session, self.ssh, &self.change.queryable, &self.inspections).await?;
+        let queryable = &self.change.queryable;
+        access::require_apis(self.session, self.ssh, queryable, queryable.hosts(), &self.inspections).await?;
         let clients = NodeClients::new(dir, self.change.queryable.topology())?;
         let task = progress.task("nodes");
         for (name, client) in clients.all() {
@@ -254,6 +302,10 @@ impl HostsUpRun<'_> {
         self.session.ui.note("");
         Ok(())
     }
+}
+
+fn is_outside_ring(members: &[NodeDocument], host: &Host) -> bool {
+    !members.iter().any(|member| member.in_ring && member.name == host.node.name.as_str())
 }
 
 /// Returns the nodes whose running binary differs from the installed one. Unreachable hosts are omitted.

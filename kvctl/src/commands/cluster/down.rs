@@ -25,6 +25,9 @@ pub struct DownArgs {
     /// Show what would be stopped without changing anything (exit 10: changes pending)
     #[arg(long)]
     pub dry_run: bool,
+    /// On hosts: succeed without those that cannot be reached; their nodes and data stay as they are
+    #[arg(long)]
+    pub skip_unreachable: bool,
     /// How long nodes get to flush and exit before they are killed
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::parse_duration_arg)]
     pub grace: Duration,
@@ -48,6 +51,7 @@ pub(super) async fn run(session: &Session, target: &Target, down: &DownArgs) -> 
         tools: tool_options(&down.engine, &down.ansible),
         delete_data: down.delete_data,
         dry_run: down.dry_run,
+        skip_unreachable: down.skip_unreachable,
         grace: down.grace,
         timeout: down.timeout,
     };

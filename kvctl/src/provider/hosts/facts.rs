@@ -91,8 +91,18 @@ impl SystemdService {
 /// # Errors
 /// The host is unreachable, or the script fails.
 pub async fn observe(ssh: &Ssh, host: &Host) -> Result<HostFacts, Error> {
-    let remote_command =
-        RemoteCommand { what: "be inspected", script: SCRIPT, arguments: &[], input: None, limit: SCRIPT_TIMEOUT };
+    observe_with_data_dir(ssh, host, None).await
+}
+
+/// Like [`observe`]. On a host without a node's configuration, the store is looked for in `data_dir`.
+pub(crate) async fn observe_with_data_dir(ssh: &Ssh, host: &Host, data_dir: Option<&str>) -> Result<HostFacts, Error> {
+    let remote_command = RemoteCommand {
+        what: "be inspected",
+        script: SCRIPT,
+        arguments: data_dir.as_slice(),
+        input: None,
+        limit: SCRIPT_TIMEOUT,
+    };
     let sent = clock::wall_micros();
     let text = ssh.run(host, &remote_command).await?;
     Ok(HostFacts::parse(&text, sent, clock::wall_micros()))

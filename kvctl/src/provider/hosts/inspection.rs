@@ -33,6 +33,10 @@ pub(crate) struct HostInspection {
     pub(crate) warnings: Vec<String>,
     /// Firewalls other than ours that may drop incoming packets.
     pub(crate) firewalls: Vec<String>,
+    /// The packages that the setup would install.
+    pub(crate) packages: Vec<String>,
+    /// Whether the host has a node exporter that the playbooks did not install.
+    pub(crate) has_own_exporter: bool,
     /// Shared libraries that the node has loaded and an update has replaced.
     pub(crate) replaced: Vec<String>,
     /// The source address of the ssh connection, as the host sees it.
@@ -48,7 +52,11 @@ impl HostInspection {
             text.lines().filter_map(value).collect()
         };
         let address = |key: &str| all(key).first()?.parse().ok();
+        let mut packages = all("install");
+        packages.extend(all("exporter").into_iter().filter(|exporter| exporter != "present"));
         Self {
+            packages,
+            has_own_exporter: all("foreign").iter().any(|what| what == "exporter"),
             problems: all("problem"),
             warnings: all("warning"),
             firewalls: all("firewall"),
@@ -60,17 +68,22 @@ impl HostInspection {
 }
 
 /// Returns the arguments of `inspect.sh`, the same ones that the Ansible role `host` passes.
-fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 7] {
+fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
     let (node, setup) = (&host.node, hosts.setup());
     let wanted = |name, setting: Option<bool>| if setting == Some(false) { "" } else { name };
+    let open: Vec<String> =
+        setup.firewall_more_rules.iter().map(|rule| format!("{}/{}", rule.protocol, rule.port)).collect();
     [
-        format!("wants={} {}", wanted("firewall", setup.firewall), wanted("exporter", setup.node_exporter)),
+        format!("wants=node {} {}", wanted("firewall", setup.firewall), wanted("exporter", setup.node_exporter)),
         format!("address={}", node.api.ip()),
         format!("listen={}", hosts.listen_address(host).map(|address| address.to_string()).unwrap_or_default()),
         format!("dialed={}", host.ssh_host),
         format!("tcp={} {}", node.api.port(), node.peer.port()),
         format!("udp={}", node.gossip.port()),
         format!("own_volume={}", hosts.own_volume(host).map(|own| own.to_string()).unwrap_or_default()),
+        format!("data_dir={}", hosts.data_dir(host).unwrap_or_default()),
+        format!("scope={}", setup.firewall_scope.unwrap_or_default().word()),
+        format!("open={}", open.join(" ")),
     ]
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use infra::hosts::{Host, Hosts};
+use infra::hosts::{FirewallRule, FirewallScope, Host, Hosts};
 use infra::topology::{NodeName, Ports, Topology, TopologyNode, ZoneName};
 use serde_json::{Map, Value, json};
 
@@ -181,17 +181,27 @@ fn host_variables(dir: &ClusterDir, hosts: &Hosts, host: &Host) -> Map<String, V
         "ansible_user": host.ssh_user,
         "ansible_ssh_common_args": options.join(" "),
     }));
+    let rules = &hosts.setup().firewall_more_rules;
+    if !rules.is_empty() {
+        variables.insert("kvstore_firewall_more_rules".to_owned(), rules.iter().map(rule_variable).collect());
+    }
     // Settings that cluster.yaml leaves out get the playbooks' defaults.
     let optional = [
         ("ansible_ssh_private_key_file", json!(hosts.key_file())),
         ("kvstore_listen_address", json!(hosts.listen_address(host))),
         ("kvstore_own_volume", json!(hosts.own_volume(host))),
         ("kvstore_firewall", json!(hosts.setup().firewall)),
+        ("kvstore_firewall_scope", json!(hosts.setup().firewall_scope.map(FirewallScope::word))),
+        ("kvstore_data_dir", json!(hosts.data_dir(host))),
         ("kvstore_node_exporter", json!(hosts.setup().node_exporter)),
     ];
     let given = optional.into_iter().filter(|(_, value)| !value.is_null());
     variables.extend(given.map(|(name, value)| (name.to_owned(), value)));
     variables
+}
+
+fn rule_variable(rule: &FirewallRule) -> Value {
+    json!({ "what": rule.what, "protocol": rule.protocol, "port": rule.port, "from": rule.from })
 }
 
 // Names of release 0.3.0.

@@ -3,7 +3,8 @@
 //! `cluster_state` stores the cluster's local state. `ssh` runs one command on one host, `facts` gathers a host's
 //! facts, and `ansible` runs the playbooks with the `inventory`. `roll` restarts nodes using `service` and
 //! `credentials`, and `rollback` saves their state for rollback. `faults` injects the faults of drills. `inspection`
-//! checks a host's requirements, and `tunnel` reaches a blocked API through ssh. The callers make all decisions.
+//! checks a host's requirements, and `tunnel` reaches a blocked API through ssh. `ssh_config` reads the
+//! operator's logins. The callers make all decisions.
 
 pub mod ansible;
 pub mod cluster_state;
@@ -18,6 +19,7 @@ mod rollback;
 mod service;
 pub mod settings;
 pub mod ssh;
+pub(crate) mod ssh_config;
 pub(crate) mod tunnel;
 
 // Names of release 0.3.0.

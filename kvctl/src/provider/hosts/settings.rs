@@ -54,6 +54,13 @@ pub fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>>
     Ok(given.collect())
 }
 
+/// Returns the settings of a file that [`parse`] leaves out, because each node has its own.
+pub(crate) fn find_ignored(path: &str, text: &str) -> Vec<&'static str> {
+    let mut read = RawSettings::default();
+    collect_settings(path, text, &mut read, &mut Vec::new());
+    PER_NODE_SETTINGS.into_iter().filter(|name| read.get(name).is_some()).collect()
+}
+
 /// Returns `settings` plus the storage engine that cluster.yaml names.
 #[must_use]
 pub fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSettings {

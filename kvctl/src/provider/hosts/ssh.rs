@@ -120,9 +120,8 @@ impl Ssh {
     /// # Errors
     /// ssh is not installed, or the directory cannot be created.
     pub fn find(search_path: &[PathBuf], hosts: &Hosts, dir: &ClusterDir) -> Result<Self, Error> {
-        let binary = search_path.iter().map(|dir| dir.join(NAME)).find(|path| path.is_file());
         let ssh = Self {
-            binary: binary.ok_or(Error::NoProgram)?,
+            binary: find_binary(search_path).ok_or(Error::NoProgram)?,
             dir: dir.root().join(SSH_DIR),
             host_keys: hosts.host_keys(),
             key_file: hosts.key_file().map(str::to_owned),
@@ -202,6 +201,10 @@ impl Ssh {
         command.args(["-p", &host.ssh_port.to_string(), "-l", &host.ssh_user]);
         command
     }
+}
+
+pub(super) fn find_binary(search_path: &[PathBuf]) -> Option<PathBuf> {
+    search_path.iter().map(|dir| dir.join(NAME)).find(|path| path.is_file())
 }
 
 /// Returns the ssh options for a host that kvctl and Ansible share.
@@ -320,7 +323,9 @@ fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<St
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let words = String::from_utf8_lossy(&output.stderr);
-    let lines: Vec<&str> = words.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    // Debian's ssh adds advice on a changed key, which would displace the line that names the key's file.
+    let is_advice = |line: &str| line == "remove with:" || line.starts_with("ssh-keygen -f ");
+    let lines: Vec<&str> = words.lines().map(str::trim).filter(|line| !line.is_empty() && !is_advice(line)).collect();
     let shown = lines[lines.len().saturating_sub(SHOWN_STDERR_LINES)..].join("; ");
     let words = if shown.is_empty() { output.status.to_string() } else { shown };
     if output.status.code() == Some(SSH_FAILED) {

@@ -78,19 +78,26 @@ def main():
         print("ansible-playbook [core 2.19.0]")
         return
     inventory = json.loads(pathlib.Path(sys.argv[sys.argv.index("--inventory") + 1]).read_text())
+    hosts = inventory["all"]["hosts"]
+    if "--limit" in sys.argv:
+        hosts = {name: hosts[name] for name in sys.argv[sys.argv.index("--limit") + 1].split(",")}
     counts = {}
-    for name, host in inventory["all"]["hosts"].items():
+    for name, host in hosts.items():
         node = STAND / "nodes" / host["ansible_host"]
+        if (node / "unreachable").exists():
+            tell(event="result", host=name, task="Inspect the host", state="unreachable", words="No route to host")
+            sys.exit(4)
         if "decommission.yml" in sys.argv:
-            shutil.rmtree(node)
-            changed = True
+            changed = node.exists()
+            if changed:
+                shutil.rmtree(node)
         else:
             changed = not runs(node) if "--check" in sys.argv else start(node, host)
         tell(event="result", host=name, task="Start the service", state="changed" if changed else "ok")
         counts[name] = {"ok": 1, "changed": int(changed), "failures": 0, "unreachable": 0, "rescued": 0}
     if "bootstrap.yml" in sys.argv and "--check" not in sys.argv:
         deadline = time.monotonic() + 120
-        while not all(map(listens, inventory["all"]["hosts"].values())) and time.monotonic() < deadline:
+        while not all(map(listens, hosts.values())) and time.monotonic() < deadline:
             select.select([], [], [], 0.05)  # time.sleep fails under libfaketime.
     tell(event="end", hosts=counts)
 

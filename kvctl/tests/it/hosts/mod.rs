@@ -3,6 +3,7 @@
 //!
 //! The nodes are real. They listen on loopback and are killed when the test ends.
 
+mod access;
 mod credentials;
 
 use std::path::PathBuf;

@@ -6,6 +6,11 @@ for word; do
     host=$command
     command=$word
 done
+if [ "$host" = -G ]; then
+    echo "user root"
+    echo "port 22"
+    exit 0
+fi
 node=${0%/*}/nodes/$host
 pid=$(cat "$node/pid" 2>/dev/null)
 # The command line of a dead process that nobody waited for is empty.
@@ -19,7 +24,10 @@ run_in_node_directory() {
     sh -c "$(printf %s "${command#sudo -n }" | sed "s|/etc/kvstore/credentials|$node|; s/chown/true/; s/systemctl/false/g")"
 }
 
-if [ -e "$node/unreachable" ]; then exit 255; fi
+if [ -e "$node/unreachable" ]; then
+    cat "$node/unreachable" >&2
+    exit 255
+fi
 case $command in
 *program.next*)
     now=$(date +%s%N)

@@ -1,31 +1,49 @@
 ---
-# The allowed inbound traffic, modelled on a cluster's security groups in AWS. All other traffic is dropped, except
-# replies, ICMP and ssh.
-firewall_rules:
+# The allowed inbound traffic, modelled on a cluster's security groups in AWS. A host has one set of rules, whichever
+# playbook writes it, so they follow from its groups and from what is installed there.
+kvstore_firewall_own_rules: >-
+  {{ (kvstore_firewall_node_rules if kvstore_host_is_node | bool else [])
+  + ([kvstore_firewall_exporter_rule] if kvstore_firewall_covers_exporter | bool else [])
+  + ([kvstore_firewall_prometheus_rule] if kvstore_firewall_covers_prometheus | bool else []) }}
+kvstore_firewall_node_rules:
   - what: the API
     protocol: tcp
     port: "{{ kvstore_api_port | default(8080) }}"
     # Nodes query each other during a rolling restart, and monitoring hosts read metrics from the API.
-    from: "{{ firewall_nodes + kvstore_client_cidrs + firewall_monitoring }}"
+    from: "{{ kvstore_firewall_nodes + kvstore_client_cidrs + kvstore_firewall_monitoring }}"
+    to: "{{ kvstore_host_listen_address }}"
   - what: peers
     protocol: tcp
     port: "{{ kvstore_peer_port | default(7946) }}"
-    from: "{{ firewall_nodes }}"
+    from: "{{ kvstore_firewall_nodes }}"
+    to: "{{ kvstore_host_listen_address }}"
   - what: gossip
     protocol: udp
     port: "{{ kvstore_gossip_port | default(7947) }}"
-    from: "{{ firewall_nodes }}"
-  - what: node exporter
-    protocol: tcp
-    port: 9100
-    from: "{{ firewall_monitoring }}"
-firewall_nodes: "{{ groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list }}"
-firewall_monitoring: "{{ hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]) }}"
+    from: "{{ kvstore_firewall_nodes }}"
+    to: "{{ kvstore_host_listen_address }}"
+kvstore_firewall_exporter_rule: {what: node exporter, protocol: tcp, port: 9100, from: "{{ kvstore_firewall_monitoring }}"}
+kvstore_firewall_prometheus_rule: {what: Prometheus, protocol: tcp, port: 9090, from: "{{ kvstore_firewall_monitoring }}"}
+
+# With the scope own-ports a rule also closes its port to everyone else, so the host's own services get none.
+kvstore_firewall_is_whole_host: "{{ kvstore_firewall_scope | default('host') == 'host' }}"
+kvstore_firewall_covers_exporter: >-
+  {{ kvstore_host_is_node | bool and (kvstore_firewall_is_whole_host | bool or kvstore_host_exporter | length > 0
+  or 'exporter' in kvstore_host_installed | difference(kvstore_host_foreign)) }}
+kvstore_firewall_covers_prometheus: >-
+  {{ (kvstore_host_purpose == 'prometheus' or 'prometheus' in group_names or 'prometheus' in kvstore_host_installed)
+  and (kvstore_firewall_is_whole_host | bool or 'prometheus' not in kvstore_host_foreign) }}
+
+kvstore_firewall_nodes: >-
+  {{ (groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list)
+  + (firewall_nodes | select('string') | select('match', kvstore_firewall_address_pattern) | list) }}
+kvstore_firewall_monitoring: >-
+  {{ (hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]))
+  + (firewall_monitoring | select('string') | select('match', kvstore_firewall_address_pattern) | list) }}
+kvstore_firewall_address_pattern: '([0-9.]+|[0-9a-fA-F]*:[0-9a-fA-F:.]+)(/[0-9]+)?$'
 
 # sshd's ports are open to everyone. The port that Ansible connects to may be forwarded to another.
-firewall_ssh_ports: "{{ host_ssh_ports or [ansible_port | default(22)] }}"
-# Rules for the host's other services, in the format of firewall_rules.
-firewall_more_rules: "{{ kvstore_firewall_more_rules | default([]) }}"
+kvstore_firewall_ssh_ports: "{{ firewall_ssh_ports | default(kvstore_host_ssh_ports or [ansible_port | default(22)]) }}"
 
 # The host reverts new rules after this many seconds, unless Ansible has reconnected by then.
-firewall_trial_seconds: 120
+kvstore_firewall_trial_seconds: "{{ firewall_trial_seconds | default(120) }}"

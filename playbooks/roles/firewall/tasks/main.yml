@@ -5,8 +5,8 @@
     name: host
     tasks_from: packages.yml
   vars:
-    host_action: install
-    host_packages: "{{ host_missing | select('equalto', 'nftables') | list }}"
+    kvstore_host_action: install
+    kvstore_host_packages: "{{ kvstore_host_missing | select('equalto', 'nftables') | list }}"
 
 - name: Compare the rules with those of the host
   ansible.builtin.template:
@@ -14,12 +14,12 @@
     dest: /etc/nftables-kvstore.conf
     mode: "0644"
   check_mode: true
-  register: firewall_compared
+  register: kvstore_firewall_compared
 
 # Not a handler, because later tasks may need the new rules.
 - name: Try the rules and keep them
   ansible.builtin.include_tasks: trial.yml
-  when: firewall_compared is changed # noqa: no-handler
+  when: kvstore_firewall_compared is changed # noqa: no-handler
 
 - name: Write the unit that loads them at start
   ansible.builtin.copy:
@@ -28,12 +28,12 @@
     owner: root
     group: root
     mode: "0644"
-  register: firewall_unit
+  register: kvstore_firewall_unit
 
 - name: Load them at every start
   ansible.builtin.systemd_service:
     name: kvstore-firewall.service
     enabled: true
-    state: "{{ 'reloaded' if firewall_compared is changed else 'started' }}"
-    daemon_reload: "{{ firewall_unit is changed }}"
-  when: not (ansible_check_mode and firewall_unit is changed)
+    state: "{{ 'reloaded' if kvstore_firewall_compared is changed else 'started' }}"
+    daemon_reload: "{{ kvstore_firewall_unit is changed }}"
+  when: not (ansible_check_mode and kvstore_firewall_unit is changed)

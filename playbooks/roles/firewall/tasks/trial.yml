@@ -15,7 +15,7 @@
     argv:
       - systemd-run
       - --unit=kvstore-firewall-undo
-      - --on-active={{ firewall_trial_seconds }}
+      - --on-active={{ kvstore_firewall_trial_seconds }}
       - --timer-property=AccuracySec=1s
       - --collect
       - sh
@@ -32,11 +32,11 @@
 
 - name: Reconnect
   ansible.builtin.wait_for_connection:
-    timeout: "{{ (firewall_trial_seconds | int / 2) | int }}"
+    timeout: "{{ (kvstore_firewall_trial_seconds | int / 2) | int }}"
     connect_timeout: 5
 
 # If the timer is still pending, Ansible connected under the new rules. Otherwise the old rules are already restored,
-# and firewall_trial_seconds is too short.
+# and kvstore_firewall_trial_seconds is too short.
 - name: Cancel the rollback timer
   ansible.builtin.systemd_service:
     name: kvstore-firewall-undo.timer

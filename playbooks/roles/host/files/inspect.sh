@@ -2,11 +2,16 @@
 # Checks that a host can be set up, and reports how. It runs as root and changes nothing. The playbooks and kvctl both run it.
 #
 # Arguments are key=value: address, listen, dialed (the name that ssh was given), tcp and udp (ports), own_volume (true,
-# false or empty), and wants (any of firewall, exporter, prometheus). Without an address the host is not a node.
-# The output is key=value too. A `problem` stops the setup; a `warning` does not.
+# false or empty), data_dir, scope (of the firewall), open (further ports that it opens, as tcp/443 or udp/5000-5010), and
+# wants (any of node, firewall, exporter, prometheus). Without an address the host is not a node.
+#
+# The output is key=value too. A `problem` stops the setup; a `warning` does not. `installed` names what the playbooks
+# have put on the host, and `foreign` what was there without them.
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-data=/var/lib/kvnode
-address='' listen='' dialed='' tcp='' udp='' own_volume='' wants=''
+home=/var/lib/kvnode
+configuration=/etc/kvstore/kvnode.toml
+records=/var/lib/kvstore-setup
+address='' listen='' dialed='' tcp='' udp='' own_volume='' data_dir='' scope='' open='' wants=''
 for argument; do
     value=${argument#*=}
     case ${argument%%=*} in
@@ -16,6 +21,9 @@ for argument; do
     tcp) tcp=$value ;;
     udp) udp=$value ;;
     own_volume) own_volume=$value ;;
+    data_dir) data_dir=${value%/} ;;
+    scope) scope=$value ;;
+    open) open=$value ;;
     wants) wants=$value ;;
     esac
 done
@@ -29,6 +37,10 @@ has() { command -v "$1" >/dev/null; }
 is_wanted() { case " $wants " in *" $1 "*) ;; *) return 1 ;; esac }
 property() { systemctl show --value --property "$2" "$1" 2>/dev/null; }
 release() { sed -n "s/^$1=//p" /etc/os-release 2>/dev/null | tr -d '"'; }
+has_store() { [ -e "$1/sled" ] || [ -e "$1/fjall" ]; }
+# The binary is the first thing that the playbooks install, and the last that they remove.
+is_set_up() { [ -d /usr/libexec/kvstore ] || [ -d /usr/local/lib/kvstore ]; }
+listeners() { ss -Hlntp "sport = :$1" 2>/dev/null; }
 
 check_system() {
     case "$(release ID) $(release VERSION_ID)" in
@@ -50,9 +62,77 @@ needs() {
     fi
 }
 
+# Release 0.2.0 wrote the exporter's settings, but no drop-in.
+installed_exporter() {
+    [ -e /etc/systemd/system/prometheus-node-exporter.service.d/kvstore.conf ] ||
+        { is_set_up && grep -qsx '# Written by Ansible.' /etc/default/prometheus-node-exporter &&
+            grep -qx 'ARGS="--web.listen-address=[^ ]*"' /etc/default/prometheus-node-exporter; }
+}
+
+has_foreign_exporter() {
+    if installed_exporter; then
+        # Releases before 0.6.0 installed theirs beside another one, where it never gets its port.
+        grep -qs ':9100"' /etc/default/prometheus-node-exporter &&
+            [ "$(property prometheus-node-exporter.service ActiveState)" != active ] &&
+            listeners 9100 | grep -qv "pid=$(property prometheus-node-exporter.service MainPID),"
+    else
+        has prometheus-node-exporter || has node_exporter || [ -e /etc/default/prometheus-node-exporter ] ||
+            [ "$(property node_exporter.service LoadState)" = loaded ] || listeners 9100 | grep -q .
+    fi
+}
+
+# is_as_packaged FILE: whether a package has installed this configuration file, and nobody has edited it.
+is_as_packaged() {
+    if has dpkg-query; then
+        dpkg-query --show --showformat='${Conffiles}\n' | grep -qF " $1 $(md5sum <"$1" | cut -d ' ' -f 1)"
+    else
+        rpm --query --file "$1" >/dev/null 2>&1 && ! rpm --verify --file "$1" | grep -q "^..5.* $1\$"
+    fi
+}
+
+has_foreign_prometheus() {
+    file=/etc/prometheus/prometheus.yml
+    if ! [ -e $file ]; then
+        has prometheus || listeners 9090 | grep -q .
+    elif grep -qx '# Written by Ansible.' $file && grep -q kvstore-token $file; then
+        false
+    else
+        ! is_as_packaged $file
+    fi
+}
+
+report_owners() {
+    if installed_exporter; then say installed exporter; fi
+    if [ -e $records/nftables.packages ]; then say installed nftables; fi
+    if [ -e /etc/prometheus/kvstore.rules.yml ]; then say installed prometheus; fi
+    if [ -e /etc/systemd/system/kvstore-firewall.service ]; then say installed firewall; fi
+    if has_foreign_exporter; then say foreign exporter; fi
+    if has_foreign_prometheus; then say foreign prometheus; fi
+    if getent group prometheus >/dev/null; then say prometheus_group prometheus; fi
+    # The Debian package of kvstore needs the user too.
+    if [ -e $records/user ] || { [ -e /usr/bin/kvnode ] && getent passwd kvnode >/dev/null; }; then say foreign user; fi
+    if is_set_up; then
+        say installed node
+        return
+    fi
+
+    # Kept data keeps its user.
+    if getent passwd kvnode >/dev/null && { ! [ -e $home ] || [ -e $configuration ]; }; then say foreign user; fi
+    if [ -e $configuration ]; then say foreign node; fi
+    for path in /etc/kvstore /etc/systemd/system/kvnode.service /usr/local/bin/kvnode; do
+        [ -e $path ] || continue
+        say foreign $path
+        if is_wanted node; then say warning "$path exists and will be replaced; removing the node restores it"; fi
+    done
+}
+
 # Outside Debian and Ubuntu the exporter is in an optional repository. A node works without it.
 check_exporter() {
-    if has prometheus-node-exporter; then
+    if has_foreign_exporter; then
+        listeners 9100 | awk '{ print $4 }' | grep -qxF -e '*:9100' -e 0.0.0.0:9100 -e '[::]:9100' -e "${listen:-$address}:9100" ||
+            say warning "the host's own node exporter is left as it is, but does not listen on $address:9100, where Prometheus" \
+                "expects it; start it there, or set node_exporter to false"
+    elif has prometheus-node-exporter; then
         say exporter present
     elif has apt-get; then
         say exporter prometheus-node-exporter
@@ -78,7 +158,7 @@ check_packages() {
         say problem "nft cannot read the kernel's rules; enable nf_tables, or set firewall to false"
     fi
     if is_wanted exporter; then check_exporter; fi
-    if is_wanted prometheus && ! has prometheus; then
+    if is_wanted prometheus && ! has prometheus && ! has_foreign_prometheus; then
         if has apt-get; then say install prometheus; else say problem "prometheus is missing; install it"; fi
     fi
 }
@@ -96,10 +176,38 @@ ssh_connection() {
 report_ssh() {
     connection=$(ssh_connection)
     say client "${connection%% *}"
-    {
+    for port in $({
         echo "${connection##* }"
         sshd -T 2>/dev/null | sed -n 's/^listenaddress [^ ]*:\([0-9]*\).*/\1/p'
-    } | grep . | sort -nu | sed 's/^/ssh_port=/'
+    } | grep . | sort -nu); do
+        say ssh_port "$port"
+        open="$open tcp/$port"
+    done
+}
+
+# Names the services that other machines can reach, and that a firewall for the whole host would cut off.
+check_closed_ports() {
+    for port in $tcp; do open="$open tcp/$port"; done
+    # The last two are those of DHCP clients.
+    for port in $udp 68 546; do open="$open udp/$port"; done
+    has_foreign_exporter || open="$open tcp/9100"
+    has_foreign_prometheus || ! [ -e /etc/prometheus/kvstore.rules.yml ] || open="$open tcp/9090"
+
+    closed=$(ss -Hlntup 2>/dev/null | awk -v open="$open" '
+        BEGIN { count = split(open, rules, " ") }
+        $5 ~ /^(127\.|\[::1\]|\[::ffff:127\.)|%lo:/ { next }
+        {
+            port = $5; sub(/.*:/, "", port)
+            for (i = 1; i <= count; i++) {
+                last = split(rules[i], rule, "[/-]")
+                if (rule[1] == $1 && port + 0 >= rule[2] + 0 && port + 0 <= rule[last] + 0) next
+            }
+            process = split($0, quoted, "\"") > 2 ? " (" quoted[2] ")" : ""
+            if (!seen[$1 port]++) print toupper($1) " port " port process
+        }' | sort -k 1,1 -k 3,3n | paste -s -d , | sed 's/,/, /g')
+    [ -z "$closed" ] ||
+        say warning "the firewall closes $closed; to guard only kvstore's ports, set firewall_scope to own-ports, or list" \
+            "the services in firewall_more_rules (in an inventory, both names start with kvstore_)"
 }
 
 # A packet must pass every table, so an accept in ours does not override these.
@@ -146,31 +254,72 @@ check_address() {
         return
     fi
     say listen "$listen"
+    is_wanted node || return 0
     case $state in inactive | failed) ;; *) return ;; esac
     for port in $tcp; do bind "$listen" tcp "$port" || say problem "TCP port $port is in use; free it, or choose another"; done
     for port in $udp; do bind "$listen" udp "$port" || say problem "UDP port $port is in use; free it, or choose another"; done
 }
 
+# The node takes the whole directory, and deleting its data empties it.
+check_data_dir() {
+    if [ -n "$current_data_dir" ] && [ "$current_data_dir" != "$data_dir" ] && has_store "$current_data_dir"; then
+        if [ "$state" = active ] || ! has_store "$data_dir"; then
+            say problem "the node's data is in $current_data_dir; stop the node and move the data to $data_dir, or set data_dir back"
+        fi
+    fi
+    [ "$data_dir" != $home/data ] || return 0
+
+    case $data_dir in
+    [!/]* | *[!A-Za-z0-9._/-]*) say problem "data_dir must be an absolute path of letters, digits and ._-" ;;
+    esac
+    case $(realpath -m "$data_dir")/ in
+    /home/* | /root/* | /run/* | /tmp/* | /var/tmp/*)
+        say problem "the service cannot use $data_dir, because systemd hides or empties that directory; choose another data_dir"
+        ;;
+    esac
+    if [ -e "$data_dir" ] && ! has_store "$data_dir" && [ "$(stat -L -c %U "$data_dir")" != kvnode ] &&
+        find -H "$data_dir" -mindepth 1 -maxdepth 1 ! -name lost+found | grep -q .; then
+        say problem "$data_dir holds other files; set data_dir to a new or empty directory"
+    fi
+}
+
+# Prints where the data's volume is mounted, or would have to be.
+find_mount_point() {
+    if [ "$data_dir" = $home/data ]; then
+        echo $home
+        return
+    fi
+    path=$(realpath -m "$data_dir")
+    while [ -n "$path" ]; do
+        if [ "$path" = "$required_mount" ] || mountpoint -q "$path" || [ "$(property "$path" LoadState)" = loaded ]; then break; fi
+        path=${path%/*}
+    done
+    echo "${path:-$data_dir}"
+}
+
 # Unless told otherwise, data that once had its own volume keeps requiring it.
 check_volume() {
+    required_mount=$(sed -n 's/^AssertPathIsMountPoint=\(.\)/\1/p' /etc/systemd/system/kvnode.service.d/volume.conf 2>/dev/null)
+    mount=$(find_mount_point)
+    say mount_point "$mount"
     is_mounted=false is_configured=false
-    if mountpoint -q $data; then is_mounted=true; fi
-    if [ "$(property var-lib-kvnode.mount LoadState)" = loaded ]; then is_configured=true; fi
+    if mountpoint -q "$mount"; then is_mounted=true; fi
+    if [ "$(property "$mount" LoadState)" = loaded ]; then is_configured=true; fi
     if [ -z "$own_volume" ]; then
         own_volume=$is_mounted
         if $is_configured && [ "$state" != active ]; then own_volume=true; fi
-        if grep -qsx "AssertPathIsMountPoint=$data" /etc/systemd/system/kvnode.service.d/volume.conf; then own_volume=true; fi
+        if [ "$required_mount" = "$mount" ]; then own_volume=true; fi
     fi
     if [ "$own_volume" != true ]; then
         say volume none
     elif $is_mounted; then
         say volume mounted
     elif [ "$state" = active ]; then
-        say problem "the node runs without a volume at $data; stop it and move its data to one, or set own_volume to false"
+        say problem "the node runs without a volume at $mount; stop it and move its data to one, or set own_volume to false"
     elif $is_configured; then
         say volume late
     else
-        say problem "no volume is mounted at $data; mount it and add it to /etc/fstab, or set own_volume to false"
+        say problem "no volume is mounted at $mount; mount it and add it to /etc/fstab, or set own_volume to false"
     fi
 }
 
@@ -181,11 +330,25 @@ report_replaced() {
 }
 
 check_system
+report_owners
 check_packages
 report_ssh
-[ -n "$address" ] || exit 0
+if is_wanted firewall && [ "$scope" != own-ports ]; then check_closed_ports; fi
+if [ -z "$address" ]; then
+    # The firewall of such a host would be written without the node's ports.
+    if is_wanted prometheus && is_wanted firewall && is_set_up; then
+        say problem "this host is a node; list it in the group prometheus under the name that it has in the group kvnode"
+    fi
+    exit 0
+fi
+
 state=$(property kvnode.service ActiveState)
+data_dir=${data_dir:-$home/data}
+current_data_dir=$(sed -n 's/^data-dir = "\(.*\)"$/\1/p' $configuration 2>/dev/null)
+say data_dir "${current_data_dir:-$data_dir}"
 if has python3; then check_address; fi
+is_wanted node || exit 0
+check_data_dir
 check_volume
 report_replaced
 other_firewalls | while read -r name; do

@@ -1,40 +1,52 @@
 ---
 # Checks the requirements of the other roles before any of them changes the host.
 - name: Inspect the host
-  ansible.builtin.script:
-    cmd: inspect.sh {{ host_arguments | map('quote') | join(' ') }}
-    executable: sh
-  register: host_inspection
-  changed_when: false
-  check_mode: false
+  ansible.builtin.import_tasks: inspect.yml
 
 - name: Refuse a host that cannot be set up
   ansible.builtin.fail:
-    msg: "{{ ['This host cannot be set up, and was not changed:'] + host_problems }}"
-  when: host_problems | length > 0
+    msg: "{{ ['This host cannot be set up, and was not changed:'] + kvstore_host_problems }}"
+  when: kvstore_host_problems | length > 0
 
 - name: Show warnings
   ansible.builtin.debug:
-    msg: "{{ host_warnings }}"
-  when: host_warnings | length > 0
+    msg: "{{ kvstore_host_warnings }}"
+  when: kvstore_host_warnings | length > 0
 
 - name: Wait for the data volume
   ansible.builtin.shell:
     cmd: |
-      deadline=$(($(date +%s) + {{ host_volume_patience | int }}))
-      until timeout 10 systemctl start var-lib-kvnode.mount 2>/dev/null; do
+      deadline=$(($(date +%s) + {{ kvstore_host_volume_patience | int }}))
+      mount={{ kvstore_host_mount_point | quote }}
+      until timeout 10 systemctl start "$mount" 2>/dev/null; do
           if [ "$(date +%s)" -ge $deadline ]; then
-              echo 'no volume appeared at /var/lib/kvnode; see: systemctl status var-lib-kvnode.mount' >&2
+              echo "no volume appeared at $mount; see: systemctl status $mount" >&2
               exit 1
           fi
           sleep 2
       done
   changed_when: true
-  when: host_volume == 'late'
+  when: kvstore_host_volume == 'late'
 
 # A package that cannot be fetched stops the run here, before the firewall is installed.
 - name: Download missing packages
   ansible.builtin.import_tasks: packages.yml
   vars:
-    host_action: download
-    host_packages: "{{ host_missing + ([] if host_exporter in ['', 'present'] else [host_exporter]) }}"
+    kvstore_host_action: download
+    kvstore_host_packages: "{{ kvstore_host_missing + ([] if kvstore_host_exporter in ['', 'present'] else [kvstore_host_exporter]) }}"
+
+# Once the binary is installed, nothing else tells these apart from our own.
+- name: Save what the node replaces
+  ansible.builtin.shell:
+    cmd: |
+      set -e
+      install -d -m 0700 /var/lib/kvstore-setup
+      {% for path in kvstore_host_foreign | select('match', '/') %}
+      mkdir -p /var/lib/kvstore-setup{{ path | dirname | quote }}
+      cp --archive --no-target-directory {{ path | quote }} /var/lib/kvstore-setup{{ path | quote }}
+      {% endfor %}
+      {{ 'touch /var/lib/kvstore-setup/user' if 'user' in kvstore_host_foreign else '' }}
+  changed_when: true
+  when:
+    - kvstore_host_purpose == 'node' and 'node' not in kvstore_host_installed
+    - kvstore_host_foreign | select('match', '/|user') | list | length > 0

@@ -4,7 +4,7 @@ kvnode_name: "{{ kvstore_node }}"
 kvnode_zone: "{{ kvstore_zone }}"
 kvnode_address: "{{ kvstore_address }}"
 # Behind NAT the host does not have that address.
-kvnode_listen_address: "{{ host_listen_address }}"
+kvnode_listen_address: "{{ kvstore_host_listen_address }}"
 kvnode_api_port: "{{ kvstore_api_port | default(8080) }}"
 kvnode_peer_port: "{{ kvstore_peer_port | default(7946) }}"
 kvnode_gossip_port: "{{ kvstore_gossip_port | default(7947) }}"
@@ -44,8 +44,13 @@ kvnode_program: "/usr/libexec/kvstore/{{ kvnode_program_sha256 }}/kvnode"
 # Restart all nodes whose binary or configuration has changed at the same time, which causes an outage.
 # rolling-restart.yml restarts them without one.
 kvnode_restart: "{{ kvstore_restart | default(false) }}"
-# Refuse to start without a volume mounted at /var/lib/kvnode.
-kvnode_own_volume: "{{ host_volume != 'none' }}"
+kvnode_was_running: "{{ kvnode_service is defined and kvnode_service is not skipped and kvnode_service is not changed }}"
+
+kvnode_data_dir: "{{ kvstore_data_dir | default('/var/lib/kvnode/data', true) | regex_replace('/$', '') }}"
+kvnode_has_default_data_dir: "{{ kvnode_data_dir == '/var/lib/kvnode/data' }}"
+# Refuse to start without the volume that holds the data.
+kvnode_own_volume: "{{ kvstore_host_volume != 'none' }}"
+
 # Timeouts in seconds for a started node to listen, and for the cluster to be in sync again.
 kvnode_start_patience: "{{ kvstore_start_patience | default(120) }}"
 kvnode_level_patience: "{{ kvstore_level_patience | default(600) }}"
@@ -59,4 +64,4 @@ kvnode_read_token_file: "{{ kvstore_read_token_file | default('') }}"
 kvnode_delete_data: "{{ kvstore_delete_data | default(false) }}"
 
 # The directory for support bundles.
-kvnode_bundles: "{{ kvstore_bundles | default(playbook_dir ~ '/bundles') }}"
+kvnode_bundles: "{{ kvstore_bundles | default(kvnode_work_dir | default(playbook_dir) ~ '/bundles') }}"

@@ -7,6 +7,8 @@
     mode: "0700"
   delegate_to: localhost
   become: false
+  # The inventory's variable would override the keyword.
+  vars: {ansible_become: false} # noqa: var-naming[pattern]
   run_once: true
 
 - name: Gather

@@ -20,6 +20,8 @@
   changed_when: false
   delegate_to: localhost
   become: false
+  # The inventory's variable would override the keyword.
+  vars: {ansible_become: false} # noqa: var-naming[pattern]
   when: kvnode_gate | length > 0
 
 # The task handles the token, so its output is neither shown nor logged.

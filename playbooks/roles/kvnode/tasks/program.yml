@@ -7,6 +7,8 @@
   register: kvnode_local_program
   delegate_to: localhost
   become: false
+  # The inventory's variable would override the keyword.
+  vars: {ansible_become: false} # noqa: var-naming[pattern]
   run_once: true
 
 - name: Verify the binary's checksum

@@ -29,7 +29,7 @@
 
 - name: Write the unit that waits for the data volume
   ansible.builtin.copy:
-    src: kvnode-volume.service
+    content: "{{ lookup('ansible.builtin.file', 'kvnode-volume.service', rstrip=false) | replace('/var/lib/kvnode', kvstore_host_mount_point) }}"
     dest: /etc/systemd/system/kvnode-volume.service
     owner: root
     group: root
@@ -53,17 +53,24 @@
         [Unit]
         AssertPathIsMountPoint=
         {% if kvnode_own_volume | bool %}
-        AssertPathIsMountPoint=/var/lib/kvnode
+        AssertPathIsMountPoint={{ kvstore_host_mount_point }}
         Wants=kvnode-volume.service
         {% else %}
 
+        {% endif %}
+        {% if not kvnode_has_default_data_dir | bool %}
+        RequiresMountsFor={{ kvnode_data_dir }}
+        [Service]
+        ReadWritePaths={{ kvnode_data_dir }}
         {% endif %}
   loop_control:
     label: "{{ item.to }}"
   register: kvnode_unit
   notify: What runs is not what is installed
 
+# In check mode a new host has no unit to start.
 - name: Start the node
+  when: not ansible_check_mode or 'node' in kvstore_host_installed and kvnode_unit is not changed
   block:
     - name: Start the service
       ansible.builtin.systemd_service:
@@ -81,3 +88,18 @@
   rescue:
     - name: Show the node's log
       ansible.builtin.import_tasks: complain.yml
+
+# The host is asked, because an earlier run may have installed the change.
+- name: Look for changes that the node has not loaded
+  ansible.builtin.script:
+    cmd: pending.sh
+    executable: sh
+  register: kvnode_pending
+  changed_when: kvnode_restart | bool and 'pending' in kvnode_pending.stdout
+  check_mode: false
+  notify: What runs is not what is installed
+
+- name: Report that a restart is needed
+  ansible.builtin.debug:
+    msg: The node keeps its current binary and configuration until its next start or a rolling restart.
+  when: not kvnode_restart | bool and 'pending' in kvnode_pending.stdout

@@ -1,3 +1,3 @@
 ---
 # The listen address. The firewall decides who may connect.
-node_exporter_address: "{{ host_listen_address }}:9100"
+kvstore_node_exporter_address: "{{ node_exporter_address | default(kvstore_host_listen_address ~ ':9100') }}"

@@ -4,4 +4,4 @@
     name: prometheus-node-exporter.service
     state: restarted
     daemon_reload: true
-  when: host_exporter == 'present'
+  when: kvstore_host_exporter == 'present'

@@ -1,15 +1,20 @@
 ---
-- name: Remove its unit settings
-  ansible.builtin.shell:
-    cmd: rm "$DIRECTORY/kvstore.conf" && rmdir --ignore-fail-on-non-empty "$DIRECTORY"
-    removes: /etc/systemd/system/prometheus-node-exporter.service.d/kvstore.conf
-  environment:
-    DIRECTORY: /etc/systemd/system/prometheus-node-exporter.service.d
-
+# Only for an exporter that main.yml has installed. The drop-in that marks it goes last.
 - name: Remove its package
   ansible.builtin.import_role:
     name: host
     tasks_from: packages.yml
   vars:
-    host_action: remove
-    host_packages: [/usr/bin/prometheus-node-exporter]
+    kvstore_host_action: remove
+    kvstore_host_packages: [/usr/bin/prometheus-node-exporter]
+
+- name: Remove its settings
+  ansible.builtin.shell:
+    cmd: |
+      test -e /usr/bin/prometheus-node-exporter || rm -f /etc/default/prometheus-node-exporter
+      rm -f "$DIRECTORY/kvstore.conf"
+      rmdir "$DIRECTORY" 2>/dev/null
+      systemctl daemon-reload
+  environment:
+    DIRECTORY: /etc/systemd/system/prometheus-node-exporter.service.d
+  changed_when: true

@@ -5,19 +5,25 @@
     name: host
     tasks_from: packages.yml
   vars:
-    host_action: install
-    host_packages: "{{ host_missing | select('equalto', 'prometheus') | list }}"
+    kvstore_host_action: install
+    kvstore_host_packages: "{{ kvstore_host_missing | select('equalto', 'prometheus') | list }}"
+
+- name: Make the folder of the configuration
+  ansible.builtin.command:
+    cmd: mkdir -m 0755 /etc/prometheus
+    creates: /etc/prometheus
+  when: kvstore_prometheus_is_foreign | bool
 
 - name: Copy the CA certificate and the token
   ansible.builtin.copy:
     src: "{{ item.from }}"
     dest: "/etc/prometheus/{{ item.to }}"
     owner: root
-    group: prometheus
+    group: "{{ kvstore_host_prometheus_group or ('root' if kvstore_prometheus_is_foreign | bool else 'prometheus') }}"
     mode: "0640"
   loop:
-    - {from: "{{ prometheus_ca_file }}", to: kvstore-ca.pem}
-    - {from: "{{ prometheus_token_file }}", to: kvstore-token}
+    - {from: "{{ kvstore_prometheus_ca_file }}", to: kvstore-ca.pem}
+    - {from: "{{ kvstore_prometheus_token_file }}", to: kvstore-token}
   loop_control:
     label: "{{ item.to }}"
   diff: false
@@ -30,17 +36,17 @@
     owner: root
     group: root
     mode: "0644"
-    validate: promtool check rules %s
+    validate: "{{ omit if kvstore_prometheus_is_foreign | bool else 'promtool check rules %s' }}"
   notify: Reload Prometheus
 
 - name: Write the configuration
   ansible.builtin.template:
     src: prometheus.yml.j2
-    dest: /etc/prometheus/prometheus.yml
+    dest: /etc/prometheus/{{ 'kvstore.yml' if kvstore_prometheus_is_foreign | bool else 'prometheus.yml' }}
     owner: root
     group: root
     mode: "0644"
-    validate: promtool check config %s
+    validate: "{{ omit if kvstore_prometheus_is_foreign | bool else 'promtool check config %s' }}"
   notify: Reload Prometheus
 
 - name: Start it
@@ -48,3 +54,11 @@
     name: prometheus.service
     enabled: true
     state: started
+  when: kvstore_prometheus_is_managed | bool
+
+- name: Explain the remaining step
+  ansible.builtin.debug:
+    msg: >-
+      This host has a Prometheus with a configuration of its own, which was not changed. To monitor the nodes, copy rule_files
+      and scrape_configs from /etc/prometheus/kvstore.yml into it, and reload Prometheus.
+  when: kvstore_prometheus_is_foreign | bool

@@ -1,0 +1,12 @@
+---
+argument_specs:
+  main:
+    short_description: Install a Prometheus that monitors the nodes, after the role host
+    options:
+      kvstore_alertmanagers:
+        type: list
+        elements: str
+        description: The host and port of each Alertmanager.
+      kvstore_prometheus_token_file:
+        type: path
+        description: A file on the control machine with a token of the role metrics or read. By default, kvstore_read_token_file.
