@@ -5,7 +5,6 @@
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::{ansible, ssh};
-use crate::shell::shell_quote;
 
 /// The hint for a missing or outdated Ansible.
 const INSTALL_ANSIBLE_HINT: &str = "nothing was changed; get it: python3 -m pip install ansible-core (or your system's package \
@@ -26,7 +25,10 @@ pub(super) fn explain_ssh(error: ssh::Error) -> CommandError {
         ssh::Error::NoProgram => CommandError::failed(text).hint("nothing was changed; install an OpenSSH client"),
         ssh::Error::Unreachable { words: output, .. } => {
             let exit = if is_auth_failure(&output) { Exit::Credentials } else { Exit::Error };
-            let hint = changed_key_hint(&output).unwrap_or_else(|| connection_hint(&output).to_owned());
+            let hint = match ssh::key_removal_command(&output) {
+                Some(command) => format!("if this is the right machine, remove its old key: {command}"),
+                None => connection_hint(&output).to_owned(),
+            };
             CommandError::new(exit, text).hint(hint)
         }
         ssh::Error::Failed { words: output, .. } if output.contains("sudo") => {
@@ -37,17 +39,6 @@ pub(super) fn explain_ssh(error: ssh::Error) -> CommandError {
         ssh::Error::Late { .. } => CommandError::new(Exit::TimedOut, text),
         ssh::Error::State(error) => error.into(),
     }
-}
-
-/// Takes the file and the host from ssh's message. The file is usually the cluster's own, and the host may be a bastion
-/// or have a port.
-fn changed_key_hint(output: &str) -> Option<String> {
-    let line_after = |start: &str| output.split("; ").find_map(|line| line.strip_prefix(start));
-    let (_, place) = line_after("Offending ")?.split_once(" key in ")?;
-    let (file, _line) = place.rsplit_once(':')?;
-    let (host, _) = line_after("Host key for ")?.split_once(" has changed")?;
-    let command = format!("ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(host));
-    Some(format!("if this is the right machine, remove its old key: {command}"))
 }
 
 fn is_auth_failure(output: &str) -> bool {

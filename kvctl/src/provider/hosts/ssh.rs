@@ -335,6 +335,16 @@ fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<St
     Err(Error::Failed { node, what, words })
 }
 
+/// Returns the command that removes a changed host key, if ssh's error `output` reports one. The file is usually the
+/// cluster's own, and the host may be a bastion or have a port, so both are taken from the message.
+pub(crate) fn key_removal_command(output: &str) -> Option<String> {
+    let line_after = |start: &str| output.split("; ").find_map(|line| line.strip_prefix(start));
+    let (_, place) = line_after("Offending ")?.split_once(" key in ")?;
+    let (file, _line) = place.rsplit_once(':')?;
+    let (host, _) = line_after("Host key for ")?.split_once(" has changed")?;
+    Some(format!("ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(host)))
+}
+
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::shell_quote as shell_word;
