@@ -5,37 +5,35 @@
 {{ .Template.BasePath | dir | splitList "/charts/" | rest | join "." }}
 {{- end }}
 
-{{- define "kvstore.nameRequest" -}}
-{{- $key := print (include "kvstore.dependencyPath" .) ".fullnameOverride" -}}
-{{ $key }}: the store would be named {{ .Release.Name }}, and could replace the application's Service; set it to {{ .Release.Name }}-{{ lower .Chart.Name }}, or to {{ .Release.Name }} if the store is already installed
-{{- end }}
-
-{{/* The parent charts that would name their objects like the store, by the convention of `helm create`. */}}
-{{- define "kvstore.namesakes" -}}
-{{- $charts := list }}
-{{- range .Template.BasePath | dir | splitList "/charts/" | initial }}
-{{- if and (not $.Values.fullnameOverride) (contains . $.Release.Name) }}{{ $charts = append $charts . }}{{ end }}
-{{- end }}
-{{- toJson $charts }}
+{{- define "kvstore.nameFix" -}}
+set {{ include "kvstore.dependencyPath" . }}.fullnameOverride to {{ .Release.Name }}-{{ lower .Chart.Name }}, or to {{ .Release.Name }} if the store is already installed
 {{- end }}
 
 {{/*
-Not empty if the default name is known to be taken. A suspicion is left to the prepare Job, because Argo CD renders an
-existing store like a new one, and often within a chart that has the release's name but no objects.
+Not empty if a parent chart would name its objects like the store, by the convention of `helm create`. This is only a
+guess, because a subchart sees neither its parent's values nor its objects. The prepare Job checks it.
 */}}
+{{- define "kvstore.nameWarning" -}}
+{{- $isSuspect := false }}
+{{- range .Template.BasePath | dir | splitList "/charts/" | initial }}
+{{- if contains . $.Release.Name }}{{ $isSuspect = true }}{{ end }}
+{{- end }}
+{{- if and $isSuspect (not .Values.fullnameOverride) -}}
+Warning: the application's Service may have the store's name, {{ .Release.Name }}; {{ include "kvstore.nameFix" . }}
+{{- end }}
+{{- end }}
+
+{{/* The Secret in which Helm stores the objects of this revision. */}}
+{{- define "kvstore.revisionSecret" -}}
+sh.helm.release.v1.{{ .Release.Name }}.v{{ .Release.Revision }}
+{{- end }}
+
+{{/* Not empty if the namespace has another Service with the default name of a new store. */}}
 {{- define "kvstore.nameIsTaken" -}}
 {{- $name := .Release.Name }}
 {{- if not (or .Chart.IsRoot .Values.fullnameOverride (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-ring"))) }}
 {{- with lookup "v1" "Service" .Release.Namespace $name }}
 {{- if ne (dig "metadata" "labels" "app.kubernetes.io/name" "" .) "kvstore" }}true{{ end }}
-{{- end }}
-{{- if .Release.IsInstall }}
-{{- range include "kvstore.namesakes" . | fromJsonArray }}
-{{- $parent := dict "Chart" (dict "Name" .) "Values" (pick $.Values "global") }}
-{{- range $key, $value := pick $ "Release" "Template" "Capabilities" }}{{ $_ := set $parent $key $value }}{{ end }}
-{{- /* An empty block calls the template of that name if there is one, and does not replace it. */}}
-{{- if eq (tpl (printf `{{ block "%s.fullname" . }}{{ end }}` .) $parent) $name }}true{{ end }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -108,7 +108,12 @@ template:
 {{- define "kvstore.hookContainer" -}}
 {{- $root := first . }}
 {{- $release := include "kvstore.release" $root | fromYaml }}
-{{- if eq (last .) "prepare" }}{{ $_ := set $release "objects" (include "kvstore.checkedObjects" $root | fromJson) }}{{ end -}}
+{{- if eq (last .) "prepare" }}
+{{- $_ := set $release "objects" (include "kvstore.checkedObjects" $root | fromJson) }}
+{{- if include "kvstore.nameWarning" $root }}
+{{- $_ := set $release "suspectedCollision" (dict "revisionSecret" (include "kvstore.revisionSecret" $root) "fix" (include "kvstore.nameFix" $root)) }}
+{{- end }}
+{{- end -}}
 - name: {{ last . }}
   {{- include "kvstore.jobContainer" $root | nindent 2 }}
   command: [kvctl, __helm-hook, {{ last . }}]

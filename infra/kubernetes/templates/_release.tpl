@@ -142,9 +142,6 @@ tokens: {{ include "kvstore.tokens" . }}
 dependency:
   name: {{ quote $name }}
   path: {{ include "kvstore.dependencyPath" . | quote }}
-  {{- if include "kvstore.namesakes" . | fromJsonArray }}
-  nameConflict: {{ include "kvstore.nameRequest" . | quote }}
-  {{- end }}
 {{- end }}
 {{- end }}
 

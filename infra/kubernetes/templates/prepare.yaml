@@ -18,6 +18,7 @@ annotations:
 {{- $read = append $read $release.caSecret }}
 {{- end }}
 {{- range $release.tokens }}{{ $read = append $read .secret }}{{ end }}
+{{- if include "kvstore.nameWarning" . }}{{ $read = append $read (include "kvstore.revisionSecret" .) }}{{ end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

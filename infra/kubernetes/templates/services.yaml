@@ -1,3 +1,6 @@
+{{- with include "kvstore.nameWarning" . }}
+# {{ . }}
+{{ end -}}
 apiVersion: v1
 kind: Service
 metadata:

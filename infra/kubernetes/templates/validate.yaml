@@ -20,7 +20,7 @@
 {{- $problems = append $problems (printf "fullnameOverride: %q cannot name the chart's objects; set it to at most 44 of a-z, 0-9 and '-', starting with a letter" $name) }}
 {{- end }}
 {{- if include "kvstore.nameIsTaken" . }}
-{{- $problems = append $problems (include "kvstore.nameRequest" .) }}
+{{- $problems = append $problems (printf "fullnameOverride: the store would replace the Service %s; %s" $name (include "kvstore.nameFix" .)) }}
 {{- end }}
 {{- with $path := include "kvstore.dependencyPath" . }}
 {{- /* Subcharts share no other object than .Release. */}}

@@ -202,6 +202,15 @@ def same_installation() -> Iterator[None]:
     assert identity() == before
 
 
+def install_beside_other_names() -> None:
+    """The release has the name of its chart, but the application's Service has another one."""
+    create_namespace("shop")
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}
+    parent = make_parent(RUN, {"kvstore": VALUES}, json.dumps(service))
+    assert "Warning" in helm("install", "shop", parent, "--wait", "--render-subchart-notes")
+    assert selected_pods("shop") == {f"shop-{zone}-0" for zone in "abc"}
+
+
 def install_as_dependency() -> None:
     """The application needs the store and provides its Secrets. DNS and the user ids are those of OpenShift."""
     create_namespace("shop")
@@ -566,6 +575,7 @@ def rendered_manifests_with_cert_manager() -> None:
 
 FROM_LAST_RELEASE = (upgrade_from_last_release, upgrade_dependency_from_last_release)
 STEPS = (
+    install_beside_other_names,
     install_as_dependency,
     rotate_existing_secret,
     *(FROM_LAST_RELEASE if PREVIOUS_CHART.exists() else ()),

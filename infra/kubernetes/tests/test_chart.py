@@ -194,17 +194,23 @@ class ChartTest(unittest.TestCase):
         for tag, expected in {"0.4.0": False, "v0.4.0-aws": False, "0.40.0": True}.items():
             self.assertEqual("--with-reconciler" in str(render(f"image: {{tag: {tag}}}")), expected)
 
-    def test_a_dependency_asks_for_a_name_only_where_it_is_taken(self) -> None:
+    def test_a_dependency_only_warns_of_a_name_that_may_be_taken(self) -> None:
         store: Object = {"zones": ["a", "b", "c"]}
         helper = '{{ define "shop.fullname" }}{{ .Values.fullnameOverride | default .Release.Name }}{{ end }}'
-        self.assertIn("kvstore.fullnameOverride", template_parent("my-shop", {"kvstore": store}, helper).stderr)
         self.assertIn("is also named kv", template_parent("kv", {"kvstore": store, "cache": store}).stderr)
-        for result in (
-            template_parent("shop", {"kvstore": store}),
-            template_parent("shop", {"kvstore": store}, helper, "--is-upgrade"),
-            template_parent("shop", {"kvstore": store | {"fullnameOverride": "shop"}}, helper),
+        for release, values, warns in (
+            ("my-shop", {"kvstore": store}, True),
+            ("shop", {"kvstore": store, "fullnameOverride": "shop-web"}, True),
+            ("shop", {"kvstore": store | {"fullnameOverride": "shop"}}, False),
+            ("prod", {"kvstore": store}, False),
         ):
-            self.assertEqual([name_of(it) for it in parse(result) if it["kind"] == "Service"], ["shop", "shop-peers"])
+            result = template_parent(release, values, helper)
+            services = [name_of(it) for it in parse(result) if it["kind"] == "Service"]
+            self.assertEqual(services, [release, f"{release}-peers"])
+            self.assertEqual(bool(re.search("# Warning: .*kvstore.fullnameOverride", result.stdout)), warns)
+            # The revision changes with every upgrade, so only the prepare Job and its role may depend on it.
+            readers = [f"{it['kind']}/{name_of(it)}" for it in parse(result) if "sh.helm.release" in str(it)]
+            self.assertEqual(readers, [f"Role/{release}-prepare", f"Job/{release}-prepare"] if warns else [])
 
     def test_two_stores_of_one_release_select_only_their_own_pods(self) -> None:
         def selectors(item: object) -> list[Object]:

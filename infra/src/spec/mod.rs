@@ -21,6 +21,8 @@ use std::fmt;
 pub use parse::{overrides_nodes_per_zone, policy_warnings};
 pub use parse::{parse, parse_policy};
 pub use render::render;
+#[doc(hidden)]
+pub use tree::read_yaml;
 
 use crate::hosts::Hosts;
 use crate::network::Network;

@@ -55,6 +55,15 @@ pub(super) struct YamlReader {
     problem_paths: BTreeSet<String>,
 }
 
+/// Reads any YAML document as JSON. Returns `None` if it is invalid, or beyond the limits of a specification.
+#[must_use]
+pub fn read_yaml(text: &str) -> Option<serde_json::Value> {
+    if super::nesting::check_limits(text).is_some() {
+        return None;
+    }
+    serde_yaml::from_str(text).ok()
+}
+
 impl YamlReader {
     pub(super) fn of(text: &str) -> Result<Self, SpecError> {
         if let Some(problem) = super::nesting::check_limits(text) {

@@ -38,7 +38,7 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     repeat(session, release, async || {
         let previous = record::load(&api).await?;
         cancels_growth |= steps::cancels_growth(release, &previous);
-        preflight::check(&api, &previous).await?;
+        preflight::check(session, &api, &previous).await?;
         credentials::ensure(&api, previous.ring.is_some()).await?;
         record::save_desired(&api).await.map(|()| Outcome::Done)
     })

@@ -8,18 +8,28 @@ use serde_json::Value;
 use super::api::KubernetesApi;
 use super::record::ReleaseRecord;
 use super::release::Release;
-use super::{observe, steps};
+use super::{collision, observe, steps};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::session::Session;
 
-pub(super) async fn check(api: &KubernetesApi<'_>, record: &ReleaseRecord) -> Result<(), CommandError> {
+pub(super) async fn check(
+    session: &Session,
+    api: &KubernetesApi<'_>,
+    record: &ReleaseRecord,
+) -> Result<(), CommandError> {
     let release = api.release;
     if let Some(ring) = &record.ring {
         let afresh =
             format!("if you deleted the volumes to start afresh, also delete the ConfigMap {}", release.record);
         steps::check_values(release, ring).map_err(|error| error.hint(afresh))?;
     } else {
-        steps::check_first_installation(release, &observe::list_pods(api, &[]).await?)?;
+        let pods = observe::list_pods(api, &[]).await?;
+        steps::check_first_installation(release, &pods)?;
+        // A store that has pods can no longer take another name.
+        if pods.is_empty() {
+            collision::check(session, api).await?;
+        }
     }
     check_volumes(release, &api.list("statefulsets").await?)?;
     for (resource, objects) in &release.objects {

@@ -42,6 +42,8 @@ pub(crate) struct Release {
     pub(super) admin_secret: String,
     pub(super) tokens: BTreeMap<String, TokenSpec>,
     pub(super) dependency: Option<Dependency>,
+    /// Only the prepare Job gets it.
+    pub(super) suspected_collision: Option<SuspectedCollision>,
     /// The objects that the prepare Job validates, by resource. One StatefulSet stands for all.
     #[serde(default)]
     pub(super) objects: BTreeMap<String, Vec<serde_json::Value>>,
@@ -58,8 +60,16 @@ pub(super) struct Dependency {
     pub(super) name: String,
     /// The store's place among the subcharts, which its pods have in the annotation `kvstore/dependency`.
     pub(super) path: String,
-    /// The error for a new store, if the application's objects may have the same name.
-    pub(super) name_conflict: Option<String>,
+}
+
+/// The chart's guess, from the release's name, that the application's objects have the name of the store's.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SuspectedCollision {
+    /// The Secret in which Helm has stored this revision. Argo CD and `helm template` create none.
+    pub(super) revision_secret: String,
+    /// Says which value to set.
+    pub(super) fix: String,
 }
 
 #[derive(Debug, Deserialize)]

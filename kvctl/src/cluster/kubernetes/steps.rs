@@ -60,11 +60,6 @@ pub(super) fn check_values(release: &Release, ring: &RecordedRing) -> Result<(),
 
 /// Checks the name of a store without a record. A renamed one would replace its running cluster with an empty one.
 pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) -> Result<(), CommandError> {
-    if let Some(conflict) = release.dependency.as_ref().and_then(|dependency| dependency.name_conflict.as_ref())
-        && pods.is_empty()
-    {
-        return Err(refusal(conflict.clone()));
-    }
     let Some(pod) = pods.iter().find(|pod| pod.is_ready && !release.nodes.contains(&pod.name)) else { return Ok(()) };
     Err(refusal(format!(
         "{} is serving, but is in neither these values nor the ConfigMap {}",

@@ -202,16 +202,8 @@ fn a_running_release_cannot_be_renamed() {
 }
 
 #[test]
-fn only_a_new_store_is_asked_for_another_name() {
-    let dependency = Dependency { name_conflict: Some("set a name".to_owned()), ..Dependency::default() };
-    let values = Release { dependency: Some(dependency), ..release(THREE) };
-    assert_eq!(check_first_installation(&values, &[]).expect_err("a conflict").message(), "set a name");
-    assert!(check_first_installation(&values, &cluster(THREE, THREE).pods).is_ok());
-}
-
-#[test]
 fn another_store_has_another_name_and_another_path() {
-    let dependency = Dependency { name: "kv".to_owned(), path: "kvstore".to_owned(), name_conflict: None };
+    let dependency = Dependency { name: "kv".to_owned(), path: "kvstore".to_owned() };
     let values = Release { dependency: Some(dependency), ..release(THREE) };
     let is_other = |name, path| {
         let metadata = json!({"labels": {"kvstore/cluster": name}, "annotations": {"kvstore/dependency": path}});
