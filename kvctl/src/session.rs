@@ -182,7 +182,7 @@ pub(crate) fn api_only_error(name: &str) -> CommandError {
     CommandError::usage(format!(
         "this machine knows {name} only by its API, but this command needs its state directory or its hosts"
     ))
-    .hint("nothing was changed; run the command on the machine that created the cluster")
+    .hint("nothing was changed; if kvctl created the cluster, run the command on the machine that did")
     .hint("these commands work from here: kvctl cluster status, kvctl doctor, kvctl node list, kvctl ring show, kvctl bench")
 }
 

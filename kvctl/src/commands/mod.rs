@@ -58,6 +58,8 @@ pub(crate) async fn run_on(
     target: Option<&Target>,
     command: &Command,
 ) -> Result<Exit, CommandError> {
+    properties::unmanaged::refuse_with_alternatives(target, command)?;
+
     // Keeps the tunnels open until the command finishes.
     let mut _tunnels = None;
     match CommandProperties::of(command).preparation {

@@ -4,6 +4,9 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "a command needs no alternative")]
+pub(super) mod unmanaged;
+
 use super::{
     aws, certs, cluster, compare, context, dashboard, drill, kv, node, ring, terraform, tfstate, token, verify,
 };

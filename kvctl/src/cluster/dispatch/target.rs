@@ -79,6 +79,11 @@ impl Target {
         }
     }
 
+    /// Like [`Self::provider`], for a caller that needs only the error.
+    pub(crate) fn check_managed(&self) -> Result<(), CommandError> {
+        self.provider().map(drop)
+    }
+
     /// Returns the context through which the API is called, and its name.
     ///
     /// # Errors

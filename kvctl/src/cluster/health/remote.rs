@@ -80,7 +80,9 @@ fn check_certificate(node: &str, days: i64, is_on_time: bool) -> DoctorCheck {
         _ => CheckGrade::Ok,
     };
     DoctorCheck::new("certificates", grade, format!("the certificate of {node} expires first, in {days} days"))
-        .with_fix("renew them on the machine that created the cluster")
+        .with_fix(
+            "renew them on the machine that created the cluster, or by repeating docker compose up or helm upgrade",
+        )
 }
 
 #[cfg(test)]

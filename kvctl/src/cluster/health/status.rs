@@ -325,7 +325,7 @@ impl ClusterAssessment {
         match &commands[..] {
             [] => action.clone(),
             _ if !self.is_managed && commands.iter().any(needs_state) => {
-                format!("{action} (on its host, or from the machine that made the cluster)")
+                format!("{action} (on its host, with Compose or Helm, or from the machine that made the cluster)")
             }
             _ => format!("{action}: {}", commands.join("; then ")),
         }

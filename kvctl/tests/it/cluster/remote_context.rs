@@ -47,6 +47,13 @@ fn remote_context_supports_only_api_commands() {
         let refused = home.run(line);
         assert!([2, 13].contains(&refused.exit) && refused.stderr.contains("nothing was changed"), "{line}: {refused}");
     }
+    for (line, alternatives) in [
+        ("token create shop", ["docker compose run --rm a1-credentials make-token", "helm upgrade"]),
+        ("rolling-restart", ["docker compose restart", "podAnnotations"]),
+    ] {
+        let refused = assert_exit_code(&home, 2, line);
+        assert!(alternatives.iter().all(|it| refused.contains(it)), "kvctl {line}: {refused}");
+    }
     local.kill([&local.pids()["c1"]]);
     eventually("the others take it for dead", || home.run("cluster status").exit == 10);
     let reported = assert_exit_code(&home, 10, "cluster status");
