@@ -2,10 +2,12 @@
 //!
 //! Exit codes: 0 done (also after SIGTERM), 1 the node could not start or had to stop, 2 bad flags or configuration.
 //! Once the node runs, all output goes through other threads, so a stalled reader cannot block the node.
-//! `advertise` detects the address of a node that listens on a wildcard, and `health` probes a running node.
+//! `advertise` detects the address of a node that listens on a wildcard, `health` probes a running node, and
+//! `unwritable` says how to fix a directory that cannot be written.
 
 mod advertise;
 mod health;
+mod unwritable;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
@@ -171,9 +173,7 @@ fn make_credentials(make: &MakeCredentials) -> ExitCode {
         }
     };
     let creates_ca = !credentials::CredentialPaths::own(&make.authority).credentials.ca_file.exists();
-    let allowed =
-        if make.replace_ca { Ok(()) } else { credentials::ca_change::check_same_ca(&make.authority, &make.out) };
-    match allowed.and_then(|()| credentials::make_for_cluster(&make.authority, &make.out, &name, &make.host)) {
+    match write_credentials(make, &name) {
         Ok(files) => {
             if creates_ca {
                 let authority = make.authority.display();
@@ -191,10 +191,25 @@ fn make_credentials(make: &MakeCredentials) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            print_stderr(&format!("error: {}\n", format_error_chain(&error)));
+            let advice = unwritable::advice_for_credentials(&error).unwrap_or_default();
+            print_stderr(&format!("error: {}{advice}\n", format_error_chain(&error)));
             ExitCode::FAILURE
         }
     }
+}
+
+fn write_credentials(
+    make: &MakeCredentials,
+    name: &protocol::id::NodeName,
+) -> Result<credentials::CredentialPaths, credentials::Error> {
+    if !make.replace_ca {
+        credentials::ca_change::check_same_ca(&make.authority, &make.out)?;
+    }
+    // The clients' token comes first, so that the node's copy of the token file has it.
+    if let Some(dir) = make.client_dir.clone().or_else(|| setting_variables().client_dir()) {
+        credentials::client_dir::write(&make.authority, &dir)?;
+    }
+    credentials::make_for_cluster(&make.authority, &make.out, name, &make.host)
 }
 
 fn make_token(make: &MakeToken) -> ExitCode {
@@ -261,9 +276,10 @@ fn serve(mut config: Config) -> ExitCode {
 }
 
 async fn run_node(config: Config) -> Result<(), String> {
+    let follower = advertise::follower(&config);
     tokio::select! {
-        outcome = server::run_when_configured(advertise::complete(config), print_in_background) => {
-            outcome.map_err(|error| format_error_chain(&error))
+        outcome = server::run_when_configured(advertise::complete(config), print_in_background, follower) => {
+            outcome.map_err(|error| format_error_chain(&error) + &unwritable::advice(&error).unwrap_or_default())
         }
         () = credentials::warn_before_expiry() => Ok(()),
     }

@@ -4,12 +4,13 @@
 //! except the two certificates are readable only by their owner. A private file that others can read is refused, not
 //! fixed, so that the operator learns of the exposure. Secrets leave this module only in memory. `verify` checks that
 //! the files are usable, `expiry` warns before they expire, and `renewal` renews generated ones. `snapshot` reads
-//! the files of a running node, `api_certificate` chooses the certificate that a client gets, and `ca_change` recognises
-//! an unrelated CA.
+//! the files of a running node, `api_certificate` chooses the certificate that a client gets, `ca_change` recognises
+//! an unrelated CA, and `client_dir` writes the files of an application.
 
 mod add_token;
 pub(crate) mod api_certificate;
 pub(crate) mod ca_change;
+pub(crate) mod client_dir;
 mod expiry;
 pub(crate) mod renewal;
 pub(crate) mod snapshot;
@@ -131,6 +132,10 @@ pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
         None => {
             generate_missing_credentials(&generated_dir, &own, &config.name, &certificate_hosts(config))?;
             renewal::renew_generated(config);
+            renewal::add_missing_hosts(config, &generated_dir)?;
+            if let Some(dir) = &config.client_dir {
+                client_dir::write(&generated_dir, dir)?;
+            }
             let tokens = config.tokens_file.clone().unwrap_or_else(|| own.tokens.clone());
             CredentialPaths { tokens, ..own }
         }
@@ -156,7 +161,8 @@ fn now_seconds() -> i64 {
 fn certificate_hosts(config: &Config) -> Vec<String> {
     let addresses = &config.addresses;
     let all: [SocketAddr; 3] = [addresses.listen_api, addresses.advertise_api, addresses.advertise_peer];
-    all.iter().filter(|address| !address.ip().is_unspecified()).map(|address| address.ip().to_string()).collect()
+    let own = all.iter().filter(|address| !address.ip().is_unspecified()).map(|address| address.ip().to_string());
+    own.chain(config.certificate_hosts.iter().cloned()).collect()
 }
 
 fn read(files: CredentialPaths, config: &Config) -> Result<LoadedCredentials, Error> {
@@ -230,19 +236,9 @@ pub fn make_for_cluster(
     let shared = CredentialPaths::own(authority);
     create_private_dir(authority)?;
     create_private_dir(out)?;
-    // Concurrent first calls would otherwise each create a CA.
-    let lock = fs::File::open(authority).and_then(|dir| dir.lock().map(|()| dir));
-    let _lock = lock.map_err(|source| Error::Read { what: "the CA directory", path: authority.to_owned(), source })?;
-    let ca_key_path = authority.join("ca.key");
-    // Check only the certificate, which is written last. If just the key is missing, it may be stored elsewhere, so
-    // fail below instead of creating a CA that no existing node trusts.
-    if !shared.credentials.ca_file.exists() {
-        let made = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY)?;
-        made.issued().write(&shared.credentials.ca_file, &ca_key_path)?;
-    }
-    make_missing_secrets(&shared)?;
+    let _lock = open_authority(authority)?;
     let ca = read_public("the CA certificate", &shared.credentials.ca_file)?;
-    let ca_key = read_private("the CA key", &ca_key_path)?;
+    let ca_key = read_private("the CA key", &authority.join("ca.key"))?;
     let issuer = CertificateAuthority::from_pem(&ca, &ca_key)?;
     // The zone is not known here. Consecutive names, such as a1 and b1 or kv-0 and kv-1, get different expiry dates.
     let slot = name.as_str().bytes().map(usize::from).sum();
@@ -255,6 +251,23 @@ pub fn make_for_cluster(
     certificates::write_private(&files.credentials.gossip_key_file, gossip.as_bytes())?;
     certificates::write_private(&files.tokens, read_public("the token file", &shared.tokens)?.as_bytes())?;
     Ok(files)
+}
+
+/// Locks a CA directory, and creates the files that it lacks. The lock lasts until the result is dropped.
+fn open_authority(authority: &Path) -> Result<fs::File, Error> {
+    // Concurrent first calls would otherwise each create a CA.
+    let lock = fs::File::open(authority).and_then(|dir| dir.lock().map(|()| dir));
+    let lock = lock.map_err(|source| Error::Read { what: "the CA directory", path: authority.to_owned(), source })?;
+
+    // Check only the certificate, which is written last. If just the key is missing, it may be stored elsewhere, so
+    // the caller fails instead of using a new CA that no existing node trusts.
+    let shared = CredentialPaths::own(authority);
+    if !shared.credentials.ca_file.exists() {
+        let made = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY)?;
+        made.issued().write(&shared.credentials.ca_file, &authority.join("ca.key"))?;
+    }
+    make_missing_secrets(&shared)?;
+    Ok(lock)
 }
 
 fn create_private_dir(dir: &Path) -> Result<(), Error> {

@@ -6,14 +6,14 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use protocol::id::NodeId;
 use protocol::membership::config::SettingOutOfRange;
-use protocol::membership::member::ReleaseError;
+use protocol::membership::member::{MemberAddresses, ReleaseError};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -24,6 +24,7 @@ use crate::api::service::Api;
 use crate::credentials::{self, CredentialPaths, LoadedCredentials};
 use crate::metrics::{HISTORY_INTERVAL, Metrics};
 use crate::node::claim::Displaced;
+use crate::node::gossip::GossipHandle;
 use crate::node::node::Node;
 use crate::node::service::{BootstrapError, BootstrapParams, NodeService};
 use crate::node::{identity, lineage};
@@ -31,6 +32,7 @@ use crate::peer::handshake::LocalIdentity;
 use crate::peer::tls::PeerTls;
 use crate::peer::{PeerIdentity, tls};
 use crate::runtime::clock;
+use crate::runtime::tasks::Tasks;
 use crate::storage;
 use crate::storage::{QuarantinedStore, Storage};
 use config::{Authentication, Config};
@@ -110,25 +112,54 @@ pub enum Error {
     Panicked { task: &'static str },
 }
 
+impl Error {
+    /// Returns the data directory and the cause, if the node could not write there.
+    pub(crate) fn unwritable_data_dir(&self) -> Option<(&Path, &io::Error)> {
+        match self {
+            Self::Store(storage::OpenError::Directory(storage::DirectoryError::NotWritable { folder, source })) => {
+                Some((folder, source))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Prints a standalone node's startup message.
 pub type Announce = fn(&str);
 
 /// Runs a node until it receives a stop signal or fails.
 pub async fn run(config: Config, announce: Announce) -> Result<(), Error> {
-    run_when_configured(std::future::ready(Ok(config)), announce).await
+    run_when_configured(std::future::ready(Ok(config)), announce, Box::new(|_, _| {})).await
+}
+
+/// Receives the addresses of a node that has just started, and the tasks that end before it announces that it leaves.
+pub(crate) type OnStarted = Box<dyn FnOnce(AdvertisedAddresses, &Tasks) + Send>;
+
+/// Reads and changes the addresses that a running node gives its peers.
+pub(crate) struct AdvertisedAddresses(GossipHandle);
+
+impl AdvertisedAddresses {
+    pub(crate) fn get(&self) -> MemberAddresses {
+        self.0.local().addresses
+    }
+
+    pub(crate) fn set(&self, addresses: MemberAddresses) {
+        self.0.set_addresses(addresses);
+    }
 }
 
 /// Like [`run`], but already handles signals while the configuration is being completed.
 pub(crate) async fn run_when_configured(
     config: impl Future<Output = Result<Config, Error>>,
     announce: Announce,
+    on_started: OnStarted,
 ) -> Result<(), Error> {
     // Install handlers first: as PID 1 in a container, the process ignores signals that it does not handle.
     let mut signals = Signals::watch()?;
     let config = config.await?;
     let (store_failed, store_failure) = watch::channel(None);
     let Some(storage) = open_store(&config, store_failed, &mut signals).await? else { return Ok(()) };
-    let result = run_with_store(&config, announce, storage.clone(), store_failure, signals).await;
+    let result = run_with_store(&config, announce, on_started, storage.clone(), store_failure, signals).await;
     storage.close();
     result
 }
@@ -159,6 +190,7 @@ async fn open_store(
 async fn run_with_store(
     config: &Config,
     announce: Announce,
+    on_started: OnStarted,
     storage: Storage,
     store_failure: watch::Receiver<Option<String>>,
     signals: Signals,
@@ -187,6 +219,7 @@ async fn run_with_store(
         tasks: &running.core,
         seed_tasks: &running.ports,
     })?;
+    on_started(AdvertisedAddresses(gossip.clone()), &running.ports);
     running.core.spawn("scrub", scrub::run(node.clone(), storage, running.core.clone()));
     let relay = RelayReceiver::new(node.clone(), running.core.clone());
     let peers = start::peer_server(relay.clone(), &peer_tls, &local, listeners.peer, &running);

@@ -30,6 +30,11 @@ impl SettingVariables {
         self.0.get(CONFIG_VARIABLE).map(PathBuf::from)
     }
 
+    #[must_use]
+    pub fn client_dir(&self) -> Option<PathBuf> {
+        self.0.get("KVNODE_CLIENT_DIR").map(PathBuf::from)
+    }
+
     /// Adds the variables to `settings`, and their problems to `errors`.
     pub fn collect(&self, settings: &mut RawSettings, errors: &mut Vec<ConfigError>) {
         for (variable, setting) in known_variables() {

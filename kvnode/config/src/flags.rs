@@ -121,6 +121,10 @@ pub struct MakeCredentials {
     /// Replace files of another CA in the output directory; every client then needs the new CA and a new token
     #[arg(long)]
     pub replace_ca: bool,
+    /// Also put ca.pem and a write token into this directory, readable by every user [env: KVNODE_CLIENT_DIR]
+    #[doc(hidden)]
+    #[arg(long, value_name = "DIR")]
+    pub client_dir: Option<PathBuf>,
 }
 
 /// The settings as flags.
@@ -188,6 +192,12 @@ pub struct RunFlags {
     /// Gossip keyring: one base64 key of 32 bytes per line; the first one encrypts; mode 0600
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     gossip_key_file: Option<String>,
+    /// Further DNS name or IP address for the certificate that a single node generates; may be repeated
+    #[arg(long, value_name = "HOST", help_heading = "Security")]
+    certificate_host: Vec<String>,
+    /// Put the generated ca.pem and a write token into this directory, readable by every user
+    #[arg(long, value_name = "DIR", help_heading = "Security")]
+    client_dir: Option<String>,
     /// Certificate chain for API clients, PEM, from any CA; peers still get --cert-file [default: --cert-file]
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     api_cert_file: Option<String>,
@@ -263,6 +273,7 @@ impl RunFlags {
             ("cert-file", self.cert_file),
             ("key-file", self.key_file),
             ("gossip-key-file", self.gossip_key_file),
+            ("client-dir", self.client_dir),
             ("api-cert-file", self.api_cert_file),
             ("api-key-file", self.api_key_file),
             ("tokens-file", self.tokens_file),
@@ -285,8 +296,13 @@ impl RunFlags {
                 settings.set(name, vec![text], SettingLocation::Flag(name.to_owned()));
             }
         }
-        for (name, texts) in [("join", self.join), ("bootstrap", self.bootstrap), ("trusted-proxy", self.trusted_proxy)]
-        {
+        let lists = [
+            ("join", self.join),
+            ("bootstrap", self.bootstrap),
+            ("certificate-host", self.certificate_host),
+            ("trusted-proxy", self.trusted_proxy),
+        ];
+        for (name, texts) in lists {
             if !texts.is_empty() {
                 settings.set(name, texts, SettingLocation::Flag(name.to_owned()));
             }
@@ -332,6 +348,8 @@ pub const SETTINGS: &[(&str, bool)] = &[
     ("cert-file", false),
     ("key-file", false),
     ("gossip-key-file", false),
+    ("certificate-host", true),
+    ("client-dir", false),
     ("api-cert-file", false),
     ("api-key-file", false),
     ("tokens-file", false),

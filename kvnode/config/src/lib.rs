@@ -33,6 +33,12 @@ pub struct Config {
     pub join: Vec<String>,
     /// With `None`, the node generates certificates and keys in its data directory.
     pub credentials: Option<Credentials>,
+    /// Further DNS names and IP addresses of a generated certificate, as a certificate spells them.
+    #[doc(hidden)]
+    pub certificate_hosts: Vec<String>,
+    /// The directory that receives the generated CA's certificate and a write token.
+    #[doc(hidden)]
+    pub client_dir: Option<PathBuf>,
     /// A second certificate for the API port, from any CA.
     #[doc(hidden)]
     pub api_certificate: Option<ApiCertificate>,

@@ -13,7 +13,9 @@ use protocol::key::Partitioner;
 use protocol::register::replicas::MAX_REPLICAS;
 
 use super::raw::{ConfigError, RawSettings, SettingLocation};
-use super::units::{parse_bytes, parse_duration, parse_ip, parse_network, parse_seed, split_list};
+use super::units::{
+    parse_bytes, parse_certificate_host, parse_duration, parse_ip, parse_network, parse_seed, split_list,
+};
 use super::{
     Addresses, ApiCertificate, Authentication, Config, Credentials, Limits, LogSettings, StorageEngine, StorageSettings,
 };
@@ -22,6 +24,8 @@ use super::{
 const MAX_JOIN_ADDRESSES: usize = 32;
 /// Maximum number of trusted proxy networks. Every proxied request is matched against the list.
 const MAX_PROXIES: usize = 32;
+/// Maximum number of further names in a generated certificate, which every handshake carries.
+const MAX_CERTIFICATE_HOSTS: usize = 32;
 
 /// Returns the configuration, or all errors, including the earlier `errors` from reading the file.
 pub fn parse(settings: &RawSettings, errors: Vec<ConfigError>) -> Result<Config, Vec<ConfigError>> {
@@ -68,6 +72,8 @@ impl SettingsParser<'_> {
             addresses: addresses?,
             join,
             credentials,
+            certificate_hosts: self.certificate_hosts(),
+            client_dir: self.client_dir(),
             api_certificate: self.api_certificate(),
             tokens_file: self.text("tokens-file").map(PathBuf::from),
             authentication,
@@ -220,6 +226,35 @@ impl SettingsParser<'_> {
             key_file: files.next()??,
             gossip_key_file: files.next()??,
         })
+    }
+
+    fn certificate_hosts(&mut self) -> Vec<String> {
+        let texts = self.list("certificate-host");
+        if texts.len() > MAX_CERTIFICATE_HOSTS {
+            self.error("certificate-host", format!("at most {MAX_CERTIFICATE_HOSTS} names, found {}", texts.len()));
+        }
+        if !texts.is_empty() && self.settings.get("cert-file").is_some() {
+            let problem = "cannot change a cert-file; issue that again with kvnode make-credentials --host";
+            self.error("certificate-host", problem.to_owned());
+        }
+
+        let mut hosts = Vec::new();
+        for text in texts {
+            match parse_certificate_host(&text) {
+                Ok(host) => hosts.push(host),
+                Err(problem) => self.error("certificate-host", problem),
+            }
+        }
+        hosts
+    }
+
+    fn client_dir(&mut self) -> Option<PathBuf> {
+        let dir = self.text("client-dir")?;
+        if self.settings.get("ca-file").is_some() || self.settings.get("tokens-file").is_some() {
+            let problem = "cannot be used with ca-file or tokens-file; use kvnode make-credentials --client-dir";
+            self.error("client-dir", problem.to_owned());
+        }
+        Some(dir.into())
     }
 
     fn api_certificate(&mut self) -> Option<ApiCertificate> {
@@ -378,6 +413,26 @@ mod tests {
         --hint-age: expected a duration such as 500ms, 2s or 1h30m (units ms, s, m, h, d), found "3"
         --log-format: expected human or json, found "xml"
         "#);
+    }
+
+    #[test]
+    fn certificate_hosts_are_spelled_as_in_a_certificate() {
+        let given = [("data-dir", "d"), ("certificate-host", "KV,my_kv.example.com.,*.shop.test,[fd00:0::1]")];
+        let config = parse(&settings(&given), Vec::new()).expect("good");
+        assert_eq!(config.certificate_hosts, ["kv", "my_kv.example.com", "*.shop.test", "fd00::1"]);
+
+        for wrong in ["kv:8080", "https://kv", "a..b", "10.0.0", "-kv", "*", "bücher"] {
+            let found = errors(&[("data-dir", "d"), ("certificate-host", wrong)]);
+            assert!(found.starts_with("--certificate-host: expected a DNS name"), "{found}");
+        }
+    }
+
+    #[test]
+    fn settings_for_generated_credentials_conflict_with_given_files() {
+        let found = errors(&[("data-dir", "d"), ("certificate-host", "kv"), ("cert-file", "node.pem")]);
+        assert!(found.contains("--certificate-host: cannot change a cert-file"), "{found}");
+        let found = errors(&[("data-dir", "d"), ("client-dir", "c"), ("tokens-file", "tokens")]);
+        assert!(found.starts_with("--client-dir: cannot be used with"), "{found}");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use kvnode_api::times;
 
 const DEFAULT_PEER_PORT: u16 = 7946;
 const MAX_HOST_BYTES: usize = 254;
+const MAX_LABEL_BYTES: usize = 63;
 
 /// Parses a number followed by `B`, `KiB`, `MiB` or `GiB` into bytes.
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
@@ -75,6 +76,26 @@ pub(crate) fn parse_seed(text: &str) -> Result<String, String> {
         .or_else(|| text.rsplit_once(':').and_then(|(host, port)| with_port(host, port.parse().ok()?)))
         .or_else(|| with_port(text, DEFAULT_PEER_PORT))
         .ok_or_else(|| format!("expected a host, or host:port such as 127.0.2.1:7946, found {text:?}"))
+}
+
+/// Converts a DNS name or an IP address to the form in which it is read back from a certificate.
+pub(crate) fn parse_certificate_host(text: &str) -> Result<String, String> {
+    fn is_label(label: &str) -> bool {
+        let is_plain = label.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        is_plain && (1..=MAX_LABEL_BYTES).contains(&label.len()) && !label.starts_with('-') && !label.ends_with('-')
+    }
+
+    if let Some(ip) = parse_ip(text) {
+        return Ok(ip.to_string());
+    }
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let labels = name.strip_prefix("*.").unwrap_or(name);
+    // A name that ends in a number is a mistyped address.
+    let ends_in_number = labels.rsplit('.').take(1).all(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    if name.len() >= MAX_HOST_BYTES || ends_in_number || !labels.split('.').all(is_label) {
+        return Err(format!("expected a DNS name or an IP address without a port, found {text:?}"));
+    }
+    Ok(name.to_ascii_lowercase())
 }
 
 fn split_number_and_unit(text: &str) -> Result<(u64, &str), String> {

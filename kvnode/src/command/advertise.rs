@@ -3,40 +3,144 @@
 //! The choices, in order, are another listener's advertised address, the source address of the route to a seed, that of
 //! the default route, and the address of the host's name. The kernel looks a route up when a UDP socket connects,
 //! without sending anything.
+//!
+//! A detected address is detected again when the host no longer has it. While the host has it, it is kept even if the
+//! routes change, because peers refuse a new address for as long as the old one responds.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use config::Config;
+use config::{Addresses, Config};
 use futures_util::future::join_all;
+use protocol::membership::member::MemberAddresses;
 
 use crate::runtime::clock;
-use crate::server::Error;
+use crate::server::{AdvertisedAddresses, Error, OnStarted};
 
 /// A name that takes longer to resolve is skipped.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Documentation addresses (RFC 5737, RFC 3849), which only a default route covers.
 const DEFAULT_ROUTE_TARGETS: [&str; 2] = ["198.51.100.1:9", "[2001:db8::1]:9"];
+/// How often a node checks that the host still has the detected address.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// An address is replaced after this many failed checks in a row, so that it survives a link that goes down briefly.
+const CHECKS_BEFORE_REPLACING: u32 = 5;
+
+/// The advertised addresses as configured, in which a wildcard stands for the host's address.
+struct ConfiguredAddresses(MemberAddresses);
+
+impl ConfiguredAddresses {
+    fn of(addresses: &Addresses) -> Self {
+        Self(MemberAddresses {
+            api: addresses.advertise_api,
+            peer: addresses.advertise_peer,
+            gossip: addresses.advertise_gossip,
+        })
+    }
+
+    fn ips(&self) -> [IpAddr; 3] {
+        [self.0.peer.ip(), self.0.gossip.ip(), self.0.api.ip()]
+    }
+
+    fn has_wildcard(&self) -> bool {
+        self.ips().iter().any(IpAddr::is_unspecified)
+    }
+
+    /// A listener on `[::]` accepts both families.
+    fn allows_ipv6(&self) -> bool {
+        self.ips().into_iter().filter(IpAddr::is_unspecified).all(|ip| ip.is_ipv6())
+    }
+
+    /// Returns another listener's address, if the wildcards can take it.
+    fn given_ip(&self) -> Option<IpAddr> {
+        self.ips().into_iter().find(|ip| is_usable(*ip, self.allows_ipv6()))
+    }
+
+    /// Returns the address that has replaced the wildcards in `advertised`, unless it was configured.
+    fn detected_ip(&self, advertised: &MemberAddresses) -> Option<IpAddr> {
+        if self.given_ip().is_some() {
+            return None;
+        }
+        let position = self.ips().iter().position(IpAddr::is_unspecified)?;
+        Some([advertised.peer, advertised.gossip, advertised.api][position].ip())
+    }
+
+    fn completed_with(&self, ip: IpAddr) -> MemberAddresses {
+        let complete = |address: SocketAddr| {
+            if address.ip().is_unspecified() { SocketAddr::new(ip, address.port()) } else { address }
+        };
+        MemberAddresses { api: complete(self.0.api), peer: complete(self.0.peer), gossip: complete(self.0.gossip) }
+    }
+}
 
 /// Replaces each advertised wildcard address.
 pub(super) async fn complete(mut config: Config) -> Result<Config, Error> {
-    let addresses = &mut config.addresses;
-    let all = [&mut addresses.advertise_peer, &mut addresses.advertise_gossip, &mut addresses.advertise_api];
-    let (wildcards, given): (Vec<_>, Vec<_>) = all.into_iter().partition(|address| address.ip().is_unspecified());
-    if wildcards.is_empty() {
+    let configured = ConfiguredAddresses::of(&config.addresses);
+    if !configured.has_wildcard() {
         return Ok(config);
     }
-    // A listener on `[::]` accepts both families.
-    let allows_ipv6 = wildcards.iter().all(|address| address.is_ipv6());
-    let ip = match given.iter().map(|address| address.ip()).find(|ip| is_usable(*ip, allows_ipv6)) {
+
+    let ip = match configured.given_ip() {
         Some(ip) => ip,
-        None => detect(&config.join, allows_ipv6).await.ok_or(Error::NoAddress)?,
+        None => detect(&config.join, configured.allows_ipv6()).await.ok_or(Error::NoAddress)?,
     };
     tracing::info!(address = %ip, "detected the address to advertise; --advertise-address overrides it");
-    for address in wildcards {
-        address.set_ip(ip);
-    }
+
+    let completed = configured.completed_with(ip);
+    config.addresses.advertise_api = completed.api;
+    config.addresses.advertise_peer = completed.peer;
+    config.addresses.advertise_gossip = completed.gossip;
     Ok(config)
+}
+
+/// Returns the hook that makes a node follow a detected address. `config` must still have its wildcards.
+pub(super) fn follower(config: &Config) -> OnStarted {
+    let configured = ConfiguredAddresses::of(&config.addresses);
+    let seeds = config.join.clone();
+    Box::new(move |advertised, tasks| {
+        if let Some(ip) = configured.detected_ip(&advertised.get()) {
+            tasks.spawn("own address", follow(ip, configured, seeds, advertised));
+        }
+    })
+}
+
+/// Advertises another address whenever the host has lost `current`. The listeners are on wildcards, so they stay open.
+async fn follow(
+    mut current: IpAddr,
+    configured: ConfiguredAddresses,
+    seeds: Vec<String>,
+    advertised: AdvertisedAddresses,
+) {
+    let mut failed_checks: u32 = 0;
+    loop {
+        clock::sleep(CHECK_INTERVAL).await;
+        failed_checks = if is_gone(current) { failed_checks.saturating_add(1) } else { 0 };
+        if failed_checks < CHECKS_BEFORE_REPLACING {
+            continue;
+        }
+
+        match detect(&seeds, configured.allows_ipv6()).await {
+            // Loopback is never lost, so a node that took it would stay there.
+            Some(ip) if !ip.is_loopback() && ip != current => {
+                tracing::warn!(old = %current, new = %ip, "this host's address has changed; advertising the new one");
+                advertised.set(configured.completed_with(ip));
+                current = ip;
+                failed_checks = 0;
+            }
+            _ if failed_checks == CHECKS_BEFORE_REPLACING => {
+                tracing::warn!(address = %current, "this host has lost its address; waiting for another one");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Whether the kernel says that the host lacks this address. Other failures, such as a lack of descriptors, do not count.
+fn is_gone(ip: IpAddr) -> bool {
+    // With `ip_nonlocal_bind`, any address can be bound, and only connecting from it fails.
+    let connected = UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect((ip, 9)));
+    connected.is_err_and(|error| matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable))
 }
 
 async fn detect(seeds: &[String], allows_ipv6: bool) -> Option<IpAddr> {
@@ -73,4 +177,26 @@ fn route_source(target: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((wildcard, 0)).ok()?;
     socket.connect(target).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_detected_address_is_followed() {
+        fn check(api: &str, peer: &str, is_followed: bool) {
+            let api = api.parse().expect("an address");
+            let peer = peer.parse().expect("an address");
+            let configured = ConfiguredAddresses(MemberAddresses { api, peer, gossip: peer });
+            let ip = IpAddr::from([10, 0, 0, 1]);
+            let followed = configured.detected_ip(&configured.completed_with(ip));
+            assert_eq!(followed, is_followed.then_some(ip), "{api} {peer}");
+        }
+        check("0.0.0.0:1", "0.0.0.0:2", true);
+        check("127.0.0.1:1", "[::]:2", true);
+        check("0.0.0.0:1", "127.0.0.1:2", true);
+        check("0.0.0.0:1", "10.0.0.1:2", false);
+        check("10.0.0.1:1", "10.0.0.1:2", false);
+    }
 }

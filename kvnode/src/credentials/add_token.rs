@@ -14,11 +14,18 @@ const FILE_DESCRIPTION: &str = "the token file";
 /// Appends an entry. Nothing is changed if the file would not be valid with it.
 pub fn add_token(path: &Path, entry: &Entry) -> Result<(), Error> {
     let unreadable = |source| Error::Read { what: FILE_DESCRIPTION, path: path.to_owned(), source };
+    let target = fs::canonicalize(path).map_err(unreadable)?;
+    // Lock the directory, or concurrent calls could overwrite each other's token.
+    let directory = fs::File::open(target.parent().unwrap_or(&target)).map_err(unreadable)?;
+    directory.lock().map_err(unreadable)?;
+    add_token_while_locked(path, entry)
+}
+
+/// Like [`add_token`], for a caller that holds the lock of the file's directory.
+pub(super) fn add_token_while_locked(path: &Path, entry: &Entry) -> Result<(), Error> {
+    let unreadable = |source| Error::Read { what: FILE_DESCRIPTION, path: path.to_owned(), source };
     let refused = |problem| Error::Token { path: path.to_owned(), problem };
     let path = &fs::canonicalize(path).map_err(unreadable)?;
-    // Lock the directory, or concurrent calls could overwrite each other's token.
-    let directory = fs::File::open(path.parent().unwrap_or(path)).map_err(unreadable)?;
-    directory.lock().map_err(unreadable)?;
     let (text, before) = (read_public(FILE_DESCRIPTION, path)?, fs::metadata(path).map_err(unreadable)?);
     let known = Tokens::parse(&text).map_err(|error| refused(error.to_string()))?;
     if known.entries().iter().any(|other| other.owner() == entry.owner()) {

@@ -33,7 +33,6 @@ const MAX_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Resolves `name` and contacts its addresses, until the task is cancelled.
 pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerPool, warnings: Arc<SeedWarnings>) {
-    let own = gossip.local().addresses.peer;
     let (mut resolved, mut tried, mut pause) = (BTreeSet::new(), 0, MIN_PAUSE);
     loop {
         let mut failures = Vec::new();
@@ -45,7 +44,7 @@ pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerP
         let members = gossip.members();
         let alive = members.iter().filter(|record| record.state == State::Alive);
         let known: BTreeSet<SocketAddr> = alive.map(|record| record.member.addresses.peer).collect();
-        let contacts = choose_contacts(&resolved, &known, own, tried);
+        let contacts = choose_contacts(&resolved, &known, gossip.local().addresses.peer, tried);
         tried = tried.wrapping_add(contacts.len());
         let results = join_all(contacts.iter().map(|address| exchange(&gossip, &peers, *address))).await;
         failures.extend(

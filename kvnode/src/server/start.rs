@@ -203,11 +203,7 @@ fn start_gossip(start: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle,
         seeds: addresses.iter().filter_map(|text| ContactAddress::new(text)).collect(),
         keyring: Arc::unwrap_or_clone(start.trust.keyring()),
         socket: tokio_socket(start.socket.try_clone(), config)?,
-        exchange: gossip_exchange_via_pool(
-            peers.clone(),
-            config.addresses.advertise_peer.to_string(),
-            Arc::clone(&warnings),
-        ),
+        exchange: gossip_exchange_via_pool(peers.clone(), Arc::clone(&warnings)),
         remember: gossip_state_saver(start.storage.clone()),
         on_datagram: Box::new(|_| {}),
     };
@@ -256,13 +252,9 @@ fn gossip_state_saver(storage: Storage) -> gossip::PersistGossipState {
     })
 }
 
-fn gossip_exchange_via_pool(peers: PeerPool, own_address: String, warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
+fn gossip_exchange_via_pool(peers: PeerPool, warnings: Arc<SeedWarnings>) -> gossip::ExchangeWith {
     let next_warning = Arc::new(Mutex::new(clock::monotonic_now()));
     Box::new(move |contact, bytes| {
-        // Gossip also contacts dead members, and one of them may be this node's id from before it lost its store.
-        if contact.as_str() == own_address {
-            return Box::pin(std::future::ready(None));
-        }
         let (peers, next_warning, warnings) = (peers.clone(), Arc::clone(&next_warning), Arc::clone(&warnings));
         Box::pin(async move {
             let deadline = clock::monotonic_now() + EXCHANGE_DEADLINE;

@@ -15,7 +15,7 @@ use super::config::MembershipConfig;
 use super::contact::Contacts;
 use super::dissemination::{UpdateQueue, retransmit_limit};
 use super::health::LocalHealth;
-use super::member::{Incarnation, KnownMember, Member, MemberFacts, State};
+use super::member::{Incarnation, KnownMember, Member, MemberAddresses, MemberFacts, State};
 use super::merge::LastReportTimes;
 use super::message::{Accusation, MemberUpdate, PACKET_BUDGET, Packet, PacketBody};
 use super::probe::Prober;
@@ -150,6 +150,7 @@ impl Membership {
             MembershipInput::ConnectionLost { node } => self.on_connection_lost(node, &mut step),
             MembershipInput::SetFacts(facts) => self.set_facts(facts, &mut step),
             MembershipInput::SetLoad(load) => self.set_load(load, &mut step),
+            MembershipInput::SetAddresses(addresses) => self.set_addresses(addresses, &mut step),
             MembershipInput::Join(seeds) => self.contacts.add_seeds(seeds, now),
             MembershipInput::Leave => self.leave(&mut step),
         }
@@ -248,6 +249,13 @@ impl Membership {
     fn set_load(&mut self, load: u8, step: &mut MembershipStep<'_>) {
         if self.local.load != load {
             Arc::make_mut(&mut self.local).load = load;
+            self.gossip_changed_record(step);
+        }
+    }
+
+    fn set_addresses(&mut self, addresses: MemberAddresses, step: &mut MembershipStep<'_>) {
+        if self.local.addresses != addresses {
+            Arc::make_mut(&mut self.local).addresses = addresses;
             self.gossip_changed_record(step);
         }
     }

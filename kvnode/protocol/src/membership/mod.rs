@@ -121,6 +121,9 @@ pub enum MembershipInput {
     Join(Vec<ContactAddress>),
     /// Announces a graceful departure, so that peers mark this node as left instead of dead.
     Leave,
+    /// Replaces this node's addresses. Peers accept the new ones once they have declared the old ones dead.
+    #[doc(hidden)]
+    SetAddresses(member::MemberAddresses),
 }
 
 /// An action for the driver. Outputs must be executed in order.

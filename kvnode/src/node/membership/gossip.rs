@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use protocol::id::NodeId;
 use protocol::membership::config::{MembershipConfig, SettingOutOfRange};
 use protocol::membership::machine::{self, Membership, MembershipInit};
-use protocol::membership::member::{Incarnation, Member, MemberFacts, State};
+use protocol::membership::member::{Incarnation, Member, MemberAddresses, MemberFacts, State};
 use protocol::membership::message::{Packet, StateExchange};
 use protocol::membership::{
     ContactAddress, MembershipEvent, MembershipInput, MembershipOutput, MonotonicTime, SavedGossipState,
@@ -266,6 +266,10 @@ impl GossipHandle {
     pub fn set_load(&self, load: u8) {
         self.shared.input(MembershipInput::SetLoad(load));
     }
+    /// Replaces the addresses that this node advertises.
+    pub(crate) fn set_addresses(&self, addresses: MemberAddresses) {
+        self.shared.input(MembershipInput::SetAddresses(addresses));
+    }
     /// Returns the description that this node currently advertises.
     #[must_use]
     pub fn local(&self) -> Arc<Member> {
@@ -413,12 +417,14 @@ impl GossipShared {
     fn start_exchange(self: &Arc<Self>, ticket: u64, with: ContactAddress, request: StateExchange) {
         let shared = Arc::clone(self);
         self.tasks.spawn("gossip exchange", async move {
+            // Gossip also contacts dead members, and one of them may be this node's id from before it lost its store.
+            let is_own_address = with == ContactAddress::from(request.sender.addresses.peer);
             let reply = match packet::encode_exchange(&request) {
-                Ok(body) => {
+                Ok(body) if !is_own_address => {
                     let deadline = clock::monotonic_now() + EXCHANGE_TIMEOUT;
                     clock::until(deadline, (shared.exchange)(with, Bytes::from(body))).await.flatten()
                 }
-                Err(_) => None,
+                _ => None,
             };
             let exchange = reply.and_then(|bytes| packet::decode_exchange(&bytes).ok());
             shared.input(match exchange {

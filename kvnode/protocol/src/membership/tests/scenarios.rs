@@ -179,7 +179,12 @@ fn address_change_scenario(seed: u64) -> Outcome {
     world.kill(3);
     world.move_to(3, 103);
     world.start(3);
-    expect_within(&mut world, 10, "alive at its new place", |w| {
+    expect_at_new_address(&mut world)
+}
+
+/// Waits until all peers know node 3 at the addresses with index 103.
+fn expect_at_new_address(world: &mut World) -> Outcome {
+    expect_within(world, 10, "alive at its new place", |w| {
         let place = super::world::addresses(103);
         let seen = |observer: usize| {
             let machine = w.nodes[observer].machine.as_ref();
@@ -192,6 +197,19 @@ fn address_change_scenario(seed: u64) -> Outcome {
 #[test]
 fn new_address_is_accepted_once_old_one_is_dead() {
     check_seeds(10, address_change_scenario);
+}
+
+#[test]
+fn a_running_node_returns_at_a_new_address() {
+    for unnoticed_seconds in [0, 10, 60] {
+        check_seeds(10, |seed| {
+            let mut world = World::formed(seed, 4, MembershipConfig::default());
+            world.move_to(3, 103);
+            world.run_for(seconds(unnoticed_seconds));
+            world.input(3, MembershipInput::SetAddresses(super::world::addresses(103)));
+            expect_at_new_address(&mut world)
+        });
+    }
 }
 
 fn partition(seed: u64) -> Outcome {

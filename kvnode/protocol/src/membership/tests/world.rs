@@ -186,7 +186,7 @@ impl World {
         self.nodes[node].machine = None;
     }
 
-    /// Changes the addresses that the node uses from its next start.
+    /// Changes the addresses at which the node is reached. It advertises them from its next start.
     pub(super) fn move_to(&mut self, node: usize, place: usize) {
         self.nodes[node].address_index = place;
     }
