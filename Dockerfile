@@ -6,9 +6,8 @@ FROM $BUILDER AS build
 ARG MAKE_TARGET=build
 WORKDIR /src
 COPY . .
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    rm -f target/release/with-aws && make "$MAKE_TARGET" && \
-    sh .ci/dist/rootfs.sh "${CARGO_TARGET_DIR:-target}/release" /image
+# No cache mounts: Docker without buildx, as in Debian 12, refuses them.
+RUN make "$MAKE_TARGET" && sh .ci/dist/rootfs.sh "${CARGO_TARGET_DIR:-target}/release" /image && rm -rf target
 
 # `make dist` builds the same image without a container engine. .ci/dist/image.sh reads its settings from the lines below,
 # so keep one setting on each line.

@@ -128,7 +128,7 @@ done
 [ -n "${IMAGE_ONLY:-}" ] || sh .ci/wheel.sh "$part/files"
 . .ci/dist/image.sh
 # Outside a clone there is nothing to build from.
-grep -v '^ *\(build:\|# Builds\)' infra/compose/compose.yaml >"$part/files/compose.yaml"
+grep -v '^ *\(build:\|# Builds\|# The file \.env\)' infra/compose/compose.yaml >"$part/files/compose.yaml"
 (cd "$part/files" && sha256sum -- * >SHA256SUMS)
 rm -rf "$out"
 mv "$part/files" "$out"

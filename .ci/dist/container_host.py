@@ -11,6 +11,7 @@ import shlex
 import socket
 import struct
 import subprocess
+import tempfile
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -94,15 +95,20 @@ class Container:
 
 class ContainerHost:
     def __init__(self, archive: Path, directory: Path) -> None:
-        self.directory, self.root = directory, directory / "root"
-        self.image = oci.unpack(archive, self.root)
-        (self.root / "etc/resolv.conf").write_text(f"nameserver {GATEWAY}\noptions timeout:10\n")
-        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
+        self.directory = directory
+        self.use_image(archive)
         shell(f"""mount -t tmpfs tmpfs /run; ip link set lo up
             ip link add br0 address 02:00:00:00:00:01 type bridge; ip addr add {GATEWAY}/24 dev br0; ip link set br0 up""")
         self.dns = NameServer()
         self.published: dict[tuple[str, int], tuple[str, int]] = {}
         self.starts = itertools.count()
+
+    def use_image(self, archive: Path) -> None:
+        """Chooses the image of the containers that start from now on."""
+        self.root = Path(tempfile.mkdtemp(dir=self.directory)) / "root"
+        self.image = oci.unpack(archive, self.root)
+        (self.root / "etc/resolv.conf").write_text(f"nameserver {GATEWAY}\noptions timeout:10\n")
+        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
 
     def network(self, number: int) -> str:
         """Returns the network namespace that has this address."""
@@ -113,23 +119,31 @@ class ContainerHost:
                 {inside} addr add {address(number)}/24 dev eth0; {inside} route add default via {GATEWAY}""")
         return path
 
+    def volumes(self, service: Service, number: int | None) -> list[dict[str, Any]]:
+        """Returns the service's volumes, and an anonymous one for each volume of the image that it leaves out."""
+        named = service.get("volumes", [])
+        mounted = [*service.get("tmpfs", []), *(volume["target"] for volume in named)]
+        missing = [path for path in self.image["Volumes"] if path not in mounted]
+        return [*named, *({"source": f"anonymous-{number}-{Path(path).name}", "target": path} for path in missing)]
+
     def command(self, service: Service, number: int | None, args: list[str] | None = None) -> list[str]:
         """Returns the command line of a container. Without an address, it is in the host's network."""
         root = str(self.root)
         steps = [["mount", "-o", "bind,ro", root, root], ["mount", "-t", "proc", "proc", f"{root}/proc"]]
         steps += [["mount", "-t", "tmpfs", "tmpfs", root + path] for path in [*service.get("tmpfs", []), "/dev"]]
         steps += [["cp", "-a", "/dev/null", "/dev/urandom", f"{root}/dev"]]
-        for volume in service.get("volumes", []):
+        for volume in self.volumes(service, number):
             source, target = self.directory / volume["source"], root + volume["target"]
-            if not source.exists():
-                # A new volume takes the owner and mode of the image's directory.
-                subprocess.run(["cp", "-a", target, source], check=True)
+            os.makedirs(target, exist_ok=True)
+            if not source.exists() or (volume.get("type") != "bind" and not any(source.iterdir())):
+                # An empty volume takes the owner and mode of the image's directory.
+                subprocess.run(["cp", "-aT", target, source], check=True)
             steps += [["mount", "-o", "bind,ro" if volume.get("read_only") else "bind", str(source), target]]
         variables = [*self.image["Env"], *(f"{name}={value}" for name, value in service.get("environment", {}).items())]
         args = args or (service.get("entrypoint") or self.image["Entrypoint"]) + (
             service.get("command") or self.image["Cmd"]
         )
-        user, group = self.image["User"].split(":")
+        user, group = service.get("user", self.image["User"]).split(":")
         enter = ["unshare", "--root", root, "--wd", self.image["WorkingDir"], "--setuid", user, "--setgid", group]
         steps += [["exec", "setpriv", "--no-new-privs", "env", "-i", *variables, *enter, *args]]
         network = ["nsenter", f"--net={self.network(number)}"] if number else []
@@ -144,12 +158,24 @@ class ContainerHost:
         return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=180)
 
     def start(self, service: Service, number: int) -> Container:
-        for port in service.get("ports", []):
-            self.publish((port["host_ip"], int(port["published"])), (address(number), int(port["target"])))
+        self.publish_ports(service, number)
         log = self.directory / f"{next(self.starts):03}.log"
         with log.open("w") as output:
             process = subprocess.Popen(self.command(service, number), stdout=output, stderr=output)
         return Container(service, number, process, log)
+
+    def readdress(self, container: Container, number: int) -> None:
+        """Gives a running container another address, like `docker network disconnect` and `connect`."""
+        inside = f"ip -n n{number}"
+        shell(f"""touch /run/netns/n{number}; mount --bind {self.network(container.number)} /run/netns/n{number}
+            {inside} addr flush dev eth0; {inside} addr add {address(number)}/24 dev eth0
+            {inside} route add default via {GATEWAY}""")
+        container.number = number
+        self.publish_ports(container.service, number)
+
+    def publish_ports(self, service: Service, number: int) -> None:
+        for port in service.get("ports", []):
+            self.publish((port["host_ip"], int(port["published"])), (address(number), int(port["target"])))
 
     def publish(self, listen: tuple[str, int], target: tuple[str, int]) -> None:
         is_new = listen not in self.published

@@ -13,7 +13,8 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGTERM
 
@@ -148,6 +149,14 @@ def check_address_changes(project: ComposeProject) -> None:
     project.nodes["c1"].stop(SIGKILL)
     project.nodes["c1"] = host.start(project.services["c1"], 33)
     project.count_with_all_replicas(5)
+    step("one running node gets a new address")
+    host.readdress(project.nodes["c1"], 34)
+    project.count_with_all_replicas(6)
+    step("all running nodes get new addresses")
+    dns.records[project.alias] = [35, 36, 37]
+    for node, number in zip(project.nodes.values(), dns.records[project.alias], strict=True):
+        host.readdress(node, number)
+    project.count_with_all_replicas(7)
 
 
 def check_dashboard(project: ComposeProject, endpoint: str) -> None:
@@ -218,17 +227,24 @@ def check_compose(project: ComposeProject) -> None:
     check_ring_changes(project, "https://localhost:9000")
 
 
-def main() -> None:
+@contextmanager
+def container_host(archive: Path) -> Iterator[ContainerHost]:
+    """Provides a host, and prints the latest logs if the block fails."""
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
-        host = ContainerHost(Path(sys.argv[1]), Path(directory))
+        host = ContainerHost(archive, Path(directory))
         try:
-            check_single_node(host)
-            if len(sys.argv) > 2:
-                check_compose(ComposeProject(host, json.loads(sys.argv[2])["services"]))
+            yield host
         except Exception:
             for log in sorted(host.directory.glob("*.log"))[-4:]:
                 print(f"--- end of {log.name}\n{log.read_text()[-2500:]}")
             raise
+
+
+def main() -> None:
+    with container_host(Path(sys.argv[1])) as host:
+        check_single_node(host)
+        if len(sys.argv) > 2:
+            check_compose(ComposeProject(host, json.loads(sys.argv[2])["services"]))
 
 
 if __name__ == "__main__":

@@ -13,5 +13,10 @@ echo "$in_clone" | jq --exit-status --arg root "$PWD" \
     '.name == "kvstore" and [.services[].build.context // empty] == [$root] and ([.services[].image] | unique | length) == 1'
 project=$(unshare --net docker-compose --file "$dist/compose.yaml" --profile tools config --format json)
 # The namespaces have no route to the outside, and all of their processes end with the first one.
-exec unshare --net --mount --pid --fork --kill-child --mount-proc \
-    python3 -B .ci/dist/containers.py "$dist"/kvnode-*.oci.tar "$project"
+isolated() { unshare --net --mount --pid --fork --kill-child --mount-proc python3 -B "$@"; }
+isolated .ci/dist/containers.py "$dist"/kvnode-*.oci.tar "$project"
+
+# The last release packs its own image and Compose file. A shallow clone lacks it, and the upgrade is left out.
+previous=$(sh .ci/previous.sh)
+[ -z "$previous" ] || IMAGE_ONLY=1 sh "$previous/source/.ci/dist.sh" "$previous" "$previous/dist"
+isolated .ci/dist/applications.py "$dist"/kvnode-*.oci.tar ${previous:+"$previous/dist"}

@@ -13,7 +13,7 @@ user=$(setting USER 's/:.*//')
 layer=$part/layer.tar
 pack "$root" . >"$layer"
 tar --append --file="$layer" --format=gnu --mtime="@$SOURCE_DATE_EPOCH" --owner=$user --group=$user --numeric-owner \
-    --directory "$part/data" ./var/lib/kvnode ./var/lib/kvnode-authority
+    --directory "$part/data" ./var/lib/kvnode ./var/lib/kvnode-authority ./var/lib/kvnode-client
 
 digest() { sha256sum "$1" | cut -d ' ' -f 1; }
 # blob FILE TYPE: takes a file into the layout, and prints how a document names it.

@@ -7,7 +7,7 @@ umask 022
 programs=$1 root=$2/root data=$2/data
 user=$(sed -n 's/^USER \([0-9]*\):.*/\1/p' "$(dirname "$0")/../../Dockerfile")
 mkdir -p "$root/usr/bin" "$root/proc" "$root/dev" "$root/sys" "$root/tmp" "$root/etc/ssl/certs" "$root/var/lib" \
-    "$data/var/lib/kvnode" "$data/var/lib/kvnode-authority"
+    "$data/var/lib/kvnode" "$data/var/lib/kvnode-authority" "$data/var/lib/kvnode-client"
 for program in kvnode kvctl; do
     # Symbols stay, so that a backtrace names functions.
     strip --strip-debug -o "$root/usr/bin/$program" "$programs/$program"

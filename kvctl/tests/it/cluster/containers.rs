@@ -217,5 +217,68 @@ fn compose_file_and_dockerfile_name_this_version() {
     assert!(dockerfile.contains(concat!("image.version=\"", env!("CARGO_PKG_VERSION"), "\"")));
     assert!(dockerfile.contains(concat!("/rust:", env!("CARGO_PKG_RUST_VERSION"), "-")));
     let image = concat!("kvnode:", env!("CARGO_PKG_VERSION"), "}");
-    assert!(include_str!("../../../../infra/compose/compose.yaml").contains(image));
+    for file in [
+        include_str!("../../../../infra/compose/compose.yaml"),
+        include_str!("../../../../infra/compose/examples/application.yaml"),
+        include_str!("../../../../infra/compose/examples/ci.yaml"),
+    ] {
+        assert_eq!(file.matches(image).count(), file.matches(" image: ").count());
+        assert!(file.contains(image));
+    }
+}
+
+#[test]
+fn dockerfile_needs_no_buildkit() {
+    let dockerfile = include_str!("../../../../Dockerfile");
+    let instructions =
+        dockerfile.lines().filter(|line| ["RUN ", "COPY ", "ADD "].iter().any(|it| line.starts_with(it)));
+    for line in instructions {
+        let mut flags = line.split(' ').skip(1).take_while(|word| word.starts_with("--"));
+        let is_classic = flags.all(|flag| flag.starts_with("--from=") || flag.starts_with("--chown="));
+        assert!(is_classic && !line.contains("<<"), "{line}");
+    }
+}
+
+#[test]
+fn git_ignores_the_secrets_of_the_manual() {
+    if !testkit::requires("git") {
+        return;
+    }
+    let clone = TestHome::new();
+    fs::write(clone.path().join(".gitignore"), include_str!("../../../../.gitignore")).expect("written");
+    let git = |line: &str| {
+        Command::new("git").args(line.split(' ')).current_dir(clone.path()).output().expect("git runs").status.success()
+    };
+
+    assert!(git("init"));
+    for path in ["admin.token", "data/sled/db", "authority/tokens", "a1/node.key", "backup.key", "watch/kvstore-token"]
+    {
+        assert!(git(&format!("check-ignore {path}")), "{path}");
+    }
+    assert!(!git("check-ignore kvctl/src/data/mod.rs"));
+}
+
+#[test]
+fn a_single_node_adds_names_to_its_certificate_and_keeps_its_ca() {
+    if !testkit::requires("curl") {
+        return;
+    }
+    let node = Deployment::new();
+    let read = |file: &str| fs::read_to_string(node.home.path().join("client").join(file)).expect("a client's file");
+    let put_through = |name: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-sf", "--noproxy", "*", "--cacert", "client/ca.pem", "-X", "PUT", "-d", "1"]);
+        curl.args(["--oauth2-bearer", &read("token"), "--connect-to", &format!("::{}", node.api(0))]);
+        curl.arg(format!("https://{name}/v1/kv/a")).current_dir(node.home.path());
+        curl.output().expect("curl runs").status.success()
+    };
+
+    let mut credentials = Vec::new();
+    for (hosts, has_second_name) in [("kv", false), ("kv,Store.Test", true)] {
+        let _process = node.start(0, &format!("--client-dir client --certificate-host {hosts}"));
+        eventually("the node is ready", || node.run_kvnode(0, "health").0 == 0);
+        assert_eq!([put_through("kv"), put_through("store.test")], [true, has_second_name]);
+        credentials.push([read("ca.pem"), read("token")]);
+    }
+    assert_eq!(credentials[0], credentials[1]);
 }
