@@ -34,6 +34,7 @@ impl PeerService for Node {
     fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder) {
         let Groups { members, replica, repair, ring, parts, .. } = &*self.groups;
         members.gossip.evidence(from.id);
+
         match request {
             PeerRequest::Register { epoch, request } => self.handle_register(from.id, epoch, request, respond),
             PeerRequest::Many(requests) => self.handle_register_many(from.id, requests, respond),

@@ -92,6 +92,7 @@ impl CredentialReloader {
     pub(super) async fn run(mut self, requested: Arc<Notify>) {
         let (mut previous, mut is_applied, mut renewed_at) = (None, false, clock::wall_micros());
         let mut changed_at = clock::monotonic_now();
+
         loop {
             let is_requested =
                 clock::until(clock::monotonic_now() + POLL_INTERVAL, requested.notified()).await.is_some();
@@ -100,11 +101,14 @@ impl CredentialReloader {
             if renews {
                 renewed_at = clock::wall_micros();
             }
+
             let Some(snapshot) = self.read_files(renews).await else { continue };
+
             let is_stable = previous.as_ref() == Some(&snapshot);
             if !is_stable {
                 (is_applied, changed_at) = (false, clock::monotonic_now());
             }
+
             if is_requested || (is_stable && !is_applied) {
                 self.apply(snapshot.clone(), is_requested, clock::monotonic_now() - changed_at);
                 is_applied = self.refused.is_empty();
@@ -132,18 +136,21 @@ impl CredentialReloader {
     }
 
     fn apply(&mut self, mut snapshot: CredentialSnapshot, is_requested: bool, stable_for: Duration) {
+        // If a list is still in the file that it was loaded from, any change was made in place and may be unfinished.
         let [ca_may_grow, keyring_may_grow, tokens_may_grow] = [CERTIFICATE, KEYRING, TOKENS].map(|group| {
             !is_requested && stable_for < REWRITE_GRACE && snapshot.lists.get(group) == self.lists.get(group)
         });
         if !is_requested {
             self.refuse_unrelated(&mut snapshot);
         }
+
         let outcomes = [
             (CERTIFICATE, self.load_node_certificate(snapshot.node, ca_may_grow)),
             (API_CERTIFICATE, snapshot.api.map_or(Ok(()), |files| self.load_api_certificate(files))),
             (KEYRING, self.load_keyring(snapshot.keyring, keyring_may_grow)),
             (TOKENS, snapshot.tokens.map_or(Ok(()), |file| self.load_tokens(file, is_requested, tokens_may_grow))),
         ];
+
         let before = std::mem::take(&mut self.refused);
         for (name, reason) in outcomes.into_iter().filter_map(|(name, outcome)| Some((name, outcome.err()?))) {
             if is_requested || !before.contains_key(name) {
@@ -151,6 +158,7 @@ impl CredentialReloader {
             }
             self.refused.insert(name.to_owned(), reason);
         }
+
         self.lists.extend(snapshot.lists.into_iter().filter(|(group, _)| !self.refused.contains_key(*group)));
         let report = self.report();
         expiry::set_certificate_expiry(report.validities.get(CERTIFICATE).map_or(0, |it| it.not_after));
@@ -168,6 +176,7 @@ impl CredentialReloader {
         if CertificateFacts::first(ca).is_none() || !ca_change::is_unrelated(in_force, ca, now) || is_trusted() {
             return;
         }
+
         let refusal = |path: &Path, problem: &str| {
             unusable(
                 path,
@@ -176,11 +185,13 @@ impl CredentialReloader {
         };
         let files = &self.paths.credentials;
         snapshot.node = Err(refusal(&files.ca_file, "it has no CA in common with the one in force"));
+
         if let Ok([text]) = &snapshot.keyring
             && Keyring::parse(text).is_ok_and(|new| !self.shares_key_with(&new))
         {
             snapshot.keyring = Err(refusal(&files.gossip_key_file, "it came with an unrelated CA"));
         }
+
         let is_known = |new: &tokens::Entry| self.tokens.entries().iter().any(|old| old.hash == new.hash);
         if let Some(Ok([text])) = &snapshot.tokens
             && Tokens::parse(text).is_ok_and(|new| !new.entries().iter().any(is_known))
@@ -199,6 +210,7 @@ impl CredentialReloader {
         if files == self.node {
             return Ok(());
         }
+
         let (pem, path) = (to_pem(&files), &self.paths.credentials.cert_file);
         let api_tls =
             build_api_tls(&files, self.api.as_ref().map(|(_, api)| api)).map_err(|why| unusable(path, &why))?;
@@ -208,15 +220,18 @@ impl CredentialReloader {
         if self.users.node.has_connected_peer() {
             certificates::check_client(&pem.authority, &pem.certificate).map_err(|error| refuse(&error))?;
         }
+
         if may_grow && lacks_end(&files[0], &self.node[0]) {
             return Err(unfinished(&self.paths.credentials.ca_file));
         }
+
         self.users.peer_tls.reload(&pem).map_err(|error| refuse(&error))?;
         let [ca, certificate, _] = &files;
         if *certificate != self.node[1] {
             self.users.api_tls.store(api_tls);
             reload_audit::log_certificate("certificate-change", certificate);
         }
+
         if *ca != self.node[0] {
             let keeps = |old: CertificateFacts| CertificateFacts::all(ca).any(|new| new.has_key_of(&old));
             if !CertificateFacts::all(&self.node[0]).all(keeps) {
@@ -224,6 +239,7 @@ impl CredentialReloader {
             }
             reload_audit::log_change("ca-change", &format!("trusted CAs: {}", CertificateFacts::all(ca).count()));
         }
+
         self.node = files;
         Ok(())
     }
@@ -249,6 +265,7 @@ impl CredentialReloader {
         if text == self.keyring {
             return Ok(());
         }
+
         let keyring = Keyring::parse(&text).map_err(|error| unusable(path, &error.to_string()))?;
         // Such a file is probably another cluster's. A node that is already cut off has nothing to lose by it.
         let in_force = self.users.trust.keyring();
@@ -258,9 +275,11 @@ impl CredentialReloader {
                 "it has no key in common with the keyring in force; add the new key first, or restart the node",
             ));
         }
+
         if may_grow && in_force.ids().last().is_some_and(|last| keyring.ids().all(|id| id != last)) {
             return Err(unfinished(path));
         }
+
         let ids: Vec<String> = keyring.ids().map(|id| id.to_string()).collect();
         self.users.gossip.set_keyring(keyring.clone());
         self.users.trust.set_keyring(keyring);
@@ -319,6 +338,7 @@ impl CredentialReloader {
         let chain: Vec<_> = CertificateFacts::all(certificate).collect();
         let issuers = CertificateFacts::all(ca).filter(|ca| chain.iter().any(|link| link.names_issuer(ca)));
         let issuer = issuers.max_by_key(|ca| ca.not_after);
+
         let has_tokens = self.config.authentication == Authentication::Tokens;
         let fingerprints = [
             (CA, Some(fingerprint(ca))),
@@ -327,12 +347,14 @@ impl CredentialReloader {
             (KEYRING, Some(fingerprint(&self.keyring))),
             (TOKENS, has_tokens.then(|| token_fingerprint(self.tokens.entries()))),
         ];
+
         let trusts_newer_ca =
             issuer.as_ref().is_some_and(|own| CertificateFacts::all(ca).any(|other| other.not_after > own.not_after));
         // An intermediate certificate may expire before the node's own.
         let node = chain.into_iter().min_by_key(|link| link.not_after);
         let validities = [(CA, issuer), (CERTIFICATE, node), (API_CERTIFICATE, api.and_then(CertificateFacts::first))];
         let validity = |facts: CertificateFacts| Validity { not_before: facts.not_before, not_after: facts.not_after };
+
         let entries = self.tokens.entries().iter();
         CredentialReport {
             fingerprints: fingerprints.into_iter().filter_map(|(name, it)| Some((name.to_owned(), it?))).collect(),

@@ -51,7 +51,9 @@ pub(super) async fn run(node: Node, storage: Storage, tasks: Tasks) {
                     continue;
                 }
             };
+
         node.set_corrupt(finding != ScrubFinding::Intact);
+        // The second element is whether the previous scrub had the same finding, which confirms it.
         match (finding, std::mem::replace(&mut before, finding) == finding) {
             (ScrubFinding::Intact, _) => wait_until_due(&storage, corrupt_reads).await,
             (ScrubFinding::Lost, false) => clock::sleep(RETRY_AFTER).await,

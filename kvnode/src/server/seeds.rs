@@ -41,20 +41,24 @@ pub(super) async fn follow_name(name: String, gossip: GossipHandle, peers: PeerP
             Ok(addresses) => resolved = addresses,
             Err(error) => failures.push(error.to_string()),
         }
+
         let members = gossip.members();
         let alive = members.iter().filter(|record| record.state == State::Alive);
         let known: BTreeSet<SocketAddr> = alive.map(|record| record.member.addresses.peer).collect();
         let contacts = choose_contacts(&resolved, &known, gossip.local().addresses.peer, tried);
         tried = tried.wrapping_add(contacts.len());
+
         let results = join_all(contacts.iter().map(|address| exchange(&gossip, &peers, *address))).await;
         failures.extend(
             contacts.iter().zip(results).filter_map(|(address, result)| Some(format!("{address}: {}", result.err()?))),
         );
+
         let is_alone = known.len() <= 1;
         if is_alone && contacts.is_empty() && failures.is_empty() {
             failures.push("the name resolves only to this node".to_owned());
         }
         warnings.record(&name, (!failures.is_empty()).then(|| failures.join("; ")));
+
         pause = if is_alone { MIN_PAUSE } else { (pause * 2).min(MAX_PAUSE) };
         clock::sleep(pause).await;
     }

@@ -141,13 +141,17 @@ pub(super) fn node(start: NodeStart<'_>) -> Result<(Node, GossipHandle), Error> 
     let (limits, listening) = (client::PoolLimits::default(), Some(start.config.addresses.listen_peer.ip()));
     let peers = PeerPool::with_source(Arc::clone(start.tls), Arc::clone(start.local), tasks.clone(), limits, listening);
     let gossip = start_gossip(&start, &peers)?;
+
     let (reported, replaced) = (gossip.clone(), Mutex::new(HashMap::new()));
     peers.on_state_change(Arc::new(move |event| on_peer_event(&reported, &replaced, event)));
+
+    // The task only holds the subscription, so that it is dropped when the node's tasks shut down.
     let subscription = PeerEventSubscription(peers.clone());
     tasks.spawn("peer events", async move {
         let _subscription = subscription;
         std::future::pending::<()>().await;
     });
+
     let capacity = NodeCapacity::new(memory::request_budget(memory::usable()), start.config.limits.max_in_flight);
     let parts = NodeParts {
         id: start.kept.node,
@@ -261,6 +265,7 @@ fn gossip_exchange_via_pool(peers: PeerPool, warnings: Arc<SeedWarnings>) -> gos
             let request = PeerRequest::GossipExchange(bytes);
             let result = peers.request_address(contact.as_str(), &request, deadline).await;
             warnings.record(contact.as_str(), result.as_ref().err().map(ToString::to_string));
+
             match result {
                 Ok((_, PeerReply::GossipExchange(reply))) => Some(reply),
                 Ok(_) => None,

@@ -49,23 +49,29 @@ impl TaskGroups {
     ) {
         tracing::info!("shutting down: responses now ask clients to use other nodes");
         let within = |time| clock::monotonic_now() + time;
+
         // Close the ports first, so that a client that is asked to reconnect cannot return to this node.
         self.ports.shutdown(within(CLOSE_PORTS_TIMEOUT)).await;
+
         node.set_draining(true);
         let left = self.clients.shutdown(within(drain)).await;
         if left > 0 {
             tracing::warn!(connections = left, "the drain timeout expired; closed the remaining connections");
         }
+
         gossip.leave().await;
         if !peers.quiet(within(FINISH_TIMEOUT)).await {
             tracing::warn!("peers still have requests in flight; closing their connections");
         }
+
         let left = self.core.shutdown(within(FINISH_TIMEOUT)).await;
         if left > 0 {
             tracing::warn!(tasks = left, "background tasks did not stop in time");
         } else {
+            // The feed is saved only if every task has ended, because a remaining one could still accept a write.
             node.leave_feed().await;
         }
+
         tracing::info!("stopped");
     }
 }

@@ -36,6 +36,7 @@ pub(in crate::node) async fn run(
 ) -> Vec<Option<BatchOutcome>> {
     let (started_at, batch) = (clock::monotonic_now(), Arc::default());
     let mut outbox = Outbox::with_capacity(2 * items.len());
+
     let mut start = |item: BatchItem| {
         let (key, value) = match item {
             BatchItem::Get(key) => (key, None),
@@ -44,6 +45,7 @@ pub(in crate::node) async fn run(
         let route = coordinator.route(&key).ok().filter(|route| forward::can_coordinate(coordinator, route))?;
         let (coordinator, batch) = (Arc::clone(coordinator), Some(Arc::clone(&batch)));
         let target = OperationContext { coordinator, route, key, options, started_at, batch };
+        // The outer `Option` tells a get from a write, and the inner one a delete from a put.
         let Some(value) = value else {
             let epoch = target.route.epoch_number();
             return Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, &mut outbox)));
@@ -54,6 +56,7 @@ pub(in crate::node) async fn run(
         Some(PendingItem::Write(unknown, result_rx))
     };
     let started: Vec<Option<PendingItem>> = items.into_iter().map(&mut start).collect();
+
     let hold = coordinator.links.send_round(outbox);
     let mut outcomes = std::pin::pin!(async {
         let mut outcomes = Vec::with_capacity(started.len());
@@ -62,6 +65,8 @@ pub(in crate::node) async fn run(
         }
         outcomes
     });
+
+    // Dropping `hold` sends the second round, even if a replica has not replied to the first.
     let early = clock::until(started_at + MAX_FIRST_ROUND_WAIT, outcomes.as_mut()).await;
     drop(hold);
     match early {
@@ -88,11 +93,13 @@ async fn await_outcome(
             wrote.await.unwrap_or(Err(unknown)).map_or_else(BatchOutcome::Failed, BatchOutcome::Wrote)
         }
     };
+
     let failed = if let BatchOutcome::Failed(failed) = &outcome { Some(failed) } else { None };
     // A single operation waits out a reconnect or an epoch change.
     if failed.is_some_and(|failed| forward::is_retryable_elsewhere(&failed.failure)) {
         return None;
     }
+
     client_results::record(results, failed, started_at, options);
     Some(outcome)
 }

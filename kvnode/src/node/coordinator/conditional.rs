@@ -85,6 +85,7 @@ impl Submission<'_> {
         let (coordinator, key, options) = (self.coordinator, self.key, self.options);
         let route = coordinator.route(key)?;
         let proposers = self.proposers(&route);
+
         let (mut attempts, mut last_failure) = (FuturesUnordered::new(), failure::unreachable_replicas(&route, false));
         for (index, &(node, on_contention)) in proposers.iter().enumerate() {
             if self.may_be_applied {
@@ -92,7 +93,9 @@ impl Submission<'_> {
             }
             let sent_at = clock::monotonic_now();
             let attempt = handover::send(coordinator, (&route, key), (node, on_contention), self.work.clone(), options);
+            // Earlier attempts stay in the set, because a silent proposer may still be the first to apply the write.
             attempts.push(attempt.map(move |result| (index, result)));
+
             let has_alternative = || proposers.get(index + 1).is_some_and(|(next, _)| coordinator.reaches(*next));
             let may_hedge = node != coordinator.id && has_alternative() && Safeguard::ForwardHedging.is_on();
             let result = await_attempt_result(&mut attempts, index).map(|(winner, result)| {
@@ -102,6 +105,7 @@ impl Submission<'_> {
                 }
                 result
             });
+
             match if may_hedge { self.unless_silent(&route, node, result).await } else { result.await } {
                 HandoverResult::Finished(result) => {
                     return result.inspect(|_| self.active.note_result(node, sent_at, clock::monotonic_now()));
@@ -114,6 +118,7 @@ impl Submission<'_> {
                 HandoverResult::Lost => self.may_be_applied = true,
             }
         }
+
         Err(last_failure)
     }
 

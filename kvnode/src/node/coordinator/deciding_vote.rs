@@ -51,11 +51,13 @@ pub(super) async fn propose(target: OperationContext, ballot: Ballot, proposal: 
             }
             Some(ReplicaReply::Refused(refusal)) => own_may_have_voted = refusal.may_have_acted(),
             _ => {
+                // The local vote is late, not cancelled, so it may still become durable.
                 target.coordinator.mark_slow(target.coordinator.id);
                 own_may_have_voted = true;
             }
         }
     }
+
     let OperationContext { coordinator, route, key, options, .. } = target;
     let (mut progress, voters) =
         request::vote(&coordinator, route, key, RequestPayload::Proposal(ballot, &proposal), options).await;

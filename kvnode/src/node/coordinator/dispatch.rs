@@ -185,6 +185,7 @@ pub(in crate::node) fn handle_forwarded(
         }
         _ => return respond(PeerReply::Forward(ForwardReply::Failed(NOT_STARTED))),
     };
+
     let (respond, owned) = (move |reply| respond(PeerReply::Forward(reply)), Arc::clone(coordinator));
     let failed = |failed: FailedOperation| ForwardReply::Failed(failed.failure);
     match operation {

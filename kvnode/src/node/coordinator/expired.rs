@@ -88,12 +88,14 @@ async fn settle(
 ) -> Result<Option<Record>, FailedOperation> {
     let turn = clock::until(options.deadline, coordinator.key_queues.acquire(key)).await.flatten();
     let _turn = turn.ok_or_else(|| failure::timed_out(route, false))?;
+
     // The ballots below outbid the kept one.
     drop(coordinator.key_queues.take_kept_ballot(key));
     let mut ballot = Ballot { epoch: route.epoch_number(), round: clock::wall_micros(), proposer: rand::random() };
     if let SettleFor::Gc { promised } = purpose {
         ballot.round = ballot.max(promised).round;
     }
+
     // A stamp from the votes that was searched for on all replicas. If that read did not find it, its record is lost.
     let (mut sought, mut reads_of_all) = (Stamp::ZERO, 0);
     let mut backoff = Backoff::new(clock::monotonic_now());
@@ -101,6 +103,7 @@ async fn settle(
         if purpose == SettleFor::Read && !is_unsettled(coordinator, key, version) {
             return Ok(record);
         }
+
         // Until then a proposer whose clock is behind may still find the value live.
         let is_final =
             version.ended_by(clocks::time_lower_bound_micros(&coordinator.members).saturating_sub(2 * CLOCK_BOUND));
@@ -134,6 +137,7 @@ async fn settle(
             Ok(None) => clock::sleep_until(backoff.next_attempt_at(clock::monotonic_now(), rand::random())).await,
             Err(failed) => return Err(mark_not_applied(failed)),
         }
+
         if clock::monotonic_now() >= options.deadline {
             return Err(failure::timed_out(route, false));
         }
@@ -168,9 +172,11 @@ async fn repropose_latest(
             VoteProgress::Pending => Err(failure::timed_out(route, false)),
         }
     };
+
     let (promises, _) =
         request::vote(coordinator, route.clone(), key.clone(), RequestPayload::Ballot(own), options).await;
     let Some(promises) = granted(promises)? else { return Ok(None) };
+
     let mut latest = promises.accepted.map_or(Proposal::NONE, |accepted| accepted.proposal);
     if latest.record.is_none() && latest.stamp > read.stamp {
         if latest.stamp != sought {
@@ -179,6 +185,7 @@ async fn repropose_latest(
         }
         latest = latest.without_writes_after(read.stamp);
     }
+
     // A nearly full disk refuses only votes that carry a value, so the read fails only if that value is pending.
     latest.record.take_if(|record| record.stamp <= read.stamp);
     let (votes, _) =

@@ -62,6 +62,7 @@ async fn query_version(
             _ => return None,
         }
     };
+
     match reply {
         ReplicaReply::Version(version) => Some((version, started.elapsed())),
         _ => None,

@@ -125,6 +125,7 @@ pub(super) fn start<M: OperationMachine>(
     if sends.is_empty() {
         return machine.finish(&target, outbox);
     }
+
     target.coordinator.hedges.earn();
     let hedge_at = if machine.may_hedge() { target.hedge_delay().map(|delay| target.started_at + delay) } else { None };
     let state = FlightState {
@@ -137,6 +138,8 @@ pub(super) fn start<M: OperationMachine>(
         slot: 0,
     };
     let flight = Arc::new(InFlightOperation { target, sharing, state: Mutex::new(state) });
+
+    // The schedule may call the operation as soon as it is added, so the state stays locked until it has its slot.
     let (target, mut state) = (&flight.target, flight.state.lock());
     let due = state.due(target.options.deadline);
     state.slot = target.coordinator.schedule.add(Arc::<InFlightOperation<M>>::clone(&flight), target.started_at, due);
@@ -191,6 +194,7 @@ impl<M: OperationMachine> InFlightOperation<M> {
         if !state.machine.as_ref().is_some_and(M::may_hedge) {
             return FlightAction::Event;
         }
+
         let (mut has_stalled, mut next_check) = (false, now + hedging::MAX_HEDGE_DELAY);
         for (node, since) in route.nodes().iter().zip(state.awaited_since) {
             match since.map(|since| since + hedging::MAX_HEDGE_DELAY) {
@@ -202,9 +206,11 @@ impl<M: OperationMachine> InFlightOperation<M> {
                 None => {}
             }
         }
+
         let may_hedge_early = now < *started_at + hedging::MAX_HEDGE_DELAY && !self.awaits_value_in_zone(state);
         let is_due = has_stalled || (may_hedge_early && coordinator.hedges.spend());
         state.hedge_at = (!is_due || Safeguard::RepeatedHedges.is_on()).then_some(next_check);
+
         let next = if is_due { self.feed(state, QuorumEvent::Hedge) } else { FlightAction::Event };
         if !state.sends.is_empty() {
             self.target.count_hedge();

@@ -141,6 +141,7 @@ async fn forward_to(
 ) -> ForwardAttempt {
     let until = wall_micros_at(deadline);
     let request = PeerRequest::ForwardUntil { until, epoch: route.epoch_number(), operation: operation.clone() };
+
     match coordinator.peers.request(node, &request, TrafficClass::Client, deadline).await {
         Ok(PeerReply::Forward(ForwardReply::Failed(failure))) if failure.kind == FailureKind::NotReplica => {
             ForwardAttempt::Next(None)

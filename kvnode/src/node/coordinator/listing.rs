@@ -57,15 +57,18 @@ const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// Makes one attempt to read a page of live keys.
 pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
     let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
+
     let (mut items, mut value_bytes) = (Vec::new(), 0);
     // One record beyond the page is its cursor.
     let wanted = query.limit.saturating_add(1);
     let mut round_query = RoundQuery { start: query.start.clone(), limit: wanted, is_live_only: true };
     let (began, mut doubts, mut values) = (clock::monotonic_now(), 0, ValueSenders::OwnZone);
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
+
     for _ in 0..MAX_ROUNDS {
         let request = |partitions, nodes| round_query.scan_of(&query, &ring, partitions, nodes);
         let (plan, round) = read_round(coordinator, &ring, options, values, HashSet::new, request).await?;
+
         let now = clocks::time_lower_bound_micros(&coordinator.members);
         let (mut next, mut is_in_doubt) = (round.next, false);
         let (earlier, earlier_bytes) = (items.len(), value_bytes);
@@ -75,6 +78,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             if items.len() == query.limit || (value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES) {
                 return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
             }
+
             is_in_doubt =
                 is_live && round_query.is_live_only && is_missing_on_some_replica(holders.listed, &plan, &ring, &key);
             if is_in_doubt || (is_live && lacks_value) {
@@ -82,15 +86,19 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
                 values = if lacks_value { ValueSenders::All } else { values };
                 break;
             }
+
             if is_live {
                 value_bytes += bytes;
                 items.push((key, record));
             }
         }
+
         let Some(start) = next else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
         if value_bytes - earlier_bytes < MIN_UNCOPIED_BYTES {
             items[earlier..].iter_mut().for_each(detach_from_frame);
         }
+
+        // After a doubt the next round includes tombstones, which count against its limit without filling the page.
         doubts += usize::from(is_in_doubt);
         let limit = match is_in_doubt {
             true if doubts > 1 => MAX_ROUND_RECORDS,
@@ -98,12 +106,14 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             false => wanted - items.len(),
         };
         round_query = RoundQuery { start, limit, is_live_only: !is_in_doubt };
+
         // A short page with a cursor is progress; a deadline that passes loses all rounds.
         let is_late = clock::monotonic_now() >= began + query.deadline.saturating_duration_since(began) / 2;
         if is_late && round_query.start != query.start {
             break;
         }
     }
+
     Ok(ListResult { items, next: Some(round_query.start), epoch: ring.number() })
 }
 
@@ -193,7 +203,9 @@ pub(in crate::node) async fn read_round(
     let (mut failed, mut stalled, mut plans) = (HashSet::new(), HashSet::new(), Vec::<ScanPlan>::new());
     let mut pages: BTreeMap<(NodeId, Vec<PartitionId>), Option<ReplicaPage>> = BTreeMap::new();
     let (mut scans, mut hedge_delay) = (FuturesUnordered::new(), HEDGE_AFTER);
+
     loop {
+        // The plan avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
         let without = |nodes: &HashSet<NodeId>| plan_scans(coordinator, ring, consistency, &(nodes | &excluded()));
         let plan = without(&(&failed | &stalled));
         let awaits_stalled = plan.is_err();
@@ -202,7 +214,9 @@ pub(in crate::node) async fn read_round(
             ValueSenders::All => Vec::new(),
             ValueSenders::OwnZone => scan_plan::nodes_that_only_confirm(&plan, ring, coordinator.id),
         };
+
         for scan in plan.clone() {
+            // Plans share their identical scans. A page is `None` while its scan runs, and after it has failed.
             if let Entry::Vacant(entry) = pages.entry(scan.clone()) {
                 entry.insert(None);
                 let (request, only_confirms) = (request(scan.1.clone(), plan.len()), remote.contains(&scan.0));
@@ -212,6 +226,7 @@ pub(in crate::node) async fn read_round(
             }
         }
         plans.push(plan);
+
         let mut hedge_at = deadline.min(clock::monotonic_now() + hedge_delay);
         loop {
             let has_page = |(node, partitions): (&NodeId, &Vec<PartitionId>)| {
@@ -226,6 +241,7 @@ pub(in crate::node) async fn read_round(
                 let round = merge(complete.clone().into_iter().filter_map(|scan| pages.remove(&scan).flatten()));
                 return Ok((complete.clone(), round));
             }
+
             match clock::until(hedge_at, scans.next()).await.flatten() {
                 Some((Some(page), scan)) => {
                     pages.insert(scan, Some(page));
@@ -245,6 +261,7 @@ pub(in crate::node) async fn read_round(
                 }
             }
         }
+
         if clock::monotonic_now() >= deadline {
             return Err(quorum_failure(coordinator, ring, (PartitionId(0), consistency), QuorumFailureKind::Deadline));
         }
@@ -300,6 +317,7 @@ async fn scan_node(
     } else {
         coordinator.peers.request(node, &PeerRequest::Scan(request), TrafficClass::Sync, deadline).await.ok()?
     };
+
     match reply {
         PeerReply::Scanned { items, more } => Some(ReplicaPage { items, more, lacks_values }),
         PeerReply::Refused(refusal) => {
@@ -335,17 +353,21 @@ fn merge_page(
 ) -> Vec<(Key, MergedRecord)> {
     let mut merged = Vec::with_capacity(before.len().max(items.len()));
     let mut before = before.into_iter().peekable();
+
     for (key, record) in items {
         merged.extend(std::iter::from_fn(|| before.next_if(|(other, _)| *other < key)));
         let Some((_, mut held)) = before.next_if(|(other, _)| *other == key) else {
             merged.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 }, lacks_value }));
             continue;
         };
+
         held.holders.listed += 1;
         if record.stamp > held.record.stamp {
             (held.record, held.holders.newest, held.lacks_value) = (record, 1, lacks_value);
         } else if record.stamp == held.record.stamp {
             held.holders.newest += 1;
+            // A replica that erases an expired value keeps a tombstone with the same stamp. The value wins over it,
+            // because that replica's clock may have been wrong.
             let is_erased = held.record.version().is_erased_in(record.version());
             if (held.lacks_value && !is_erased) || record.version().outranks(held.record.version()) {
                 (held.record, held.lacks_value) = (record, lacks_value);
@@ -353,6 +375,7 @@ fn merge_page(
         }
         merged.push((key, held));
     }
+
     merged.extend(before);
     merged
 }

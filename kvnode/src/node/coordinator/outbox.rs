@@ -223,6 +223,7 @@ impl ReplicaTransport {
     }
 
     fn group_and_send(&self, outbox: Outbox, follow_up: &FollowUpSender) {
+        // `is_sorted_by` only serves to compare neighbours: this holds if all requests belong to the same operation.
         let is_one_operation = outbox.is_sorted_by(|a, b| Arc::ptr_eq(&a.recipient.operation, &b.recipient.operation));
         let mut messages: Vec<SharedMessage> = Vec::new();
         for outgoing in outbox {
@@ -232,6 +233,7 @@ impl ReplicaTransport {
                 self.send_alone(outgoing, follow_up.clone());
                 continue;
             };
+
             let (node, is_lookup) = (outgoing.node, outgoing.is_lookup());
             let last = messages.iter_mut().rfind(|message| message.node == node && message.is_lookup == is_lookup);
             match last
@@ -244,6 +246,7 @@ impl ReplicaTransport {
                 None => messages.push(SharedMessage { node, is_lookup, bytes, requests: vec![outgoing] }),
             }
         }
+
         for SharedMessage { node, requests: group, .. } in messages {
             if group.len() > 1 || group[0].sharing == MessageSharing::Always {
                 self.send_shared(node, group, follow_up.clone());

@@ -196,6 +196,7 @@ impl Proposer {
         if let Some(own) = self.own_version().await {
             step = cas.predict_first_step(own, clock::wall_micros()).unwrap_or(step);
         }
+
         let mut backoff = Backoff::new(clock::monotonic_now());
         loop {
             step = match step {
@@ -334,10 +335,13 @@ impl Proposer {
             }
             VoteProgress::Pending => return cas.on_failure(),
         };
+
         granted.accepted.take_if(|_| !Safeguard::Reproposal.is_on());
         self.voters = voters.replicas;
         let (newest, now) = (granted.newest, self.read_clock(cas));
         let step = cas.on_prepared(granted, now);
+
+        // Promises that all report the same version are also a quorum read of it, which saves a round trip.
         let is_quorum_read = voters.versions_agree || !Safeguard::AgreeingPromises.is_on();
         if step == CasStep::Read
             && is_quorum_read

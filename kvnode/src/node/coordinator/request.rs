@@ -130,9 +130,11 @@ impl OperationMachine for ReadOperation {
                 return drop(self.result_tx.send(Err(to_operation_error(route, failure))));
             }
         };
+
         if repaired {
             coordinator.metrics.read_repairs.inc();
         }
+
         let version = self.machine.version(record.as_ref());
         if let Some(record) = &record {
             coordinator.replica.observe(record.stamp);
@@ -141,6 +143,7 @@ impl OperationMachine for ReadOperation {
                 return drop(self.result_tx.send(Err(failure::unreachable_replicas(route, false))));
             }
         }
+
         drop(self.result_tx.send(Ok((record, version))));
     }
 }
@@ -273,6 +276,7 @@ pub(super) fn vote(
     let ((result_tx, result_rx), mut sends, mut outbox) = (oneshot::channel(), Sends::new(), Outbox::new());
     let (machine, request) =
         (Vote::start(route.participants(), ask, &mut sends), build_replica_request(ask, &route, &key, payload));
+
     let record = if let RequestPayload::Proposal(_, proposal) = payload { proposal.record.as_ref() } else { None };
     let value = record.filter(|record| record.version().is_value);
     if let Some(failure) = value.and_then(|_| coordinator.disk_full_failure(&route, Consistency::Quorum)) {
@@ -288,6 +292,7 @@ pub(super) fn vote(
         );
         coordinator.schedule.defer(outbox);
     }
+
     async move { result_rx.await.unwrap_or((vote::VoteProgress::Pending, Voters::default())) }
 }
 
@@ -304,6 +309,7 @@ pub(super) fn to_operation_error(route: &KeyRoute, failure: QuorumFailure) -> Fa
             ReplicaRefusal::WrongEpoch { .. } | ReplicaRefusal::NotReplica | ReplicaRefusal::Rebuilding,
         ) => FailureKind::QuorumUnavailable,
     };
+
     let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
     FailedOperation {
         failure: OperationFailure {

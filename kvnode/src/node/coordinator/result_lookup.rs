@@ -58,6 +58,7 @@ pub(in crate::node) async fn hand_over_results(
 ) {
     let now = clock::monotonic_now();
     let deadline = now + page_deadline.saturating_duration_since(now) / 2;
+
     let mut in_flight = FuturesUnordered::new();
     for (_, record) in votes {
         let Some(proposal) = storage::accepted_proposal(record) else { continue };
@@ -73,6 +74,7 @@ pub(in crate::node) async fn hand_over_results(
                 .push(async move { coordinator.peers.request(receiver, &request, TrafficClass::Sync, deadline).await });
         }
     }
+
     while in_flight.next().await.is_some() {}
 }
 
@@ -86,6 +88,7 @@ pub(super) async fn look_up_results(
     deadline: Instant,
 ) {
     let Some(query) = cas.sought(now_micros) else { return };
+
     let mut recalled = coordinator.results.recall(&query);
     let mut suffices = |recalled: &CachedResults| {
         cas.set_recalled(recalled.clone());
@@ -94,12 +97,14 @@ pub(super) async fn look_up_results(
     if suffices(&recalled) {
         return;
     }
+
     let Ok(request) = UpdateMessage::Recall(query).encode().map(PeerRequest::Update) else { return };
     let mut deadline = deadline.min(clock::monotonic_now() + REPLY_TIMEOUT);
     let mut replies = FuturesUnordered::new();
     for node in peer_replicas(coordinator, route) {
         replies.push(coordinator.peers.request(node, &request, TrafficClass::Client, deadline));
     }
+
     while let Some(Some(reply)) = clock::until(deadline, replies.next()).await {
         if let Ok(PeerReply::Update(body)) = reply
             && let Ok(UpdateMessage::Recalled(theirs)) = UpdateMessage::decode(body)

@@ -36,6 +36,7 @@ impl KeyRoute {
         let mut zones = [0; MAX_PARTICIPANTS];
         let mut candidates = [ReplicaCandidate::UNKNOWN; MAX_PARTICIPANTS];
         let mut count = 0;
+
         let to = u8::try_from(epoch.replica_count()).unwrap_or(u8::MAX);
         let moving = epoch.move_of(partition);
         let moving = moving.map(|it| MovingReplica { from: ReplicaIndex(it.position), to: ReplicaIndex(to) });
@@ -44,13 +45,16 @@ impl KeyRoute {
             let all = epoch.replicas(partition).chain(epoch.arriving(partition)).take(MAX_PARTICIPANTS).enumerate();
             all.filter(|(index, _)| Some(*index) != left_out).map(|(_, node)| node)
         };
+
         for replica in holders() {
             nodes[count] = replica.id;
+            // A zone's number is the index of its first replica.
             let same_zone = holders().position(|other| other.zone == replica.zone);
             zones[count] = same_zone.and_then(|first| u8::try_from(first).ok()).unwrap_or_default();
             candidates[count] = candidate(replica);
             count += 1;
         }
+
         let moving = moving.filter(|_| left_out.is_none());
         let (order, count) = routing::rank_replicas(&candidates[..count]);
         Self { epoch, partition, nodes, zones, order, count, moving, this }

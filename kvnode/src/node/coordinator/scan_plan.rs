@@ -25,24 +25,29 @@ pub(super) fn plan(
 ) -> Result<ScanPlan, PartitionId> {
     let (ranking, mut ranks) = (rank_nodes(nodes, candidates), vec![None; nodes.len()]);
     ranking.iter().enumerate().for_each(|(rank, node)| ranks[*node] = Some(rank));
+
+    // Each node, worst first, loses its rank, and gets it back only if a partition would have too few replicas.
     for &node in ranking.iter().rev() {
         let rank = ranks[node].take();
         if grouped.by_node[node].iter().any(|it| ranked_replicas(&grouped.groups[*it], &ranks).count() < required) {
             ranks[node] = rank;
         }
     }
+
     let (mut scans, mut replicas) = (vec![Vec::new(); nodes.len()], Vec::new());
     for group in &grouped.groups {
         replicas.clear();
         replicas.extend(ranked_replicas(group, &ranks));
         replicas.sort_unstable();
         for &(_, [holder, destination]) in replicas.get(..required).ok_or(group.partitions[0])? {
+            // A moving replica counts once, but both its source and its destination are scanned.
             scans[holder].extend_from_slice(&group.partitions);
             if destination != holder {
                 scans[destination].extend_from_slice(&group.partitions);
             }
         }
     }
+
     scans.iter_mut().for_each(|partitions| partitions.sort_unstable());
     Ok(nodes.iter().map(|node| node.id).zip(scans).filter(|(_, partitions)| !partitions.is_empty()).collect())
 }

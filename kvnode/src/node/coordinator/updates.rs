@@ -54,12 +54,15 @@ pub(in crate::node) async fn write_if_until(
         Ok(Content::Value(value)) if !has_idempotency_key => value.expires_at,
         _ => None,
     };
+
     let UpdateReceipt { verdict, wrote } =
         run_with_retries(coordinator, &key, change.map(QueuedWrite::Change), has_idempotency_key, options).await?;
+
     let changed = match verdict.ending {
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
         UpdateStatus::Forgotten => {
+            // The write's outcome is no longer retained, so the client is told that it is unknown, as after a timeout.
             let failure =
                 OperationFailure { kind: FailureKind::Deadline, may_be_applied: true, required: 0, received: 0 };
             return Err(FailedOperation {
@@ -74,6 +77,7 @@ pub(in crate::node) async fn write_if_until(
             epoch: wrote.epoch,
         },
     };
+
     Ok((changed, verdict.expires_at.or(intended)))
 }
 
@@ -157,6 +161,7 @@ async fn submit_to_all(
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
     let is_delete = matches!(work.content(), Some(Content::Tombstone));
+    // A replica that is known to be unreachable or full fails the request here, before anything is applied.
     let check_replicas = || async {
         let route = coordinator.route(key)?;
         coordinator.check_reachable(&route, Consistency::All)?;
@@ -164,12 +169,15 @@ async fn submit_to_all(
         full.map_or(Ok(()), |failure| Err(request::to_operation_error(&route, failure)))
     };
     retry_briefly(coordinator, options, check_replicas).await?;
+
     let mut updated =
         conditional::submit(coordinator, key, work, OperationOptions { consistency: Consistency::Quorum, ..options })
             .await?;
+
     if updated.verdict.ending.is_applied() {
         let rewrite = || async { write::rewrite_newest(coordinator, &coordinator.route(key)?, key, options).await };
         let rewritten = retry_briefly(coordinator, options, rewrite).await;
+        // A quorum has already applied the work, so a failure here must not be reported as "not applied".
         if let Some(wrote) = rewritten.map_err(|failed| failure::with_outcome(failed, true))? {
             updated.wrote = WriteReceipt { stamp: updated.wrote.stamp, replaced: updated.wrote.replaced, ..wrote };
         }
@@ -208,6 +216,7 @@ pub(in crate::node) fn handle_peer_message(
             if left.is_some_and(|left| left.is_zero()) {
                 return respond(PeerReply::Refused(ReplicaRefusal::Expired));
             }
+
             let deadline = left.map_or(deadline, |left| deadline.min(clock::monotonic_now() + left));
             let owned = Arc::clone(coordinator);
             coordinator.tasks.spawn_to_end("forwarded", async move {

@@ -100,9 +100,11 @@ pub(super) fn start(target: OperationContext, writing: WriteInput, on_result: im
     {
         return on_result(Err(to_operation_error(&target.route, failure)));
     }
+
     let mut sends = Sends::new();
     let (machine, progress, content) = match writing {
         WriteInput::New(intent) if consistency == Consistency::One && !target.route.includes_self() => {
+            // This node's clock has not seen the key's earlier stamps, so one replica is asked for its version first.
             let machine = QuorumWrite::start_after_one_version(asked, zones, &mut sends);
             (machine, WriteProgress::Pending, Some(intent.map_or(Content::Tombstone, Content::Value)))
         }
@@ -116,6 +118,7 @@ pub(super) fn start(target: OperationContext, writing: WriteInput, on_result: im
             (machine, progress, None)
         }
     };
+
     let (is_chosen, on_result) = (content.is_none(), Some(on_result));
     let writer = WriteOperation {
         machine,

@@ -73,6 +73,7 @@ impl<'a> Sweeper<'a> {
     pub(super) async fn sweep_page(&mut self) -> Option<SweptPage> {
         let Self { gc, sweep, page_rows, .. } = *self;
         let partition = *self.partitions.last()?;
+
         // The lock keeps a partition from starting to move while its rows are dropped. Erasing is safe in any epoch.
         let _same_ring = if matches!(sweep, Sweep::ExpiredValues { .. }) {
             None
@@ -80,12 +81,14 @@ impl<'a> Sweeper<'a> {
             let guard = gc.replica.adopting.lock().await;
             Some((gc.replica.epoch_number() == self.ring.number()).then_some(guard)?)
         };
+
         self.page_began = clock::monotonic_now();
         let storage = gc.storage.clone();
         let start = self.start.clone();
         let (done, swept) = tokio::sync::oneshot::channel();
         let scan = move || storage.sweep(sweep, partition, &start, page_rows, move |page| drop(done.send(page)));
         gc.tasks.run_blocking("sweep", scan).await?;
+
         let job = if matches!(sweep, Sweep::ExpiredValues { .. }) { "expiry" } else { "tombstone GC" };
         match swept.await.ok()? {
             // Garbage that stays is harmless, but an unfinished sweep holds up the other partitions and anti-entropy.

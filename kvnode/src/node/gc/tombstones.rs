@@ -38,20 +38,25 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     // The first sweep also runs without a horizon, because it counts the votes that the last process left.
     let mut swept_up_to = None;
     let mut erases_all_up_to = 0;
+
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let is_stable_member = |ring: &Arc<RingEpoch>| ring.is_stable() && ring.node(gc.id).is_some();
         let Some(ring) = gc.replica.ring().filter(is_stable_member) else { continue };
+
         let gc_horizon = ring.floor();
         if gc_horizon.is_pending() && policy::erases_all_expired(gc_horizon, clocks::now_micros(&gc.members)) {
             erases_all_up_to = gc_horizon.announced;
         }
+
         if swept_up_to < Some(gc_horizon.in_force) && drop_garbage(&gc, &ring).await.is_some() {
             swept_up_to = Some(gc_horizon.in_force);
         }
+
         if gc_horizon.is_pending() && gc.repair.gc_progress.awaits_preparation(ring.number()) {
             prepare(&gc, &ring, if erases_all_up_to == gc_horizon.announced { Erase::All } else { Erase::Old }).await;
         }
+
         if let Some(next) = next_gc_epoch(&gc, &ring).await
             && let Err(reason) = change::propose(&gc.ring_state, &ring, next).await
         {

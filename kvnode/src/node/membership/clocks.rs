@@ -105,10 +105,12 @@ pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
             // The verdict may rest on old readings of idle peers, for example after all clocks were set.
             members.peers.ping_all();
         }
+
         for (id, clock) in &found {
             if clock.wrong == reported.contains(id) {
                 continue;
             }
+
             let known = members.gossip.members();
             let name = known.iter().find(|record| record.member.id == *id).map(|record| record.member.name.to_string());
             let node = name.unwrap_or_else(|| id.to_string());
@@ -119,6 +121,7 @@ pub(in crate::node) async fn log_wrong_clocks(members: Arc<Members>) {
                 tracing::info!(%node, "a node's clock is correct again");
             }
         }
+
         reported.retain(|id| found.contains_key(id));
     }
 }

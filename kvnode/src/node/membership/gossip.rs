@@ -201,14 +201,17 @@ impl Gossip {
     pub fn start(setup: GossipSetup, tasks: &Tasks) -> Result<GossipHandle, SettingOutOfRange> {
         let config = setup.config.checked()?;
         let settle = config.gossip_interval * 2;
+
         let started_micros = clock::wall_micros();
         let saved = setup.remembered.as_ref().map(|remembered| remembered.incarnation);
         let incarnation = Incarnation::at_start(saved, started_micros / 1000);
         let peers = setup.remembered.map(|remembered| remembered.peers).unwrap_or_default();
         let start = MembershipInit { local: Member { incarnation, ..setup.local }, peers, seeds: setup.seeds };
+
         let mut rng: StdRng = rand::make_rng();
         let machine = Membership::new(config, start, MonotonicTime::default(), &mut rng);
         let armed = machine.next_deadline();
+
         let shared = Arc::new(GossipShared {
             started: clock::monotonic_now(),
             started_micros,
@@ -227,6 +230,7 @@ impl Gossip {
             on_datagram: setup.on_datagram,
             silent: AtomicBool::new(false),
         });
+
         shared.publish(&shared.core.lock().machine);
         tasks.spawn("gossip", run(Arc::clone(&shared)));
         Ok(GossipHandle { shared })
@@ -369,6 +373,8 @@ impl GossipShared {
         let before = Arc::clone(core.machine.local());
         let now = self.now();
         let result = step(&mut core, now, &mut out);
+
+        // The members are published before the events are sent, so that a listener finds the change in the snapshot.
         let changed = |output: &MembershipOutput| {
             matches!(
                 output,
@@ -378,9 +384,12 @@ impl GossipShared {
         if out.iter().any(changed) || *core.machine.local() != before {
             self.publish(&core.machine);
         }
+
         for output in out {
             self.execute(&mut core, output);
         }
+
+        // The gossip task may be asleep until `armed`, and only it sends the queued datagrams.
         if core.machine.next_deadline() < core.armed || !core.outbox.is_empty() {
             self.rearm.notify_one();
         }

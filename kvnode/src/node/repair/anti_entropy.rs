@@ -45,6 +45,7 @@ type PulledDifferences = HashMap<(NodeId, PartitionId), u64>;
 pub(in crate::node) async fn run(repair: Arc<Repair>) {
     let in_force = || repair.replica.ring().as_ref().map(|ring| ring.floor().in_force);
     let (mut examined, mut gc_horizon) = (PulledDifferences::new(), in_force());
+
     loop {
         clock::sleep(ROUND_INTERVAL).await;
         let before = std::mem::replace(&mut gc_horizon, in_force());
@@ -55,10 +56,13 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
             clock::sleep(PAUSE_AFTER_GC).await;
             continue;
         }
+
         let Some(ring) = repair.replica.ring().filter(|_| Safeguard::AntiEntropy.is_on()) else { continue };
+        // Until this node has dropped its own tombstones, its digests differ from those of peers that have.
         if repair.gc_progress.dropped_up_to() < ring.floor().in_force && ring.is_stable() {
             continue;
         }
+
         let mut found = PulledDifferences::new();
         for (source, partitions) in shared_partitions_by_peer(&ring, repair.id) {
             for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
@@ -196,6 +200,7 @@ async fn local_digests(
             while let Some(partition) = left.pop() {
                 match storage.digest(partition) {
                     Ok(Some(digest)) => drop(found.insert(partition, digest)),
+                    // After a restart the store computes a digest a few records per call, so it is asked again.
                     Ok(None) => left.push(partition),
                     Err(_) => {}
                 }
@@ -206,6 +211,7 @@ async fn local_digests(
             (left, found)
         };
         (left, found) = repair.tasks.run_blocking("digests", count).await?;
+
         if left.is_empty() {
             return Some(found);
         }

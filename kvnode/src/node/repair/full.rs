@@ -79,13 +79,16 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
     let me = repair.id;
     let held: Vec<PartitionId> = ring.partitions_of(me).collect();
     *repair.full_repair.lock() = RepairView { number, running: true, partitions: held.len(), ..RepairView::default() };
+
     let least_rest = if is_urgent { MIN_PAUSE_FACTOR } else { BACKGROUND_PAUSE_FACTOR };
     let is_pending = ring.floor().is_pending();
+    // Before tombstone GC a replica is read only after its barrier, or a write of an earlier epoch could be missed.
     let settled = if is_pending { nodes_past_barrier(repair, ring).await } else { HashSet::new() };
     let may_read = |source| {
         let is_there = repair.members.is_usable(source) && repair.peers.is_connected(source);
         is_there && (settled.contains(&source) || !is_pending)
     };
+
     let mut groups = group_by_sources(ring, me, &held).into_iter();
     while !groups.as_slice().is_empty() {
         let is_hurried = is_pending && repair.gc_progress.is_hurried.load(Ordering::Relaxed);
@@ -93,15 +96,18 @@ async fn repair_all(repair: &Arc<Repair>, ring: &RingEpoch, number: u64, is_urge
         let next = groups.by_ref().take(if is_hurried { HURRIED_PULLS } else { 1 });
         let pulls: Vec<_> = next.map(|group| repair_group(repair, ring, group, pause_factor, &may_read)).collect();
         let results = join_all(pulls).await;
+
         if repair.replica.epoch_number() != ring.number() || *repair.full_repair_requests.borrow() != number {
             return false;
         }
+
         let mut view = repair.full_repair.lock();
         for GroupResult { partitions, taken, is_whole } in results {
             view.taken += taken;
             *(if is_whole { &mut view.compared } else { &mut view.unread }) += partitions;
         }
     }
+
     let mut view = repair.full_repair.lock();
     (view.running, view.finished_micros) = (false, clock::wall_micros());
     if view.unread == 0 {
@@ -130,6 +136,7 @@ async fn repair_group(
 ) -> GroupResult {
     let mut result = GroupResult { partitions: partitions.len(), taken: 0, is_whole: true };
     let Some(first) = partitions.first() else { return result };
+
     for source in PartitionMerge::start(ring, repair.id, *first).missing() {
         let pull = PartitionPull {
             repair,

@@ -108,24 +108,30 @@ async fn deliver(repair: &Arc<Repair>, target: NodeId, skipped: &mut SkippedHint
             Ok::<_, ReadError>((page, over))
         };
         let Some(Ok((page, over))) = repair.tasks.run_blocking("hints", read).await else { return };
+
         if page.damaged > 0 {
             tracing::warn!(%target, hints = page.damaged, "some hints are corrupt, so their whole partitions are sent instead");
         }
         let Some(last) = page.last else { break };
         after = Some(last);
+
         let (mut rest, obsolete) = split_obsolete(repair, target, page.hints, &over);
         repair.storage.remove_hints(target, obsolete);
         rest.retain(|(partition, key, _)| !skipped.hints.contains(&(*partition, key.clone())));
+
         let outcome = send_in_parts(repair, target, epoch, rest, skipped).await;
         repair.metrics.hints_delivered.inc_by(outcome.written.len() as u64);
         let delivered = outcome.written.into_iter().map(|(partition, key, record)| (partition, key, record.stamp));
         repair.storage.remove_hints(target, delivered.collect());
         skipped.hints.extend(outcome.refused.into_iter().map(|(partition, key, _)| (partition, key)));
+
         if !outcome.can_continue || skipped.hints.len() >= MAX_SKIPPED_HINTS {
             return;
         }
         throttle::pause_after_hints(&repair.throttle, began.elapsed()).await;
     }
+
+    // The hints are done. A dirty partition has writes that no hint covers, so it is pushed whole.
     let Some(count) = repair.storage.hint_counts().remove(&target) else { return };
     for partition in count.dirty {
         if has_moved_away(repair, target, partition) {
@@ -217,6 +223,7 @@ async fn push_partition(
             // Stale, not rebuilt yet, or the epoch has just changed.
             Err(_) => return PushResult::Partial,
         }
+
         let (storage, epoch, began) = (repair.storage.clone(), ring.number(), clock::monotonic_now());
         let scan = move || storage.scan_intact(partition, &start, MAX_WRITE_MANY);
         let Some(Ok(page)) = repair.tasks.run_blocking("partition push", scan).await else {
@@ -225,9 +232,11 @@ async fn push_partition(
         if page.damaged > 0 {
             tracing::warn!(%target, %partition, records = page.damaged, "skipped corrupt records; other replicas must supply them");
         }
+
         let Some((last, _)) = page.items.last() else { return pushed };
         start = successor_key(last.as_bytes());
         let records = page.items.into_iter().map(|(key, record)| (partition, key, record)).collect();
+
         let outcome = send_in_parts(repair, target, epoch, records, skipped).await;
         if !outcome.can_continue {
             return PushResult::TargetUnavailable;
@@ -235,6 +244,7 @@ async fn push_partition(
         if !outcome.refused.is_empty() {
             pushed = PushResult::Partial;
         }
+
         if !page.more {
             return pushed;
         }
@@ -255,11 +265,13 @@ async fn send_in_parts(
         let rest = cut_to_bytes(&mut records, BATCH_BYTES);
         parts.push(std::mem::replace(&mut records, rest));
     }
+
     let mut delivery = HintDelivery::new(parts);
     while let Some(part) = delivery.next() {
         let reply = send(repair, target, epoch, part).await;
         delivery.on_reply(reply);
     }
+
     let outcome = delivery.outcome;
     if outcome.refuses_all {
         skipped.backoff_until = Some(clock::monotonic_now() + TARGET_BACKOFF);

@@ -153,7 +153,9 @@ impl PartitionPull<'_> {
             let PulledPage { items, more, next, began } = self.page(PullDataKind::Records, start, end, false).await?;
             let newer = self.newer_keys(&items).await?;
             self.pause(began).await;
+
             if self.known == LocalCompleteness::Whole && self.repair.storage.disk_full() {
+                // The page has no values, but its tombstones are complete records and need no second fetch.
                 let is_newer = |(key, _): &(Key, Record)| newer.binary_search(key).is_ok();
                 let (values, tombstones): (Vec<_>, Vec<_>) =
                     items.into_iter().filter(is_newer).partition(|(_, record)| record.version().is_value);
@@ -167,6 +169,7 @@ impl PartitionPull<'_> {
             } else {
                 self.copy_keys(&newer).await?;
             }
+
             self.note_progress(start, &next, end);
             (*start, taken) = (next, taken + newer.len());
             if !more {
@@ -231,10 +234,12 @@ impl PartitionPull<'_> {
                 PullDataKind::Records => PeerRequest::Scan(scan),
                 PullDataKind::Votes => PeerRequest::ScanVotes(scan),
             };
+
             let began = clock::monotonic_now();
             let reply =
                 self.repair.peers.request(self.source, &request, TrafficClass::Sync, began + PAGE_TIMEOUT).await;
             if let Ok(PeerReply::Scanned { mut items, more }) = reply {
+                // The cursor is taken before the corruption markers are removed, so that it moves past them too.
                 let next = items.last().map(|(key, _)| Bytes::from(successor_key(key.as_bytes())));
                 if self.skips_corrupt {
                     self.log_markers(start, &items).await;
@@ -243,6 +248,7 @@ impl PartitionPull<'_> {
                 let began = (more || items.len() > MAX_SINGLE_FETCHES).then_some(began);
                 return Some(PulledPage { next: next.or_else(|| (!more).then(|| start.clone()))?, items, more, began });
             }
+
             if attempt > PAGE_RETRIES || self.repair.replica.epoch_number() != self.ring.number() {
                 return None;
             }
@@ -320,10 +326,12 @@ impl PartitionPull<'_> {
         if self.known != LocalCompleteness::Whole && self.repair.storage.disk_full() {
             return false;
         }
+
         let bytes: usize = items.iter().map(|(key, record)| key.as_bytes().len() + record.value_bytes()).sum();
         self.repair.metrics.transferred_bytes.inc_by(bytes as u64);
         let items = items.into_iter().filter(|(_, record)| self.should_store(record));
         let items: Vec<_> = items.map(|(key, record)| (self.ring.partition_of(&key), key, record)).collect();
+
         let (done, stored) = tokio::sync::oneshot::channel();
         let done = move |result| drop(done.send(result));
         {
@@ -349,6 +357,7 @@ impl PartitionPull<'_> {
                 PullDataKind::Votes => self.repair.storage.take_over_votes(items, done),
             }
         }
+
         matches!(stored.await, Ok(Ok(())))
     }
 }

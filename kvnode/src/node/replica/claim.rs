@@ -70,27 +70,33 @@ async fn verify_and_serve(replica: &Arc<Replica>, claim: &NodeIdClaim) {
 async fn await_peer_reports(replica: &Arc<Replica>, claim: &NodeIdClaim) {
     let began = clock::monotonic_now();
     let (mut last_query, mut connected) = (began, None);
+
     loop {
         let now = clock::monotonic_now();
         let doubts = claim.doubts();
         if replica.has_connected_quorums() {
             let since = *connected.get_or_insert(now);
             let formed = replica.ring().is_some() || claim.process().start == 1 || now - began >= NO_RING_WAIT;
+            // A peer that is on its second connection attempt has failed the first, and is not waited for.
             let all = replica.peers.statistics().iter().all(|peer| peer.connected || peer.attempts > 1);
             if doubts.is_empty() && formed && (all || now - since >= REMAINING_PEERS_TIMEOUT) {
                 return;
             }
         }
+
         if now - began >= QUORUM_WAIT_TIMEOUT {
             return;
         }
+
         if !doubts.is_empty() && now - last_query >= REQUERY_INTERVAL {
             last_query = now;
+            // The report comes with the repeated handshake. The request is only a placeholder.
             let again = doubts
                 .into_iter()
                 .map(|peer| replica.peers.greet(peer, &PeerRequest::FetchEpoch, now + REQUERY_INTERVAL));
             futures_util::future::join_all(again).await;
         }
+
         clock::sleep(POLL_INTERVAL).await;
     }
 }

@@ -121,6 +121,7 @@ pub(in crate::node) fn write_many(
         }
         replica.observe(record.stamp);
     }
+
     let later = Arc::clone(replica);
     let written = records.iter().map(|(partition, key, record)| (*partition, key.clone(), record.stamp));
     let written: Vec<_> = written.collect();

@@ -37,8 +37,11 @@ where
     if missing == 0 {
         return done(Vec::new());
     }
+
     let collected = ReplyCollector { replies: vec![None; missing], missing, read_bytes: 0, done: Some(done) };
     let collected = Arc::new(Mutex::new(collected));
+
+    // The epoch must stay pinned from the first fence check until the changes are in the store's queue.
     let _same_ring = replica.pin_epoch();
     let (mut changes, mut admitted) = (Vec::new(), Vec::new());
     for (index, (epoch, request)) in requests.into_iter().enumerate() {
@@ -49,6 +52,7 @@ where
                 continue;
             }
         };
+
         let (partition, key, change) = match request {
             ReplicaRequest::Write { partition, key, record } => (partition, key, KeyChange::Write(record)),
             ReplicaRequest::Prepare { partition, key, ballot } => (partition, key, KeyChange::Vote(ballot, None)),
@@ -69,6 +73,7 @@ where
                 continue;
             }
         };
+
         if changes.is_empty() {
             changes.reserve(missing - index);
             admitted.reserve(missing - index);
@@ -76,6 +81,7 @@ where
         admitted.push((index, admission));
         changes.push((partition, key, change));
     }
+
     if changes.is_empty() {
         return;
     }

@@ -78,6 +78,8 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
             return Ok(());
         }
     }
+
+    // Stale partitions are marked before the epoch is stored, so that a crash in between cannot hide their old data.
     cleanup::mark_stale(state, &ring).await.ok_or(AdoptError::Store)?;
     let (done, stored) = tokio::sync::oneshot::channel();
     state.storage.put_document(EPOCH_DOCUMENT, ring.to_bytes(), move |result| drop(done.send(result)));
@@ -85,15 +87,18 @@ pub(in crate::node) async fn adopt(state: &Arc<RingState>, ring: RingEpoch) -> R
         Ok(Ok(())) => {}
         _ => return Err(AdoptError::Store),
     }
+
     history::add(state, state.replica.ring().as_deref(), &ring);
     tracing::info!(epoch = %ring.number(), cluster = %ring.cluster(), nodes = ring.nodes().len(), "ring adopted");
     if ring.kind() == EpochKind::Forced {
         tracing::error!(epoch = %ring.number(), "an operator forced this ring: acknowledged writes may be lost");
     }
+
     // Not for an epoch that is loaded at a start: other replicas may have read this one under it already.
     if ring.floor().is_pending() {
         state.storage.begin_gc_run(ring.floor().announced, ring.number());
     }
+
     install(state, ring);
     Ok(())
 }
@@ -124,6 +129,7 @@ fn refresh_peers(state: &Arc<RingState>) {
     let this = state.id;
     let (mut absent, mut draining) = (HashMap::new(), HashSet::new());
     let mut peers: Vec<PeerAddress> = Vec::new();
+
     let ring = state.replica.ring();
     let replaced = |record: &MemberRecord| is_replaced(ring.as_deref(), record);
     for record in members.iter().filter(|record| record.member.id != this && !replaced(record)) {
@@ -136,6 +142,8 @@ fn refresh_peers(state: &Arc<RingState>) {
         let address = record.member.addresses.peer.to_string();
         peers.push(PeerAddress { id, name: record.member.name.clone(), address });
     }
+
+    // A ring node that gossip does not know is dialled at the address that the ring records.
     let known: HashSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     for node in ring.iter().flat_map(|ring| ring.nodes()) {
         if node.id != this && !known.contains(&node.id) {
@@ -143,14 +151,17 @@ fn refresh_peers(state: &Arc<RingState>) {
             peers.push(PeerAddress { id: node.id, name: node.name.clone(), address: node.peer.to_string() });
         }
     }
+
     // A node that lost its store is still listed under its old id, and must not dial itself.
     let local = state.members.gossip.local();
     let address = local.addresses.peer.to_string();
     peers.retain(|peer| peer.name != local.name || peer.address != address);
+
     let same_zone = members.iter().filter(|record| record.member.zone == local.zone);
     state.members.local.traffic.set_same_zone_peers(same_zone.map(|record| record.member.id).collect());
     state.peers.set_peers(peers);
     state.members.set_liveness(absent, draining);
+
     let neighbours = neighbours::choose(this, &members, ring.as_deref());
     // A power cut closes no connection, so the connections to doubted peers must be tested.
     let doubted = members.iter().filter(|record| record.state != State::Alive).map(|record| record.member.id);

@@ -82,6 +82,7 @@ pub(in crate::node) async fn propose(
     if let Some(ring) = state.replica.ring() {
         return check_existing_ring(&ring, &params);
     }
+
     if let Some(quarantined) = state.storage.quarantined() {
         // The node could form a ring of one by itself, which would look healthy despite the lost data.
         let dir = quarantined.folder.parent().unwrap_or(&quarantined.folder).display();
@@ -92,9 +93,11 @@ pub(in crate::node) async fn propose(
         );
         return Err(BootstrapError::NotAgreed { reason });
     }
+
     let proposal = Arc::new(build_first_epoch(state, &params)?);
     let above = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;
     let (mut proposer, mut step) = FirstEpochProposer::start(state.id, proposal, above);
+
     let mut proposed = false;
     loop {
         proposed |= sends_accept_or_commit(&step);

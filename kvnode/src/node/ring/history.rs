@@ -58,18 +58,21 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
         let more = nodes.len().saturating_sub(MAX_LISTED_NAMES);
         first.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
     };
+
     if ring.kind() == EpochKind::Forced {
         let mut lost: Vec<&RingNode> = ring.nodes().iter().filter(|node| ring.rebuild_of(node.id).is_some()).collect();
         lost.sort_by_key(|node| &node.name);
         return format!("FORCED by an operator after the loss of {}; acknowledged writes may be lost", names(lost));
     }
     let Some(before) = before else { return format!("first known ring: {} nodes", ring.nodes().len()) };
+
     let mut parts = Vec::new();
     let mut add_part = |prefix: &str, suffix: &str, nodes: Vec<&RingNode>| {
         if !nodes.is_empty() {
             parts.push(format!("{prefix}{}{suffix}", names(nodes)));
         }
     };
+
     let is_named = |ring: &RingEpoch, name: &NodeName| ring.node_named(name).is_some();
     add_part("added ", "", ring.nodes().iter().filter(|node| !is_named(before, &node.name)).collect());
     add_part("removed ", "", before.nodes().iter().filter(|node| !is_named(ring, &node.name)).collect());
@@ -77,6 +80,7 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
     add_part("rebuilding ", " after data loss", ring.nodes().iter().filter(came_back).collect());
     let done = |node: &&RingNode| before.rebuild_of(node.id).is_some() && ring.rebuild_of(node.id).is_none();
     add_part("rebuilt ", "", ring.nodes().iter().filter(done).collect());
+
     let arrived = |node: &&RingNode| {
         let mut moved = before.moving_to(node.id);
         moved.next().is_some_and(|partition| ring.replicas(partition).any(|holder| holder.id == node.id))
@@ -87,10 +91,12 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
         if receivers.len() == 1 { " received its partitions" } else { " received their partitions" },
         receivers,
     );
+
     for (state, what) in [(NodeState::Draining, "draining "), (NodeState::Leaving, "decommissioning ")] {
         let turned = |node: &&RingNode| node.state == state && before.node(node.id).is_some_and(|it| it.state != state);
         add_part(what, "", ring.nodes().iter().filter(turned).collect());
     }
+
     let begins = ring.rebalance().filter(|rebalance| rebalance.since == ring.number());
     match (begins, ring.rebalance()) {
         (Some(rebalance), _) => parts.push(format!("{} partitions begin to move", rebalance.moves.len())),
@@ -102,6 +108,7 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
         }
         _ => {}
     }
+
     if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
 }
 

@@ -25,6 +25,7 @@ pub(in crate::node) async fn execute_ring_change(
     if change.epoch.is_some_and(|epoch| epoch != ring.number()) {
         return Err(RingChangeError::MovedOn { current: ring.number() });
     }
+
     let refused = |reason: String| RingChangeError::Refused { reason };
     let author = agreement::local_epoch_author(state);
     if change.abort {
@@ -32,21 +33,26 @@ pub(in crate::node) async fn execute_ring_change(
         propose_epoch(state, &ring, next).await?;
         return Ok(unchanged_outcome(state, &ring));
     }
+
     let options = resolve_options(state, &ring, &change)?;
+    // An aborted rebalance stays in the ring as held, and a request that changes no node resumes it.
     let is_held = ring.rebalance().is_some_and(|rebalance| rebalance.is_held);
     if options == RebalanceNodeChanges::default() && !is_held {
         return Ok(unchanged_outcome(state, &ring));
     }
+
     let plan = rebalance::plan(&ring, &options).map_err(|error| refused(error.to_string()))?;
     if let Some(zone) = plan.loses.clone().filter(|_| !change.accept_risk && !change.dry_run) {
         return Err(RingChangeError::Risky { zone });
     }
+
     if !change.dry_run {
         let joining: Vec<NodeId> = options.join.iter().map(|node| node.id).collect();
         agreement::check_change_support(state, &ring, None, &joining).await.map_err(refused)?;
         let next = rebalance::begin(&ring, &options, author).map_err(|error| refused(error.to_string()))?;
         propose_epoch(state, &ring, next).await?;
     }
+
     Ok(outcome_from_plan(state, &ring, &options, plan))
 }
 
@@ -71,6 +77,7 @@ fn resolve_options(
         let named = members.iter().filter(|record| record.member.name == *name);
         named.max_by_key(|record| record.member_state() == MemberState::Alive)
     };
+
     let (mut options, mut missing) = (RebalanceNodeChanges::default(), Vec::new());
     for (names, wanted) in
         [(&change.add, NodeState::Active), (&change.drain, NodeState::Draining), (&change.remove, NodeState::Leaving)]
@@ -89,6 +96,7 @@ fn resolve_options(
             }
         }
     }
+
     if missing.is_empty() { Ok(options) } else { Err(RingChangeError::Missing { missing }) }
 }
 

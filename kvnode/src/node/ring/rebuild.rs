@@ -98,13 +98,17 @@ pub(in crate::node) fn pending_copy(state: &RingState) -> Option<(EpochNumber, C
 pub(in crate::node) async fn run(state: Arc<RingState>) {
     let (me, mut warned_at) = (state.id, clock::monotonic_now());
     let cursors = PullCursors::default();
+
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let Some(ring) = state.replica.ring() else { continue };
         let Some(task) = CopyTask::of(&ring, me) else { continue };
+
+        // A returning partition is emptied first, because its old rows may hold values whose tombstones are gone.
         if cleanup::remove_stale(&state, &ring).await.is_none() {
             continue;
         }
+
         cursors.lock().retain(|(since, ..), _| *since == task.since);
         if !merge_all(&state, &ring, &task, &cursors).await {
             if warned_at.elapsed() >= WARN_INTERVAL {
@@ -120,6 +124,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
             }
             continue;
         }
+
         tracing::info!(partitions = task.partitions.len(), lost = task.lost, "this node has copied all its partitions");
         let author = change::local_epoch_author(&state);
         let next = if task.lost {
@@ -127,6 +132,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
         } else {
             rebalance::complete_moves_to(&ring, me, author)
         };
+
         let decided = match next {
             Ok(next) => change::propose(&state, &ring, next).await,
             Err(reason) => Err(reason.to_string()),
@@ -179,6 +185,7 @@ async fn merge_partition_group(
     let mut sources: Vec<NodeId> = merge.missing().filter(|node| state.members.is_usable(*node)).collect();
     // Sources that are also rebuilding come last, because they may not have these partitions yet.
     sources.sort_by_key(|node| ring.rebuild_of(*node).is_some());
+
     let is_over = |merge: &PartitionMerge| merge.is_complete() || state.replica.epoch_number() != ring.number();
     let (mut failed, all_sources) = (Vec::new(), merge.missing().count());
     for source in sources {
@@ -194,9 +201,11 @@ async fn merge_partition_group(
             failed.push(source);
         }
     }
+
     if is_over(&merge) {
         return merge.is_complete();
     }
+
     // A source that is temporarily down may hold a record that is corrupt on another. If it is permanently lost, the
     // operator removes it or starts it with an empty store.
     let may_return = |node: &RingNode| {
@@ -206,6 +215,7 @@ async fn merge_partition_group(
     if ring.replicas(*first).any(may_return) {
         return false;
     }
+
     // The intact sources are too few. A node with a corrupt record waits for this copy before it gives up its store, so
     // waiting for that node would never end. Every live source is read, so that the key gets the newest intact record.
     for source in failed {
@@ -238,12 +248,14 @@ async fn pull_from_source(
     reading: SourceReadMode,
 ) -> bool {
     let which = |source: NodeId| (since, partitions.to_vec(), source);
+    // Once another source has supplied records, this one is only compared, and sends values where it is newer.
     let has_given = |source: NodeId| cursors.lock().get(&which(source)).is_some_and(|cursor| !cursor.is_empty());
     let is_second = ring.replicas(partitions[0]).any(|other| other.id != source && has_given(other.id));
     let (knows_most, passes_corrupt) = match reading {
         SourceReadMode::Intact => (is_second, false),
         SourceReadMode::PastCorrupt { is_second } => (is_second, true),
     };
+
     let known = if knows_most { LocalCompleteness::Most } else { LocalCompleteness::Nothing };
     let pull = PartitionPull {
         repair: &state.repair,
@@ -254,6 +266,8 @@ async fn pull_from_source(
         min_pause_factor: MIN_PAUSE_FACTOR,
         skips_corrupt: passes_corrupt,
     };
+
+    // The cursor is put back after a failure too, so that the next attempt resumes from it.
     let mut cursor = cursors.lock().remove(&which(source)).unwrap_or_default();
     let is_read = pull.records_from(&mut cursor).await.is_some() && pull.votes().await.is_some();
     cursors.lock().insert(which(source), cursor);

@@ -29,6 +29,7 @@ pub(in crate::node) async fn force_replacement_epoch(
 ) -> Result<RecoveryOutcome, RingChangeError> {
     let ring = state.replica.ring().ok_or(RingChangeError::NoRing)?;
     let refused = |reason: String| RingChangeError::Refused { reason };
+
     let members = state.members.gossip.members();
     let returned = replacement::find_replacements(&ring, &members).into_iter();
     let returned = returned.filter_map(|(lost, record)| Some((lost, bootstrap::ring_node(&record.member).ok()?)));
@@ -37,11 +38,13 @@ pub(in crate::node) async fn force_replacement_epoch(
     let survivors: Vec<&RingNode> = survivors.collect();
     check_all_reachable(state, &ring, survivors.iter().copied().chain(returned.iter().map(|(_, node)| node)).collect())
         .await?;
+
     let recovery::ForcedRecovery { epoch, at_risk, without_copy } =
         recovery::force(&ring, &returned, &change::local_epoch_author(state))
             .map_err(|error| refused(error.to_string()))?;
     let mut lost: Vec<NodeName> = returned.iter().map(|(_, node)| node.name.clone()).collect();
     lost.sort();
+
     if let Some(mut confirmed) = confirmed {
         confirmed.sort();
         if confirmed != lost {
@@ -54,6 +57,7 @@ pub(in crate::node) async fn force_replacement_epoch(
         let first = survivors.first().ok_or_else(|| refused("no node of the ring is left".to_owned()))?;
         install_forced_epoch(state, &ring, first.id, Arc::new(epoch)).await?;
     }
+
     let partitions = usize::from(ring.partitioner().count());
     Ok(RecoveryOutcome { epoch: state.replica.epoch_number(), lost, partitions, at_risk, without_copy })
 }
@@ -125,13 +129,16 @@ pub(in crate::node) async fn give_up_store(state: &Arc<RingState>) -> Result<(),
         return Err(GiveUpStoreError::NoRoom);
     }
     let ring = state.replica.ring().ok_or(GiveUpStoreError::NoRing)?;
+
     // An earlier attempt already removed this id from the ring.
     let Some(own) = ring.node(me) else { return Ok(()) };
+
     // The next store has no id yet. It will replace this placeholder, as after any lost disk.
     let vacancy = RingNode { id: NodeId::from_bits(rand::random()), ..own.clone() };
     let next = replace(&ring, me, vacancy, change::local_epoch_author(state));
     let next = next.map_err(|error| GiveUpStoreError::Ring(error.to_string()))?;
     change::check_change_support(state, &ring, None, &[]).await.map_err(GiveUpStoreError::Ring)?;
+
     for partitions in group_by_sources(&ring, me, &ring.partitions_of(me).collect::<Vec<_>>()) {
         let Some(&first) = partitions.first() else { continue };
         for source in PartitionMerge::start(&ring, me, first).missing() {
@@ -148,6 +155,7 @@ pub(in crate::node) async fn give_up_store(state: &Arc<RingState>) -> Result<(),
             pull.verify_readable().await.ok_or(GiveUpStoreError::Needed(first))?;
         }
     }
+
     let is_own = change::propose(state, &ring, next).await.map_err(GiveUpStoreError::Ring)?;
     is_own.then_some(()).ok_or_else(|| GiveUpStoreError::Ring("the ring has changed meanwhile".to_owned()))
 }

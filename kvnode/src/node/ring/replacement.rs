@@ -32,12 +32,14 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
     loop {
         clock::sleep(POLL_INTERVAL).await;
         drop_orphaned_hints(&state).await;
+
         let Some(ring) = state.replica.ring().filter(|ring| ring.node(state.id).is_some()) else {
             continue;
         };
         let members = state.members.gossip.members();
         let returned = find_replacements(&ring, &members);
         noticed.retain(|id, _| returned.iter().any(|(_, record)| record.member.id == *id));
+
         for (lost, record) in returned {
             let since = *noticed.entry(record.member.id).or_insert_with(clock::monotonic_now);
             if clock::monotonic_now() < proposal_time(&state, &ring, &members, since) {
@@ -48,6 +50,7 @@ pub(in crate::node) async fn run(state: Arc<RingState>) {
                 // Back off, because the cause is unlikely to clear immediately.
                 noticed.insert(record.member.id, clock::monotonic_now() + PROPOSER_STAGGER);
             }
+            // A proposal may have made `ring` outdated, so the next replacement waits for the next poll.
             break;
         }
     }

@@ -157,6 +157,7 @@ fn peer_samples(statistics: &PeerStatistics) -> Vec<MetricSample> {
     let (calls, help) = ("peer_calls", "Calls to a peer, by outcome");
     let outcome =
         |outcome, count| MetricSample::counter(calls, help, to_f64(count)).with("peer", name).with("outcome", outcome);
+
     let connected =
         MetricSample::gauge("peer_connected", "1 while calls can be sent", f64::from(u8::from(statistics.connected)));
     let mut samples = vec![
@@ -166,6 +167,7 @@ fn peer_samples(statistics: &PeerStatistics) -> Vec<MetricSample> {
         outcome("timed_out", statistics.timed_out),
         outcome("queue_full", statistics.queue_full),
     ];
+
     if let Some(latency) = statistics.latency {
         let help = "Recent read latency, by quantile";
         let of = |quantile, value: Duration| {

@@ -113,10 +113,12 @@ pub(super) fn local_failures(status: &StatusState) -> WorkFailures {
 pub(super) fn local_report(status: &StatusState) -> NodeReport {
     let (storage, ring) = (&status.storage, status.replica.ring());
     let (statistics, epoch) = (storage.statistics(), status.replica.epoch_number());
+
     let members = status.members.gossip.members();
     let is_behind =
         ring.is_some() && members.iter().any(|record| record.state.is_present() && record.member.facts.epoch > epoch);
     let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, is_behind, clock::monotonic_now());
+
     let peers = ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id).filter(|node| *node != status.id);
     let is_out_of_space = storage.is_out_of_space();
     NodeReport {

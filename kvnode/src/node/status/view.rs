@@ -28,6 +28,8 @@ const COMMITTER_STUCK: Duration = Duration::from_secs(10);
 pub(in crate::node) fn build_cluster_view(status: &Arc<StatusState>) -> ClusterView {
     let ring = status.replica.ring();
     let hints = status.storage.hint_counts();
+
+    // Every ring node starts out as dead. The gossip records then replace the entries of the nodes that gossip knows.
     let mut nodes: BTreeMap<NodeId, NodeView> = BTreeMap::new();
     for node in ring.iter().flat_map(|ring| ring.nodes()) {
         let view = NodeView {
@@ -54,11 +56,13 @@ pub(in crate::node) fn build_cluster_view(status: &Arc<StatusState>) -> ClusterV
         let in_ring = nodes.contains_key(&record.member.id);
         nodes.insert(record.member.id, build_node_view(status, record, in_ring));
     }
+
     for (id, node) in &mut nodes {
         node.hints = hints.get(id).map_or(0, |count| count.count);
     }
     let mut nodes: Vec<_> = nodes.into_values().collect();
     nodes.sort_by(|left, right| left.name.cmp(&right.name));
+
     ClusterView {
         this: status.id,
         cluster: ring.as_ref().map(|ring| ring.cluster()),
@@ -238,18 +242,22 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
         Some(ring) if ring.node(status.id).is_none() => Some(not_member.to_owned()),
         Some(_) => None,
     };
+
     let draining = status
         .members
         .is_draining()
         .then(|| "draining: the node finishes its current requests and asks for no new ones".to_owned());
+
     // A stopped engine also fails `store`, because a probe may exclude `disk`.
     let down = status.storage.is_out_of_space().then(|| "the engine ran out of space and serves no reads".to_owned());
     let is_full = status.storage.disk_full() || down.is_some();
     let full = is_full.then(|| "the disk is below its free-space floor".to_owned());
+
     let rebuild = rebuild_progress(status).map(|CopyProgress { done, all, .. }| {
         format!("its data was lost; {done} of {all} partitions are rebuilt from the other nodes")
     });
     let failing = out_of_service(&status.outcomes);
+
     let mut checks = liveness(status);
     checks.extend([
         ProbeCheck { name: "store", failure: quarantine_notice(status).or(down).or(failing.store) },

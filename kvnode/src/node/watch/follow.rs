@@ -111,17 +111,20 @@ impl AllFeedsPeriod {
         let awaits_more = began < self.awaits_all_until && follower.sources.awaits_first_poll();
         let is_covered = !awaits_more && follower.sources.is_covered();
         if is_covered && !was_open {
+            // The positions must be assumed before `rely`, after which they are ignored.
             if let Some(cursor) = hub.waiting_cursor.lock().take() {
                 follower.sources.assume_positions(&cursor, now);
             }
             follower.sources.rely();
             hub.publish_cursor(follower);
         }
+
         if follower.sources.is_doubtful(now) {
             follower.sources.rely();
             tracing::info!("changes may have been missed: watchers receive all current values again");
             hub.subscriptions.reset(Subscription::follows_all_feeds);
         }
+
         if is_covered {
             self.heard = began;
         }
@@ -129,6 +132,7 @@ impl AllFeedsPeriod {
         if lost_coverage {
             hub.subscriptions.close(Subscription::follows_all_feeds);
         }
+
         let is_open = !lost_coverage && (is_covered || was_open);
         if is_open != was_open {
             hub.is_open.send_replace(is_open);
@@ -197,6 +201,7 @@ impl FollowSession {
         if hub.watchers() > 0 {
             self.needed = began;
         }
+
         let Some(ring) = hub.replica.ring() else { return };
         let mut follower = hub.follower.lock();
         if follower.has_prefixes() {
@@ -206,6 +211,7 @@ impl FollowSession {
             // A watcher adds its scope under the lock before it checks `is_open`.
             hub.is_open.send_replace(false);
         }
+
         if follower.follow(self.all_feeds.is_some().then(|| present_members(hub)), &ring, hub.now()) {
             hub.subscriptions.wake_all();
             hub.feeds_changed.notify_waiters();
@@ -214,14 +220,17 @@ impl FollowSession {
         for node in follower.unpolled() {
             self.next_poll.entry(node).or_insert(began);
         }
+
         if follower.queue_expired(clocks::now_micros(&hub.members), hub.now()) {
             tracing::info!("expiries may have been missed: watchers receive all current values again");
             hub.subscriptions.reset_after_listing();
         }
+
         if let Some(period) = &mut self.all_feeds {
             period.check_coverage(hub, &mut follower, began);
         }
         drop(follower);
+
         let is_draining = hub.members.is_draining();
         if is_draining && !self.was_draining {
             hub.subscriptions.close(|subscription| !subscription.joined_during_drain);
@@ -249,6 +258,7 @@ impl FollowSession {
         if !follower.end_poll(poll) {
             return;
         }
+
         let last_transition = follower.sources.last_transition_of(node);
         let pause = match page {
             Some(page) => self.on_page(&mut follower, poll, page),
@@ -257,14 +267,19 @@ impl FollowSession {
                 POLL_RETRY_DELAY
             }
         };
+
+        // The watchers of single keys check their own feeds, so they are woken when one starts, fails or has a gap.
         if follower.sources.last_transition_of(node) != last_transition {
             hub.subscriptions.wake(follower.keys_on(node));
         }
         drop(follower);
+
         if !poll.may_wait {
             hub.feeds_changed.notify_waiters();
         }
+
         self.next_poll.insert(node, clock::monotonic_now() + pause);
+        // This poll may have completed the coverage, so a closed hub does not wait for the next regular refresh.
         if self.all_feeds.is_some() && !*hub.is_open.borrow() {
             self.refresh_at = clock::monotonic_now();
         }
@@ -316,6 +331,7 @@ impl FollowSession {
                 (read, found)
             }));
         }
+
         let more = follower.next_at().filter(|_| self.reads.len() < MAX_READS);
         let more = more.map(|at| self.hub.started_at + at.since_start());
         let asked = self.next_poll.values().min().copied();

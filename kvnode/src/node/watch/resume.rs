@@ -28,6 +28,7 @@ pub(super) async fn keys_changed_since(
     let mut resume = CursorResume::new(cursor, &hub.follower.lock().sources)?;
     let ask = |(node, since)| async move { (node, follow::poll_feed(hub, node, since, Duration::ZERO).await) };
     let mut pages: FuturesUnordered<_> = resume.asks().into_iter().map(ask).collect();
+
     loop {
         let next = if resume.is_covered() {
             clock::until(clock::monotonic_now() + follow::STRAGGLER_WAIT, pages.next()).await.flatten()
@@ -39,6 +40,7 @@ pub(super) async fn keys_changed_since(
             pages.push(ask((node, since)));
         }
     }
+
     let missed = resume.finish()?;
     let mut follower = hub.follower.lock();
     follower.missed(&missed.nodes, hub.now());

@@ -114,18 +114,21 @@ impl Subscriptions {
             is_closed,
             joined_during_drain,
         });
+
         let mut seats = self.seats.lock();
         let (seat, displaced) = seats.take(subscription.account.id(), Arc::clone(&subscription))?;
         for Subscription { account, .. } in displaced.as_deref().into_iter().chain([&*subscription]) {
             account.set_watchers(seats.held_by(account.id()));
         }
         drop(seats);
+
         if let Some(displaced) = displaced {
             displaced.is_closed.store(true, Ordering::Relaxed);
             displaced.woken.notify_one();
             // The evicted client may not be reading, so its task may not notice for a minute.
             self.unlist(&displaced);
         }
+
         self.by_prefix.write().entry(prefix).or_default().push(Arc::clone(&subscription));
         self.taken.notify_one();
         Some((subscription, seat))

@@ -84,11 +84,13 @@ pub(in crate::node) async fn watch(
     account: Arc<TokenAccount>,
 ) -> Result<NoticeStream, WatchError> {
     hub.replica.ring().ok_or(WatchError::NoRing)?;
+
     let is_listing = matches!(query.start, WatchStart::Present);
     let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, is_listing));
     let scope = scope::choose(&query);
     let WatchQuery { prefix, end, start } = query;
     let reads_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
+
     // This precedes the subscription, which starts the follower.
     if let WatchStart::Cursor(cursor) = &start
         && reads_feeds
@@ -96,12 +98,14 @@ pub(in crate::node) async fn watch(
     {
         *hub.waiting_cursor.lock() = Some(cursor.clone());
     }
+
     let viewer = Viewer::new(prefix, !is_listing);
     let taken = hub.subscriptions.subscribe(viewer, (scope, end), account, hub.members.is_draining());
     let (subscription, seat) = taken.ok_or(WatchError::TooMany)?;
     if hub.follower.lock().add_scope(&subscription.scope) {
         hub.polls_due.notify_one();
     }
+
     let expired_since = match &start {
         WatchStart::Cursor(cursor) => cursor.ended_by.saturating_sub(EXPIRY_MARGIN_SECONDS).saturating_mul(1_000_000),
         _ => clocks::now_micros(&hub.members),
@@ -109,17 +113,21 @@ pub(in crate::node) async fn watch(
     let (hub, (retry_step, cursors, key_feeds)) = (Arc::clone(hub), Default::default());
     let mut watcher =
         Watcher { hub, subscription, seat, expired_since, retry_step, owes_cursor: true, cursors, key_view, key_feeds };
+
     let deadline = clock::monotonic_now() + OPEN_TIMEOUT;
     if !scope::wait_for_feeds(&watcher.hub, &watcher.subscription.scope, deadline).await {
         return Err(WatchError::Unreachable);
     }
+
     let bytes = if reads_feeds { RESUME_BYTES } else { 0 };
     let ticket = watcher.admit(bytes, deadline).await.ok_or(WatchError::TooMany)?;
     watcher.begin(&start).await;
     drop(ticket);
+
     if watcher.key_feeds.is_some() && matches!(start, WatchStart::Now) {
         clock::until(deadline, watcher.read_baseline()).await.ok_or(WatchError::Unreachable)?;
     }
+
     Ok(Box::pin(stream::unfold(watcher, |mut watcher| async move { Some((watcher.next().await?, watcher)) })))
 }
 
@@ -132,6 +140,7 @@ impl Watcher {
         while !hub.follower.lock().has_ended(joined) {
             clock::sleep(JOIN_POLL_INTERVAL).await;
         }
+
         let is_recent = are_expiries_retained(self.expired_since, clocks::now_micros(&hub.members));
         if let (WatchScope::Key(key), Some(view)) = (&self.subscription.scope, &mut self.key_view) {
             // The viewer's first step reads the key, which finds every change since the cursor.
@@ -143,6 +152,7 @@ impl Watcher {
             }
             return;
         }
+
         let reading = reading.into_iter().filter(|key| self.subscription.watches(key));
         let changed = match start {
             WatchStart::Present => return,
@@ -197,6 +207,7 @@ impl Watcher {
             if self.subscription.is_closed.load(Ordering::Relaxed) {
                 return self.cursors.flush().map(|cursor| WatchNotice::Quiet(Some(cursor)));
             }
+
             let step = self.retry_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
             match step {
                 ViewerStep::Reset => {
@@ -285,18 +296,23 @@ impl Watcher {
             _ => return true,
         };
         let Some((changes, next)) = found else { return false };
+
         // A slow client can take so long to catch up that the replicas erase what it has missed.
         if matches!(step, ViewerStep::List { is_quiet: true, .. })
             && !are_expiries_retained(self.expired_since, clocks::now_micros(&self.hub.members))
         {
             self.subscription.update(Viewer::overrun);
         }
+
+        // The read gives up its turn, and its reservation is resized to the memory that the changes hold until sent.
         let bytes: usize = changes.iter().map(WatchedChange::footprint).sum();
         ticket.note_response(ENCODING_COST * bytes);
         ticket.finish();
         ticket.hold(bytes);
         let ticket = Arc::new(ticket);
         let page = changes.iter().map(|change| to_viewer_change(&change.charged_to(&ticket)));
+
+        // A follower read in flight may return an older version than this one, so the viewer is told of such keys.
         let follower = self.hub.follower.lock();
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
         let is_read = |key: &Key| follower.is_reading(key);
