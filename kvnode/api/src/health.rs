@@ -177,6 +177,7 @@ fn node_documents(facts: &Facts, conditions: &[Condition], labels: &OwnLabels<'_
             report: member.report().cloned(),
         }
     };
+
     let listed = facts.members.iter().filter(|member| member.in_ring() || facts.is_spare(member));
     let mut nodes: Vec<NodeHealth> = listed.map(document).collect();
     // Compare name lengths first, so that a10 sorts after a9.

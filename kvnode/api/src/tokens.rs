@@ -321,12 +321,14 @@ impl Tokens {
         for (index, content) in text.lines().enumerate() {
             let content = content.trim();
             let content = content.strip_prefix(EXTRA_MARKER).unwrap_or(content);
+            // An ordinary comment can begin like the next two markers, so they count only before a token's fields.
             let content = content.strip_prefix(TERMS_MARKER).filter(|rest| has_hash(rest)).unwrap_or(content);
             let content =
                 content.strip_prefix(PREFIX_MARKER).filter(|rest| is_prefix_token_line(rest)).unwrap_or(content);
             if content.is_empty() || content.starts_with('#') {
                 continue;
             }
+
             let line = index + 1;
             let entry = parse_line(content).map_err(|reason| ParseError { line, reason })?;
             if let Some(first) = owners.insert(entry.owner().to_owned(), line) {
@@ -336,9 +338,11 @@ impl Tokens {
             if entries.len() == MAX_LINES {
                 return Err(ParseError { line, reason: LineError::TooMany });
             }
+
             by_first_hash_byte.entry(entry.hash.0[0]).or_default().push(entries.len());
             entries.push(entry);
         }
+
         Ok(Self { terms: entries.iter().map(Entry::terms).collect(), entries, by_first_hash_byte })
     }
 

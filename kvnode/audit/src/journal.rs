@@ -106,12 +106,14 @@ fn operation_to_line(operation: &Operation) -> Line {
     };
     let expected = if let RecordedKind::Swap { expected, .. } = operation.kind { expected } else { None };
     let ends = if let RecordedKind::PutUntil { fades, ends, .. } = operation.kind { Some((fades, ends)) } else { None };
+
     let (outcome, found) = match operation.completion {
         Completion::Ok { .. } => (Outcome::Ok, None),
         Completion::NotApplied { .. } => (Outcome::NotApplied, None),
         Completion::NotMet { found, .. } => (Outcome::NotMet, found),
         Completion::Unknown => (Outcome::Unknown, None),
     };
+
     Line {
         client: operation.client.0,
         key: operation.key.to_string(),
@@ -170,6 +172,7 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
     ) {
         return Err("only a failed swap can have a found value");
     }
+
     let kind = match (line.op, line.value.map(ValueId)) {
         (Op::Get, observed) => RecordedKind::Get { observed },
         (Op::Swap, new) => RecordedKind::Swap { expected, new },
@@ -180,6 +183,7 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
         (Op::Delete, None) => RecordedKind::Delete,
         (Op::Delete, Some(_)) => return Err("a delete has no value"),
     };
+
     let completion = match (line.outcome, line.completed) {
         (_, Some(at)) if at < line.invoked => return Err("completed before it was invoked"),
         (Outcome::Ok, Some(at)) => Completion::Ok { at },
@@ -189,6 +193,7 @@ fn line_to_operation(line: Line) -> Result<Operation, &'static str> {
         (Outcome::Unknown, Some(_)) => return Err("an unknown outcome has no completion"),
         (_, None) => return Err("completed is missing"),
     };
+
     Ok(Operation { client: ClientId(line.client), key: line.key.into(), kind, invoked_at: line.invoked, completion })
 }
 

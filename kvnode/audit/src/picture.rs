@@ -122,6 +122,7 @@ fn label(operation: &Operation) -> String {
         RecordedKind::Delete => "delete".to_owned(),
         RecordedKind::Swap { expected, new } => format!("{} -> {}", format_value(expected), format_value(new)),
     };
+
     let (outcome, end) = match operation.completion {
         Completion::Ok { at } => ("ok", format_millis(at)),
         Completion::NotApplied { at } => ("refused", format_millis(at)),
@@ -131,6 +132,7 @@ fn label(operation: &Operation) -> String {
         }
         Completion::Unknown => ("unknown", "…".to_owned()),
     };
+
     format!(
         "client {:<3} {what:<18} {outcome:<8} {:>11}-{end:<11}",
         operation.client.0,

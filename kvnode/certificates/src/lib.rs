@@ -224,11 +224,14 @@ impl CertificateAuthority {
     ) -> Result<CertificateWithKey, Error> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = base_params(label, validity)?;
+
+        // `not_before` is backdated by the allowance, so adding that back gives the current time.
         let ca_expiry = OffsetDateTime::from_unix_timestamp(self.facts.not_after).unwrap_or(params.not_after);
         if ca_expiry < params.not_before + CLOCK_SKEW_ALLOWANCE {
             return Err(Error::ExpiredAuthority);
         }
         params.not_after = params.not_after.min(ca_expiry);
+
         hosts.sort();
         hosts.dedup();
         for host in hosts {
@@ -236,9 +239,11 @@ impl CertificateAuthority {
             let names = parsed.map_err(|_| Error::SubjectName { name: host })?.subject_alt_names;
             params.subject_alt_names.extend(names);
         }
+
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
+
         let certificate_pem = params.signed_by(&key, &self.issuer)?.pem();
         Ok(CertificateWithKey { certificate_pem, key_pem: key.serialize_pem() })
     }

@@ -78,8 +78,10 @@ impl Credentials {
             let authorize = |request: reqwest::RequestBuilder, value| request.header(header::AUTHORIZATION, value);
             reqwest::Result::Ok(connector.authorization.clone().into_iter().fold(request, authorize).send())
         };
+
         let used = self.connector(false);
         let result = send_with(&used)?.await;
+
         let is_refused = match &result {
             Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
             Err(error) => error.is_connect() && root_cause(error).starts_with(INVALID_CERTIFICATE),

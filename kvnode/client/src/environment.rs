@@ -67,6 +67,7 @@ impl Context {
         let list = lookup("KVCTL_ENDPOINT").unwrap_or_default().to_string_lossy().into_owned();
         let url = |text: &str| if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
         let endpoints: Vec<String> = list.split([',', ' ']).filter(|text| !text.is_empty()).map(url).collect();
+
         let context = match (path("KVCTL_CA_FILE"), path("KVCTL_TOKEN_FILE")) {
             (Some(_), None) => {
                 return Err(EnvironmentError::Incomplete(
@@ -76,12 +77,15 @@ impl Context {
             (Some(ca_file), Some(token_file)) if !endpoints.is_empty() => Context { endpoints, ca_file, token_file },
             (ca_file, token_file) => {
                 let base = selected_context(path)?;
+
+                // The system's roots vouch for any public host, so they would not keep the token within its cluster.
                 let is_foreign = |text: &String| !base.endpoints.iter().any(|own| own == text.trim_end_matches('/'));
                 let trusts_system = !matches!(Trust::parse(&base.ca_file), Trust::File(_));
                 if trusts_system && token_file.is_none() && endpoints.iter().any(is_foreign) {
                     let message = "the context trusts the system's roots, so other endpoints need KVCTL_TOKEN_FILE";
                     return Err(EnvironmentError::Incomplete(message.to_owned()));
                 }
+
                 Context {
                     endpoints: if endpoints.is_empty() { base.endpoints } else { endpoints },
                     ca_file: ca_file.unwrap_or(base.ca_file),

@@ -117,6 +117,7 @@ impl Client {
 
     /// Gets a response from any node, which reports the time and puts silent endpoints last.
     pub(super) async fn find_node(&self, deadline: Instant) -> Result<(), Error> {
+        // The copy has no issue time, so that these requests do not count as attempts of the caller's write.
         let (client, mut attempts) = (Self { issue_time: None, ..self.clone() }, Vec::new());
         for target in TIME_TARGETS {
             let (call, mut has_gateway) = (ApiCall::read(target), false);
@@ -136,6 +137,8 @@ impl Client {
                 };
                 attempts.push(Attempt { endpoint: endpoint.url, reason });
             }
+
+            // The next target can help only if a load balancer refused to forward this one.
             if !has_gateway {
                 break;
             }
@@ -144,6 +147,7 @@ impl Client {
                 return Ok(());
             }
         }
+
         Err(Error::Unreachable { attempts })
     }
 }

@@ -61,17 +61,21 @@ impl Client {
         loop {
             let write = self.named_write(name, &Precondition::Absent, Some(value.clone()), &options_with_ttl(ttl))?;
             let sent = clock::monotonic_now();
+
             // If this future is dropped or fails, dropping the lock frees whatever the write may have taken.
             let mut lock = Lock::unacquired(self, name, value.clone(), ttl).release_on_drop();
             let (write, _) = lock.renewal.insert((write, sent));
             let decided = lock.client.retry_until_decided(write, attempt_timeout_for_ttl(ttl), deadline).await;
+            // A write of unknown outcome stays pending, so that the cleanup can learn its ETag and delete the key.
             if !decided.as_ref().is_err_and(|error| error.outcome() == Outcome::Unknown) {
                 lock.renewal = None;
             }
+
             let response = decided?;
             let token = response.version();
             let Changed::Done(receipt) = parse_conditional_result(response)? else { return Ok(None) };
             (lock.etag, lock.token, lock.lease_start) = (receipt.etag, token?, Some(sent));
+
             // The response may have come so late that little or nothing of the lease is left.
             if clock::monotonic_now() < sent + ttl / 3 || lock.renew().await.is_ok() {
                 lock.releases_on_drop = false;
@@ -128,6 +132,7 @@ impl Client {
                     Err(error) => return Err(error),
                 }
             }
+
             let key = ahead.as_deref().unwrap_or(name);
             if watch.key != key {
                 watch = KeyWatch::new(self, key);
@@ -256,6 +261,7 @@ impl Lock {
     pub async fn renew(&mut self) -> Result<(), Lost> {
         let lease_start = self.lease_start.ok_or(Lost)?;
         clock::sleep((lease_start + self.ttl / 3).saturating_duration_since(clock::monotonic_now())).await;
+
         while !self.remaining().is_zero() {
             if self.renewal.is_none() {
                 let (precondition, put) = (Precondition::Is(self.etag.clone()), options_with_ttl(self.ttl));
@@ -269,6 +275,7 @@ impl Lock {
                 write.may_reissue = true;
                 self.renewal = Some((write, clock::monotonic_now()));
             }
+
             match self.settle_renewal(lease_start + self.ttl).await {
                 // A late success does not revive a lock whose lease has expired.
                 Ok(Some(sent)) if !self.remaining().is_zero() => {
@@ -285,6 +292,7 @@ impl Lock {
                 }
             }
         }
+
         self.lease_start = None;
         Err(Lost)
     }

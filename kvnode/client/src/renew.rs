@@ -51,10 +51,12 @@ impl Client {
             // Not safe to retry: a successful first attempt changes the ETag.
             is_read: false,
         };
+
         let response = self.send(&call).await?;
         let endpoint = response.endpoint.clone();
         let missing_result = response.bad_response_error("the response has no result".to_owned());
         let result = response.json::<BatchResponse>()?.results.pop();
+
         match result.map(|result| (result.status, result.etag, result.problem)) {
             Some((200..=299, Some(etag), _)) => Ok(Renewed::Done { etag }),
             Some((404, ..)) => Ok(Renewed::Absent),

@@ -53,12 +53,14 @@ impl<'a> Round<'a> {
         let key = client.key_to_locate(call);
         let untried = VecDeque::from(client.table().ordered_for(client.order, key));
         let may_reconnect = client.may_be_balanced && untried.iter().all(|endpoint| endpoint.url == untried[0].url);
+
         let delay = if call.is_bulk() { BULK_HEDGE_DELAY } else { client.table().hedge_delay() };
         let hedge_delay = if may_reconnect && untried.len() == 1 {
             delay.max(MAX_HEDGE_DELAY)
         } else {
             delay.min(client.timeout / 4)
         };
+
         Self {
             client,
             target,
@@ -80,6 +82,7 @@ impl<'a> Round<'a> {
         if let Some(endpoint) = self.untried.pop_front() {
             self.launch(endpoint);
         }
+
         let (number, head) = loop {
             let Some(hedge_at) = self.hedge_at else { break self.attempts.next().await? };
             match clock::until(hedge_at, self.attempts.next()).await {
@@ -87,6 +90,7 @@ impl<'a> Round<'a> {
                 None => self.hedge(),
             }
         };
+
         let ((endpoint, started), now) = (self.pending.remove(&number)?, clock::monotonic_now());
         match &head {
             Ok(response) if !matches!(response.status().as_u16(), 502..=504) => {
@@ -98,6 +102,7 @@ impl<'a> Round<'a> {
                 }
                 self.has_response = true;
             }
+            // The connection timed out. Behind a load balancer, a new one may reach another node.
             Err(AttemptError::NotSent(_)) if now >= started + CONNECT_TIMEOUT => {
                 self.client.table().record_failure(&endpoint, now);
                 // An attempt that the deadline cuts short would make the outcome of a write unknown.
@@ -109,9 +114,11 @@ impl<'a> Round<'a> {
                 }
             }
             Err(AttemptError::Lost(_)) if now >= self.deadline => self.record_silence(&endpoint, started),
+            // An attempt that began after the deadline was never sent, so its endpoint is not blamed.
             _ if started < self.deadline => self.client.table().record_failure(&endpoint, now),
             _ => {}
         }
+
         Some((endpoint, head))
     }
 
@@ -207,11 +214,13 @@ impl Client {
         if now >= deadline {
             return Err(AttemptError::NotSent("the deadline had already passed".to_owned()));
         }
+
         let issued = self.issue_time.as_ref().and_then(|time| time.begin_attempt(self.cluster_time().seconds_at(now)));
         let locates = self.key_to_locate(call).is_some();
         let sending = self.credentials.send(self.pool, &call.method, endpoint, target, |request| {
             complete_request(request, call, issued, locates)
         });
+
         match clock::until(deadline, sending).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.is_connect() || error.is_builder() => {

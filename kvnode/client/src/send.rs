@@ -40,6 +40,7 @@ impl Client {
     pub(super) async fn send(&self, call: &ApiCall) -> Result<BufferedResponse, Error> {
         let deadline = clock::monotonic_now() + self.timeout;
         let _slot = self.wait_for_slot(call, deadline).await?;
+
         self.resolve_if_due().await;
         if call.is_on_keys() {
             self.refresh_if_due();
@@ -49,12 +50,15 @@ impl Client {
                 Box::pin(self.find_node(deadline)).await?;
             }
         }
+
+        // A node of release 0.2.0 or older refuses a key in the query, and then gets the original path below.
         if let Some(target) = key_in_query::rewrite_target(&call.path_and_query) {
             let response = self.send_to(&target, call, deadline).await?;
             if !key_in_query::is_unsupported(&response) {
                 return Ok(response);
             }
         }
+
         let relayed = self
             .relay_target
             .as_ref()
@@ -105,6 +109,7 @@ impl Client {
     ) -> Option<Result<BufferedResponse, Error>> {
         let (mut round, mut refusal) = (Round::new(self, target, call, deadline), None);
         failures.is_worth_another_round = false;
+
         while let Some((endpoint, head)) = round.next_result().await {
             let (error, cause) = match BufferedResponse::read(&endpoint.url, head, call, deadline).await {
                 Ok(response) => {
@@ -146,6 +151,7 @@ impl Client {
                     return Some(Err(Error::BadAnswer { endpoint: endpoint.url, reason, outcome }));
                 }
             };
+
             if !self.may_retry(call, &error) {
                 return Some(Err(error));
             }
@@ -154,6 +160,8 @@ impl Client {
                 failures.error = Some(error);
             }
         }
+
+        // A refusal is the result only if no other attempt may have been applied.
         let refusal = refusal?;
         if failures.is_in_doubt(call) { failures.error.take().map(Err) } else { Some(Ok(refusal)) }
     }

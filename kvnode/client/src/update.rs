@@ -114,23 +114,27 @@ impl Client {
         while clock::monotonic_now() < deadline {
             let found = self.get(key, Options::default()).await.map_err(WriteError::NotApplied)?;
             let value = change(found.as_ref().map(|found| &found.value[..])).map(Bytes::from);
+
             let has_ttl = found.as_ref().is_some_and(|found| found.expires_at.is_some());
             let (precondition, content_type) = match found {
                 Some(found) => (Precondition::Is(found.etag), found.content_type),
                 None if value.is_none() => return Ok(None),
                 None => (Precondition::Absent, None),
             };
+
             let put = PutOptions { content_type, ..PutOptions::default() };
             let changed = match value.clone() {
                 Some(value) if has_ttl => self.put_keeping_ttl(key, value, &put, Some(&precondition)).await?,
                 value => self.compare_and_set(key, &precondition, value, &put).await?,
             };
+
             if let Changed::Done(_) = changed {
                 return Ok(value);
             }
             clock::sleep(pause.mul_f64(rand::random())).await;
             pause = (pause * 2).min(MAX_CONFLICT_BACKOFF);
         }
+
         Err(WriteError::Contended)
     }
 
@@ -166,6 +170,7 @@ impl Client {
             let is_hedged = has_choice && self.cluster_time().seconds_at(deadline).is_some();
             let timeout = if is_hedged { attempt_timeout.max(DEFAULT_ATTEMPT_TIMEOUT) } else { attempt_timeout };
             let timeout = timeout.min(deadline.saturating_duration_since(clock::monotonic_now()));
+
             let client = Self { timeout, issue_time: Some(write.issued.clone()), ..self.clone() };
             let mut error = match client.send(&write.call).await {
                 Ok(response) if response.status.is_success() || response.status == StatusCode::PRECONDITION_FAILED => {
@@ -174,6 +179,9 @@ impl Client {
                 Ok(response) => response.into_error(),
                 Err(error) => error,
             };
+
+            // A stale write needs a new issue time, with which nodes may treat it as a new write. Unless the caller
+            // allows that, it gets one only if no earlier attempt may have arrived.
             if let Error::Refused { problem, .. } = &mut error
                 && is_stale(problem)
             {
@@ -185,6 +193,7 @@ impl Client {
                     problem.outcome = Outcome::NotApplied;
                 }
             }
+
             // A later refusal does not undo an attempt that may have been applied.
             if !is_temporary(&error) || error.is_untrusted() || !backoff.wait().await {
                 return Err(unknown.unwrap_or(error));

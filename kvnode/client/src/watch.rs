@@ -115,15 +115,20 @@ impl Watching {
     async fn read_chunk(&mut self) -> Result<(), Error> {
         self.client.refresh_if_due();
         let Some((endpoint, stream)) = &mut self.stream else {
+            // The old stream may have ended in the middle of an event.
             self.buffer.clear();
             self.stream = Some(self.open().await?);
             self.last_data = clock::monotonic_now();
             return Ok(());
         };
+
         let read = clock::until(clock::monotonic_now() + CHECK_INTERVAL, stream.chunk()).await;
         let (now, mut table) = (clock::monotonic_now(), self.client.table());
+        // A failure that another call recorded ends the stream early, if no data has arrived since and another
+        // endpoint is now preferred.
         let has_failed = table.failed_at(endpoint).is_some_and(|at| self.last_data < at && at + CHECK_INTERVAL < now)
             && table.ordered(self.client.order)[0] != *endpoint;
+
         match read {
             Some(Ok(Some(chunk))) if self.buffer.len() + chunk.len() <= MAX_EVENT_BYTES => {
                 self.buffer.extend_from_slice(&chunk);
@@ -175,12 +180,15 @@ impl Watching {
         pairs.extend((!self.with_present).then(|| ("present", "false".to_owned())));
         pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));
         let call = ApiCall::read(with_query("/v1/kv".to_owned(), &pairs));
+
         let mut round = Round::new(client, &call.path_and_query, &call, deadline);
         while let Some((endpoint, head)) = round.next_result().await {
             let other = match head {
                 Ok(response) if response.status() == StatusCode::OK => return Ok((endpoint, response)),
                 other => other,
             };
+
+            // Only a refusal is read to its end, because the body of an accepted watch is the stream itself.
             match BufferedResponse::read(&endpoint.url, other, &call, deadline).await {
                 Ok(buffered) => {
                     let Some(cause) = buffered.unavailability_source() else {
@@ -193,6 +201,7 @@ impl Watching {
                 Err(error) => attempts.push(Attempt { endpoint: endpoint.url, reason: error.to_string() }),
             }
         }
+
         Err(refused.unwrap_or(Error::Unreachable { attempts }))
     }
 }

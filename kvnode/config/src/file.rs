@@ -22,9 +22,11 @@ pub fn collect_settings(path: &str, text: &str, settings: &mut RawSettings, erro
             return;
         }
     };
+
     for (name, item) in document.as_table().iter() {
         let offset = document.as_table().key(name).and_then(toml_edit::Key::span).map_or(0, |span| span.start);
         let place = location_at(path, text, offset);
+
         let name = match ALIASES.iter().find(|(alias, _)| *alias == name) {
             Some((_, setting)) if document.as_table().contains_key(setting) => {
                 let problem = format!("this is another name for {setting}, which is set too; remove one of them");
@@ -34,6 +36,7 @@ pub fn collect_settings(path: &str, text: &str, settings: &mut RawSettings, erro
             Some((_, setting)) => setting,
             None => name,
         };
+
         match read_setting(name, item) {
             Ok((setting, texts)) => settings.set(setting, texts, place),
             Err(problem) => errors.push(ConfigError { place, setting: name.to_owned(), problem }),

@@ -296,6 +296,7 @@ impl RunFlags {
                 settings.set(name, vec![text], SettingLocation::Flag(name.to_owned()));
             }
         }
+
         let lists = [
             ("join", self.join),
             ("bootstrap", self.bootstrap),
@@ -307,6 +308,7 @@ impl RunFlags {
                 settings.set(name, texts, SettingLocation::Flag(name.to_owned()));
             }
         }
+
         if self.container {
             add_container_defaults(settings);
         }

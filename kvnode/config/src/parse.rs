@@ -56,15 +56,18 @@ impl SettingsParser<'_> {
         if data_dir.is_none() {
             self.error("data-dir", "required: the directory that holds the store".to_owned());
         }
+
         let addresses = self.addresses();
         let credentials = self.credentials();
         let authentication = self.authentication(addresses.as_ref());
         let join = self.join();
+        // With a ca-file, `credentials` has already reported the files that are missing.
         if !join.is_empty() && credentials.is_none() && self.settings.get("ca-file").is_none() {
             let message =
                 "needs the cluster's ca-file, cert-file, key-file and gossip-key-file (kvnode make-credentials)";
             self.error("join", message.to_owned());
         }
+
         let config = Config {
             name: self.label("name", "n1")?,
             zone: self.label("zone", "a")?,
@@ -182,18 +185,21 @@ impl SettingsParser<'_> {
         let listen_api = self.listen_api();
         let listen_peer = self.address("listen-peer", loopback(7946));
         let listen_gossip = self.address("listen-gossip", loopback(7947));
+
         let shared_ip = self.value("advertise-address", None, |text| match parse_ip(text) {
             Some(ip) if !ip.is_unspecified() => Ok(Some(ip)),
             _ => Err(format!("expected an IP address of this host without a port, found {text:?}")),
         });
         let mut advertised = |name, listen: SocketAddr| {
             let address = self.address(name, shared_ip.map_or(listen, |ip| SocketAddr::new(ip, listen.port())));
+            // A wildcard inherited from the listener means that the address is detected, so only a given one is wrong.
             let given = self.settings.get(name).and_then(|value| value.texts.first()?.parse::<SocketAddr>().ok());
             if given.is_some_and(|given| given.ip().is_unspecified()) {
                 self.error(name, format!("{address} cannot be reached by others; name an address of this host"));
             }
             address
         };
+
         let addresses = Addresses {
             listen_api,
             listen_peer,
@@ -202,6 +208,7 @@ impl SettingsParser<'_> {
             advertise_peer: advertised("advertise-peer", listen_peer),
             advertise_gossip: advertised("advertise-gossip", listen_gossip),
         };
+
         if listen_api == listen_peer {
             self.error("listen-peer", format!("{listen_peer} is already listen-api"));
         }

@@ -14,6 +14,7 @@ pub(super) fn conditions(facts: &Facts) -> Vec<Condition> {
     if facts.epoch == 0 {
         return vec![no_ring_condition(facts)];
     }
+
     let mut conditions = Vec::new();
     for (index, member) in facts.members.iter().enumerate() {
         if !member.in_ring() {

@@ -19,10 +19,12 @@ pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) 
         let summary = "reads and writes are refused".to_owned();
         return (Availability { summary, ..Availability::default() }, NextFailure::default());
     }
+
     let (readable, writable) =
         (usable_by_partition(facts, Member::serves), usable_by_partition(facts, Member::accepts_values));
     let below_quorum = |all: &[Vec<ReplicaMembers<'_>>]| all.iter().filter(|replicas| replicas.len() < quorum).count();
     let (unreadable, unwritable) = (below_quorum(&readable), below_quorum(&writable));
+
     // Read repair writes the newest value to a quorum, which here must include a replica with a full disk.
     let needs_full_replica = readable.iter().zip(&writable).any(|(readable, writable)| {
         writable.len() < quorum
@@ -30,12 +32,14 @@ pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) 
             && readable.iter().flatten().any(|it| it.has_full_disk())
     });
     let reads = if needs_full_replica { "reads can fail for keys that a full node lacks" } else { "reads work" };
+    // Every unreadable partition is also unwritable, so the difference is those that refuse only writes.
     let summary = match (unreadable, unwritable - unreadable) {
         (0, 0) => "reads and writes continue".to_owned(),
         (0, _) => format!("{unwritable} of {partitions} partitions refuse new values; {reads}"),
         (_, 0) => format!("{unreadable} of {partitions} partitions have no quorum"),
         (_, more) => format!("{unreadable} of {partitions} partitions have no quorum, {more} more refuse new values"),
     };
+
     let usable_replicas: Vec<usize> = readable.iter().map(Vec::len).collect();
     let counts = count_by_status(&usable_replicas, facts.replicas, quorum);
     let availability = Availability { summary, partitions, unreadable, unwritable, counts, usable_replicas };

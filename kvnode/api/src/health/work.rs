@@ -68,6 +68,7 @@ impl IncomingTransfer<'_> {
         if member.has_full_disk() {
             return (format!("disk space on {name}"), free_space_advice(member));
         }
+
         let holders = self.partitions.iter().filter_map(|partition| facts.assignment.get(*partition)).flatten();
         let missing: Vec<&Member> =
             holders.filter_map(|holder| facts.members.get(*holder)).filter(|holder| !holder.serves()).collect();

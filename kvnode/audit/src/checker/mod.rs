@@ -149,6 +149,8 @@ fn check_key(key: &str, operations: &[&Operation]) -> Result<(), CheckFailure> {
 
 fn check_timed_key(key: &str, operations: &[&Operation], steps: Vec<RegisterStep>) -> Result<(), CheckFailure> {
     let expiry_windows = timed::expiry_windows_of(operations);
+
+    // The search treats a failed condition as a read, so it would not notice that the condition held.
     let was_met = |operation: &&Operation| match (operation.kind, operation.completion) {
         // While a value expires, it may fail a condition although the response reports the key as absent.
         (RecordedKind::Swap { expected, .. }, Completion::NotMet { found, .. }) => {
@@ -164,6 +166,7 @@ fn check_timed_key(key: &str, operations: &[&Operation], steps: Vec<RegisterStep
             ViolationKind::RefusedThoughMet,
         ))));
     }
+
     let steps = timed::clamp_to_expiry(steps, &expiry_windows);
     match timed::decide(&steps, &expiry_windows, &[None]) {
         KeyVerdict::Linearizable => Ok(()),
@@ -246,6 +249,7 @@ fn to_register_steps(operations: &[&Operation]) -> Vec<RegisterStep> {
             RecordedKind::Delete => RegisterEffect::Write(None),
             RecordedKind::Swap { expected, new } => RegisterEffect::Swap { expected, new },
         };
+
         match (operation.completion, effect) {
             (Completion::Ok { at }, _) => {
                 Some(RegisterStep { effect, from: operation.invoked_at, to: at, certain: true, index })
@@ -264,6 +268,7 @@ fn to_register_steps(operations: &[&Operation]) -> Vec<RegisterStep> {
             _ => None,
         }
     };
+
     operations.iter().enumerate().filter_map(step).collect()
 }
 

@@ -186,16 +186,19 @@ impl<F> OrderSearch<'_, F> {
     {
         // A call that ends before it begins has no time at which to take effect.
         let Some(forced) = self.slots.iter().position(|slot| *slot == Some(index)) else { return Some(Vec::new()) };
+
         let (mut seen, mut reached) = (Frontier(BTreeMap::new()), Frontier(BTreeMap::new()));
         let mut queue = VecDeque::from(states);
         while let Some(mut state) = queue.pop_front() {
             self.budget = self.budget.checked_sub(1)?;
             let writes = self.apply_reads(&mut state);
             if state.with_response.contains(forced) {
+                // The slot is freed below, and the next call in it must not appear to have taken effect.
                 state.with_response.toggle(forced);
                 reached.insert(&state, &mut self.budget);
                 continue;
             }
+
             for (slot, has_response, value) in writes {
                 let mut next = SearchState { value, ..state.clone() };
                 if has_response { &mut next.with_response } else { &mut next.unknown }.toggle(slot);
@@ -204,6 +207,7 @@ impl<F> OrderSearch<'_, F> {
                 }
             }
         }
+
         self.slots[forced] = None;
         self.is_exhaustive &= !reached.narrow(self.width);
         Some(reached.into_states())

@@ -12,11 +12,14 @@ use crate::history::ValueId;
 
 /// Returns a failing part of a failing history that starts late, ends early and has few reads.
 pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
+    // A step that saw a value after its expiry ends before it begins, and is a violation by itself.
     let late = |step: &&RegisterStep| step.certain && step.to < step.from;
     if let Some(step) = steps.iter().find(late) {
         return vec![*step];
     }
+
     let steps = shortest_prefix(steps, &|steps| timed::decide(steps, expiry_windows, &[None]) == KeyVerdict::Violated);
+
     let mut starts: Vec<u64> = steps.iter().map(|step| step.from).collect();
     starts.sort_unstable();
     starts.dedup();
@@ -33,6 +36,7 @@ pub(super) fn minimize_history(steps: Vec<RegisterStep>, expiry_windows: &Expiry
         // The violation depends on the key being absent at first, so the start cannot be cut.
         None => return timed::relevant_steps(&steps, expiry_windows),
     };
+
     let (reads, writes): (Vec<RegisterStep>, Vec<RegisterStep>) =
         rest.into_iter().partition(|step| !step.effect.writes());
     let with = |reads: &[RegisterStep]| [reads, &writes].concat();

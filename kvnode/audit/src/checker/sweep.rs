@@ -60,6 +60,7 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
     if !add_reads(&mut clusters, steps) {
         return Some(KeyVerdict::Violated);
     }
+
     let mut zones = Vec::new();
     let mut items = Vec::new();
     for cluster in clusters.into_values().filter(|cluster| cluster.happened) {
@@ -69,6 +70,7 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
             items.push(SweepItem { task: SweepItemKind::Point, from: cluster.last_start, to: cluster.first_end });
         }
     }
+
     for step in steps {
         match step.effect {
             RegisterEffect::Read(None) => {
@@ -80,6 +82,7 @@ pub(super) fn decide(steps: &[RegisterStep]) -> Option<KeyVerdict> {
             _ => {}
         }
     }
+
     zones.sort_unstable();
     let are_disjoint = zones.windows(2).all(|pair| pair[0].1 <= pair[1].0);
     let fits = are_disjoint && Sweep::new(items).run(&zones);

@@ -61,15 +61,18 @@ pub(super) fn clamp_to_expiry(steps: Vec<RegisterStep>, expiry_windows: &ExpiryW
 /// explain why the key was absent later, so it is kept as a delete.
 pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWindows) -> Vec<RegisterStep> {
     let mut kept: Vec<RegisterStep> = steps.iter().filter(|step| step.certain).copied().collect();
+    // A kept swap observes a value too, which can make another step relevant, so this repeats until nothing changes.
     loop {
         let observed = || kept.iter().filter_map(|step| step.effect.observed().map(|value| (value, step.to)));
         let seen: HashSet<ValueId> = observed().filter_map(|(value, _)| value).collect();
         let last_absent = observed().filter(|(value, _)| value.is_none()).map(|(_, to)| to).max();
+
         let keep = |step: &RegisterStep| {
             let mut step = *step;
             match step.effect.value() {
                 _ if step.certain => return Some(step),
                 Some(value) if seen.contains(&value) => return Some(step),
+                // An unobserved value is kept only if it has a TTL, as a delete from its earliest expiry.
                 Some(value) => step.from = step.from.max(expiry_windows.get(&value)?.0),
                 None => {}
             }
@@ -80,6 +83,7 @@ pub(super) fn relevant_steps(steps: &[RegisterStep], expiry_windows: &ExpiryWind
             };
             last_absent.is_some_and(|last| last >= step.from).then_some(step)
         };
+
         let more: Vec<RegisterStep> = steps.iter().filter_map(keep).collect();
         if more == kept {
             return more;
@@ -176,11 +180,13 @@ impl<'a> TimedSearch<'a> {
                 all.has_unknown_outcome |= !step.certain;
             }
         }
+
         let is_unseen = |value| !observers.contains_key(&value) && !expiry_windows.contains_key(&value);
         let is_idle = |step: &RegisterStep| {
             step.certain && matches!(step.effect, RegisterEffect::Write(Some(value)) if is_unseen(value))
         };
         let idle = steps.iter().map(is_idle).collect();
+
         let begin = |register: &Option<ValueId>| (TimedState { register: *register, happened: Vec::new() }, 0);
         let configurations = initial.iter().map(begin).collect();
         let left = search_budget(steps.len());
@@ -275,6 +281,7 @@ impl<'a> TimedSearch<'a> {
                 open.push((configuration, removals));
             }
         }
+
         while let Some((mut configuration, removals)) = open.pop() {
             let Some(left) = self.budget.checked_sub(1) else { return false };
             self.budget = left;
@@ -283,10 +290,13 @@ impl<'a> TimedSearch<'a> {
                 insert_if_better(&mut reached, &configuration, removals);
                 continue;
             }
+
+            // Other unobserved puts need no branch of their own, because `after_write` orders them.
             let useful = self.in_flight.iter().filter(|&&other| other == index || !self.is_unobserved_put[other]);
             let steps = useful.filter_map(|&other| Some((self.after_step(&configuration, other)?, removals)));
             let removed = (removals < self.removals).then(|| self.after_write(&configuration, None, true)).flatten();
             let removed = removed.filter(|next| *next != configuration).map(|next| (next, removals + 1));
+
             for (next, removals) in steps.chain(removed) {
                 let next = self.with_reads(next);
                 if insert_if_better(&mut seen, &next, removals) {
@@ -294,6 +304,7 @@ impl<'a> TimedSearch<'a> {
                 }
             }
         }
+
         self.configurations = reached;
         true
     }

@@ -123,6 +123,7 @@ impl MembershipConfig {
             (is_in_range(self.forget_after, ms(60_000), ms(2_592_000_000)), "forget_after", "1 min to 30 days"),
             ((2..=4096).contains(&self.max_members), "max_members", "2 to 4096"),
         ];
+
         match checks.into_iter().find(|(holds, ..)| !holds) {
             Some((_, name, range)) => Err(SettingOutOfRange { name, range }),
             None => Ok(self),

@@ -139,6 +139,7 @@ impl Membership {
     ) {
         let mut step = MembershipStep { now, rng, out };
         self.detect_stall(&mut step);
+
         match input {
             MembershipInput::Packet { from, packet } => self.on_packet(from, packet, &mut step),
             MembershipInput::Wake => self.on_wake(&mut step),
@@ -154,6 +155,7 @@ impl Membership {
             MembershipInput::Join(seeds) => self.contacts.add_seeds(seeds, now),
             MembershipInput::Leave => self.leave(&mut step),
         }
+
         self.emit_saved_state(&mut step);
     }
 

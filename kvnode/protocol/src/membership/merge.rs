@@ -85,13 +85,16 @@ impl Membership {
             self.counters.foreign += 1;
             return;
         }
+
         let Some(entry) = self.roster.get_mut(&member.id) else { return self.add_member(member, State::Alive, step) };
         let known = &mut entry.known;
         let newer = (member.incarnation, State::Alive) > (known.incarnation, known.state);
         let moved = member.addresses != known.member.addresses;
+        // A new address may belong to a clone, so it is accepted only once the member is dead or has left.
         if moved && known.state.is_present() && (newer || from.is_some()) {
             return self.report_id_conflict(member, step);
         }
+
         if newer {
             return self.revive(member, step);
         }
@@ -141,6 +144,7 @@ impl Membership {
             step.event(MembershipEvent::RosterFull);
             return;
         }
+
         let (id, incarnation, since) = (member.id, member.incarnation, step.now);
         let known = KnownMember { member, state, incarnation, since };
         let (suspicion, heard, reported, conflict) = (None, None, None, None);
@@ -153,6 +157,7 @@ impl Membership {
             conflict,
             claimed_at: None,
         };
+
         if state.is_present() {
             self.report_name_conflict(&known.member, step);
             self.queue_update(MemberUpdate::Alive(Arc::clone(&known.member)), step.now);
@@ -161,9 +166,11 @@ impl Membership {
         self.roster.insert(id, entry);
         self.needs_save = true;
         step.event(MembershipEvent::Changed { known, previous: None });
+
         if state.is_present() {
             self.probe(id, step);
         }
+
         if let Some(accusation) = self.pending_accusations.remove(&id) {
             self.apply(accusation, step);
         }
@@ -173,6 +180,7 @@ impl Membership {
     fn revive(&mut self, member: Arc<Member>, step: &mut MembershipStep<'_>) {
         self.report_name_conflict(&member, step);
         let Some(entry) = self.roster.get_mut(&member.id) else { return };
+
         let id = member.id;
         let previous = entry.known.state;
         let suspicion = entry.suspicion.take();
@@ -185,12 +193,14 @@ impl Membership {
             entry.known.since = step.now;
         }
         let known = entry.known.clone();
+
         if let Some(suspicion) = suspicion {
             self.counters.refuted += 1;
             self.report_bad_link(&suspicion, &member, step);
         }
         step.event(MembershipEvent::Changed { known, previous: Some(previous) });
         self.queue_update(MemberUpdate::Alive(member), step.now);
+
         if !previous.is_present() {
             self.prober.add(id, step.rng);
             self.probe(id, step);
@@ -205,6 +215,7 @@ impl Membership {
         let Some(entry) = self.roster.get(&subject) else {
             return self.defer_accusation(MemberUpdate::Suspect(accusation), step);
         };
+
         let (offered, held) = ((incarnation, State::Suspect), (entry.known.incarnation, entry.known.state));
         if offered == held {
             self.confirm_suspicion(accusation, step);
@@ -218,6 +229,8 @@ impl Membership {
             self.set_member_state(accusation, State::Suspect, Some(suspicion), step);
             self.queue_update(MemberUpdate::Suspect(accusation), step.now);
             self.recompute_deadline(subject);
+
+            // This node accuses only after a failed probe, so only another node's accusation needs one.
             if accuser != self.local.id {
                 self.probe(subject, step);
             }
@@ -354,6 +367,7 @@ impl Membership {
         if !self.accept_sender(&exchange.sender, step) {
             return false;
         }
+
         self.apply_record(Arc::clone(&exchange.sender), None, step);
         for (member, status) in &exchange.members {
             let (subject, known) = (member.id, self.roster.contains_key(&member.id) || member.id == self.local.id);
@@ -364,6 +378,7 @@ impl Membership {
                 let state = if matches!(status, MemberStatus::Left { .. }) { State::Left } else { State::Dead };
                 self.add_member(Arc::clone(member), state, step);
             }
+
             match *status {
                 MemberStatus::Alive => {}
                 MemberStatus::Suspect { incarnation, accuser } => {
@@ -375,6 +390,7 @@ impl Membership {
                 MemberStatus::Left { incarnation } => self.apply_left(subject, incarnation, step),
             }
         }
+
         true
     }
 

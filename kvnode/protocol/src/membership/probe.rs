@@ -188,10 +188,13 @@ impl Membership {
             self.prober.pending.remove(&sequence);
             return;
         };
+
+        // Any reply since the probe began, such as one on the data plane, is as good as the missing ack.
         if self.config.mechanisms.evidence && entry.last_reply.is_some_and(|heard| heard >= started) {
             self.probe_answered(sequence, step.now);
             return;
         }
+
         let addresses = entry.known.member.addresses;
         let mut helpers: Vec<(NodeId, SocketAddr)> = (self.roster.iter())
             .filter(|(id, entry)| **id != target && entry.known.state == State::Alive)
@@ -199,6 +202,7 @@ impl Membership {
             .collect();
         helpers.shuffle(step.rng);
         helpers.truncate(self.config.indirect_probes);
+
         if let Some(probe) = self.prober.pending.get_mut(&sequence) {
             probe.indirect = true;
             probe.helpers = helpers.iter().map(|(id, _)| *id).collect();
@@ -270,6 +274,8 @@ impl Membership {
         if !self.accept_sender(&packet.sender, step) {
             return;
         }
+
+        // The updates come before the body, so that an ack already refutes an accusation that came with its ping.
         let same_cluster = packet.sender.facts.cluster == self.local.facts.cluster;
         self.apply_record(packet.sender, Some(from), step);
         for update in packet.updates {
@@ -278,6 +284,7 @@ impl Membership {
                 self.apply(update, step);
             }
         }
+
         match packet.body {
             PacketBody::Gossip => {}
             PacketBody::Ping { sequence, target } if target == self.local.id => {

@@ -193,8 +193,10 @@ impl Cas {
         gc_horizon: GcHorizon,
         remembered: usize,
     ) -> (Self, CasStep) {
+        // An earlier attempt may itself have made the condition false, so a read alone cannot refuse a retry.
         let step = if change.earlier == PriorAttempt::None { CasStep::Read } else { CasStep::Prepare(ballot) };
         let is_unsettled = change.earlier != PriorAttempt::None;
+
         let cas = Self {
             fingerprint: Fingerprint::of_write(&change),
             change,
@@ -271,6 +273,8 @@ impl Cas {
         let is_met = self.change.condition.is_met_by(version, now_micros);
         // A half-finished write may extend an expired value and would bring it back, so that refusal needs a vote.
         let has_expired = version.ended_by(now_micros);
+
+        // Without `latest` there is no ballot to propose under, so the read can only refuse or lead to a prepare.
         let Some(latest) = self.latest.clone() else {
             return if is_met || has_expired {
                 CasStep::Prepare(self.ballot)
@@ -278,9 +282,11 @@ impl Cas {
                 CasStep::Done(CasOutcome::NotMet(version))
             };
         };
+
         if self.is_shortcut_stale(&latest, version) {
             return self.fall_back_to_prepare();
         }
+
         let is_forgotten = version.stamp == Stamp::ZERO && self.gc_horizon.may_collect(self.newest, true);
         if is_forgotten && version.stamp < latest.stamp && latest.stamp <= self.newest.stamp {
             // The other replicas collected this tombstone or never got it; its stamp does not show which.
@@ -291,6 +297,7 @@ impl Cas {
             // The read missed the one replica with the newest record. The next ballot will find it, or its proposal.
             return CasStep::Pause;
         }
+
         if self.batch.is_some() {
             return self.propose_batch(latest, version, now_micros);
         }

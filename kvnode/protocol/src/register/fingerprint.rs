@@ -78,7 +78,9 @@ impl Fingerprint {
             hasher.write(&(part.len() as u64).to_be_bytes());
             hasher.write(part);
         };
+
         add(action);
+        // Every attempt has another expiry time, so only its presence is hashed.
         add(&[u8::from(expires_at.is_some())]);
         if let Some(value) = value {
             add(&value.bytes);
@@ -94,6 +96,8 @@ impl Fingerprint {
                 }
             }
         }
+
+        // The last byte is never 0, so that no digest equals `RequestDigest::UNKNOWN`.
         let [first, second, third, ..] = hasher.finish().to_be_bytes();
         Self { digest: RequestDigest([first, second, third.max(1)]), expires_at: expires_at.map(micros_to_seconds) }
     }

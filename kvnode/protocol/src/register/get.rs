@@ -173,6 +173,7 @@ impl QuorumRead {
             // A reply of the wrong kind means a faulty peer, and counts as a failure.
             _ => return self.on_failure(from, ask, Some(ReplicaRefusal::StoreFailed), out),
         }
+
         match self.phase {
             ReadPhase::Query if self.replicas.answers() >= self.required => self.on_quorum(out),
             ReadPhase::WriteBack if self.holder_count() >= self.write_back_required => self.finish(),

@@ -197,6 +197,7 @@ impl UpdateHistory {
             bytes.put_u32(self.untimed_until);
             self.put_digests(&mut bytes, proposal);
         }
+
         let count = bytes.len().div_ceil(ITEM_BYTES);
         bytes.resize(count * ITEM_BYTES, 0);
         let item = |id, stamp| RecordedOutcome { id, took_place: false, stamp, found_value: false };
@@ -205,6 +206,7 @@ impl UpdateHistory {
             let id = OperationId(chunk.get_u128());
             item(id, decode_stamp(&mut chunk).unwrap_or_default())
         });
+
         let old = history_item_count(&proposal.decided);
         proposal.decided.splice(..old, std::iter::once(item(MAGIC, head)).chain(items));
     }
@@ -234,6 +236,7 @@ impl UpdateHistory {
             self.last += 1;
             self.entries.push(HistoryEntry { serial: self.last, ..*result });
         }
+
         let is_old = |entry: &&HistoryEntry| entry.seconds.saturating_add(2 * RETRY_WINDOW_SECONDS) < now;
         let old =
             self.entries.iter().take_while(is_old).count().min(self.entries.len().saturating_sub(MIN_HISTORY_ENTRIES));
@@ -243,6 +246,8 @@ impl UpdateHistory {
             let growth = self.entries.len() - count_before;
             return (self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES).then(|| self.news());
         }
+
+        // The snapshot comes first, because it must include the entries that are evicted now.
         let news = self.news();
         for entry in self.entries.drain(..evict_count) {
             (self.evicted, self.mark) = (entry.serial, self.mark.max(entry.seconds));
@@ -254,6 +259,7 @@ impl UpdateHistory {
                 _ => self.spans.push((entry.serial, entry.seconds)),
             }
         }
+
         self.advance_window(now);
         self.recently_evicted().map(|_| news)
     }

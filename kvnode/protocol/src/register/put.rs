@@ -69,6 +69,7 @@ impl QuorumWrite {
         let count = asked.preference.len().min(MAX_PARTICIPANTS);
         let mut by_replica = [0; MAX_PARTICIPANTS];
         by_replica[..count].copy_from_slice(&zones[..count]);
+
         let acks_required = consistency.required(asked.copies());
         let mut put = Self {
             replicas: QuorumTracker::new(asked),
@@ -82,10 +83,12 @@ impl QuorumWrite {
             may_be_applied: false,
             result_reported: false,
         };
+
         if consistency == Consistency::One {
             put.phase = WritePhase::Stamping;
             return (put, WriteProgress::NeedStamp { highest: Version::NONE });
         }
+
         while put.replicas.asked() < put.versions_required && put.ask_one(out) {}
         (put, WriteProgress::Pending)
     }
@@ -120,12 +123,15 @@ impl QuorumWrite {
         out: &mut Vec<SendRequest>,
     ) -> WriteProgress {
         debug_assert!(self.phase == WritePhase::Stamping && record.stamp > self.highest.stamp);
+
+        // Both rounds use one tracker, and the replies of round 1 must not count as acknowledgements.
         self.replicas.reset();
         while let Some(to) = self.replicas.ask_next() {
             if !can_send_to(to) {
                 self.replicas.failed(to, None);
             }
         }
+
         if !self.can_succeed() {
             self.phase = WritePhase::Finished;
             let reached = self.replicas.awaited();
@@ -134,6 +140,7 @@ impl QuorumWrite {
                 ..self.replicas.too_few(self.acks_required, false)
             });
         }
+
         self.phase = WritePhase::Write;
         self.record = Some(record);
         let asked = self.replicas.preferred().filter(|replica| self.replicas.is_awaited(*replica));

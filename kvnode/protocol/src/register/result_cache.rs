@@ -121,6 +121,8 @@ impl RecentResults {
         if self.generations.len() > MAX_GENERATIONS {
             self.generations.pop_front();
         }
+
+        // A key's successive reports overlap, so they extend one range, and only the serials above `known` are new.
         let Some(generation) = self.generations.back_mut() else { return };
         let (ranges, (from, to)) = (generation.covered.entry(evicted.lineage).or_default(), evicted.covers);
         let known = match ranges.last_mut() {
@@ -135,6 +137,7 @@ impl RecentResults {
                 from
             }
         };
+
         for entry in evicted.entries.iter().filter(|entry| entry.serial > known) {
             let kept = generation.entries.entry((evicted.lineage, entry.name.slot)).or_insert(*entry);
             if precedence(kept) < precedence(entry) {

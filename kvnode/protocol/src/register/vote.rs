@@ -114,6 +114,7 @@ impl Vote {
                 if newest.outranks(self.granted.newest) {
                     self.granted.newest = newest;
                 }
+
                 let ballot_of =
                     |accepted: &Option<Box<AcceptedProposal>>| accepted.as_ref().map(|accepted| accepted.ballot);
                 if ballot_of(&accepted) > ballot_of(&self.granted.accepted) {
@@ -138,6 +139,7 @@ impl Vote {
                 return self.on_failure(from, Some(ReplicaRefusal::StoreFailed));
             }
         }
+
         if self.replicas.answers() < self.required {
             return self.wait_or_fail();
         }

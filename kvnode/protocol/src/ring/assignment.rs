@@ -113,6 +113,7 @@ pub fn assign(
     if active < replicas {
         return Err(Error::TooFewNodes { replicas, active });
     }
+
     let held = previous_rows(nodes, partitions, previous)?;
     let mut random = SplitMix64(seed);
     let demands = zone_demands(&zones, replicas, &held, &mut random)?;
@@ -120,6 +121,7 @@ pub fn assign(
     for (zone, demand) in zones.iter().zip(demands) {
         place_in_zone(zone, &demand, &held, &mut random, &mut rows)?;
     }
+
     let coordinators = choose_coordinators(nodes.len(), replicas, &rows, &held)?;
     Ok(AssignmentTable { replicas, cells: flatten_rows(nodes, rows, &coordinators) })
 }
@@ -197,6 +199,8 @@ fn assign_extra_replicas(
     let held_in = |row: &[usize], zone: &ZoneNodes| row.iter().filter(|index| zone.nodes.contains(index)).count();
     let keep: Vec<Vec<usize>> =
         held.iter().map(|row| (0..zones.len()).filter(|&zone| held_in(row, &zones[zone]) > level).collect()).collect();
+
+    // The claims include each zone's base replicas, because its whole load must follow its weight.
     let base = |zone: &ZoneNodes| zone.nodes.len().min(level) * partitions;
     let claims: Vec<SlotClaim> = zones
         .iter()
@@ -211,6 +215,7 @@ fn assign_extra_replicas(
     let total = zones.iter().map(base).sum::<usize>() + remaining * partitions;
     let room =
         divide_by_weight(total, &claims).into_iter().zip(zones).map(|(share, zone)| share - base(zone)).collect();
+
     Ok(distribute(MatchingProblem {
         demand: &vec![remaining; partitions],
         room,
@@ -228,8 +233,11 @@ fn place_in_zone(
     random: &mut SplitMix64,
     rows: &mut [Vec<usize>],
 ) -> Result<(), Error> {
+    // The matching's columns are positions within the zone, not indexes into the epoch's node list.
     let local = |index: &usize| zone.nodes.iter().position(|node| node == index);
     let keep: Vec<Vec<usize>> = held.iter().map(|row| row.iter().filter_map(local).collect()).collect();
+
+    // A node holds at most one replica of a partition, so `rows_here` bounds its share.
     let rows_here = demand.iter().filter(|&&copies| copies > 0).count();
     let claims: Vec<SlotClaim> = zone
         .weights
@@ -242,6 +250,7 @@ fn place_in_zone(
             held: keep.iter().filter(|row| row.contains(&column)).count(),
         })
         .collect();
+
     let chosen = distribute(MatchingProblem {
         demand,
         room: divide_by_weight(demand.iter().sum(), &claims),
@@ -249,6 +258,7 @@ fn place_in_zone(
         order: &random.shuffled(demand.len()),
         allowed: |_, _| true,
     })?;
+
     for (row, columns) in rows.iter_mut().zip(chosen) {
         row.extend(columns.into_iter().map(|column| zone.nodes[column]));
     }

@@ -205,9 +205,11 @@ impl RingEpoch {
         partitioner: Partitioner,
         seed: u64,
     ) -> Result<Self, FirstEpochError> {
+        // The table holds indexes into `nodes`, so they must be in their final order first.
         nodes.sort_by_key(|node| node.id);
         let table = assign(&nodes, replicas, partitioner.count(), None, seed)?;
         let voters = voters::choose(&nodes);
+
         let (number, parent, kind) = (EpochNumber(1), EpochHash::NONE, EpochKind::Stable);
         let (change, floor) = (None, GcHorizon::NONE);
         Ok(Self::new(UncheckedEpoch {

@@ -35,6 +35,9 @@ pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize>
             let scale = i128::try_from(weight).unwrap_or(i128::MAX);
             ideal.clamp(to_i128(claim.min) * scale, to_i128(claim.max) * scale) - ideal
         };
+
+        // Only the bounds on the side with the larger violation are final. Fixing those columns moves the other
+        // shares in the opposite direction, which may bring them back within their bounds.
         let total_excess: i128 = open.iter().map(excess).sum();
         let (fixed, rest): (Vec<usize>, Vec<usize>) = open.iter().partition(|column| match total_excess.signum() {
             1 => excess(column) > 0,
@@ -44,6 +47,7 @@ pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize>
         if fixed.is_empty() {
             break;
         }
+
         for &column in &fixed {
             let claim = claims[column];
             shares[column] = if excess(&column) > 0 { claim.min } else { claim.max };
@@ -51,6 +55,7 @@ pub(super) fn divide_by_weight(total: usize, claims: &[SlotClaim]) -> Vec<usize>
         left = left.saturating_sub(fixed.iter().map(|&column| shares[column]).sum());
         open = rest;
     }
+
     round_by_largest_remainder(left, claims, &open, &mut shares);
     shares
 }

@@ -95,18 +95,24 @@ pub(super) fn substitute_node(
         let (name, found, expected) = (newcomer.name, newcomer.zone, old.zone.clone());
         return Err(EpochChangeError::OtherZone { name, found, expected });
     }
+
     let rebuild = Rebuild { node: newcomer.id, replaced: lost, since: next.number };
     let mut rebuilding = rebuilds_except(next, lost);
     rebuilding.push(rebuild);
+
+    // Nodes are sorted by id, so the new id shifts the table's indexes. `order` records what they meant before.
     let renamed = |id: NodeId| if id == lost { newcomer.id } else { id };
     let order: Vec<NodeId> = next.nodes.iter().map(|node| renamed(node.id)).collect();
     next.voters = next.voters.iter().copied().map(renamed).collect();
     next.voters.sort_unstable();
+
     let newcomer = RingNode { weight: old.weight, state: old.state, ..newcomer };
     next.nodes.retain(|node| node.id != lost);
     next.nodes.push(newcomer);
     next.nodes.sort_by_key(|node| node.id);
     next.table = reindex_table(&next.table, &order, &next.nodes);
+
+    // An epoch may not have moves during a rebuild, so a rebalance pauses by dropping them.
     let paused = |rebalance: &Rebalance| Rebalance { moves: Vec::new(), ..rebalance.clone() };
     let rebalance = next.change.as_ref().and_then(|change| change.rebalance.as_ref());
     next.change = build_change(rebuilding, rebalance.map(paused), author);

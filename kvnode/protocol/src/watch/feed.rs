@@ -155,6 +155,7 @@ impl ChangeFeed {
     pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
         let end = self.end();
         let after = self.previous_tail.as_ref().map_or(0, |before| before.first.process);
+
         let from = match since {
             FeedStart::Now => Some(end),
             FeedStart::Position(at) if at.process == self.process => Some(at.number),
@@ -165,11 +166,13 @@ impl ChangeFeed {
                         let (hints, skipped) = select_entries(before.hints.iter().skip(offset), filter);
                         return FeedPage { after, first: at, hints, continues: true, skipped };
                     }
+                    // The end of the previous process's tail is the start of this feed.
                     before => before.filter(|before| before.end() == at.number).map(|_| 0),
                 }
             }
             FeedStart::Epoch(epoch) => self.adopted_after(epoch),
         };
+
         let reached = from.filter(|from| (self.first..=end).contains(from));
         let from = reached.unwrap_or(end);
         let offset = usize::try_from(from - self.first).unwrap_or(usize::MAX);

@@ -151,6 +151,7 @@ impl FeedFollower {
             // The feed position was rewound during this poll, so the page is stale.
             return;
         }
+
         let replica_count = self.sources.ring().map_or(1, |ring| ring.replica_count());
         let quorum = Consistency::Quorum.required(replica_count);
         let mut open = 0;
@@ -169,6 +170,7 @@ impl FeedFollower {
                 }
             }
         }
+
         self.sources.heard(node, page, open, now);
     }
 

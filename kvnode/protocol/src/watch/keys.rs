@@ -131,6 +131,7 @@ impl KeyReadQueue {
             self.later.insert((later, key.clone()));
             PendingKey::new(stamp, KeyReadState::Later(later), now)
         });
+
         if stamp > open.stamp {
             (open.stamp, open.tries, open.since, open.has_quorum) = (stamp, 0, now, false);
             open.reporters.clear();
@@ -139,6 +140,8 @@ impl KeyReadQueue {
         if stamp == open.stamp && !open.reporters.contains(&from.0) {
             open.reporters.push(from.0);
         }
+
+        // Only the report that completes the quorum ends the wait. Later ones must not cut a retry's backoff short.
         let has_quorum = open.reporters.len() >= quorum;
         if let KeyReadState::Later(at) = open.state
             && has_quorum
@@ -149,6 +152,7 @@ impl KeyReadQueue {
             self.ready.push_back(key.clone());
         }
         open.has_quorum = has_quorum;
+
         let is_new = !open.pages.contains(&from);
         if is_new {
             open.pages.push(from);
@@ -234,13 +238,16 @@ impl KeyReadQueue {
     pub fn read(&mut self, read: &KeyRead, found: Option<ObservedVersion>, now: MonotonicTime) -> KeyReadOutcome {
         let KeyRead { number, key, of_all } = read;
         self.reading.remove(number);
+
         let reported = self.seen(key);
         let is_news = found.is_some_and(|found| reported.is_none_or(|reported| found > reported));
         if let Some(found) = found.filter(|_| is_news) {
             self.remember(key, found);
         }
+
         let mut settled = KeyReadOutcome { is_news, pages: Vec::new(), unproven: Vec::new() };
         let Some(open) = self.open.get_mut(key) else { return settled };
+
         // A read of all replicas disproves only a stamp that was reported before it began. A later one resets `tries`.
         let shown = found.is_some_and(|found| found.stamp >= open.stamp || (*of_all && open.tries > 0));
         // A write that has not reached a quorum by now was not acknowledged, and never will be.
@@ -255,6 +262,7 @@ impl KeyReadQueue {
             self.later.insert((at, key.clone()));
             return settled;
         }
+
         if let Some(open) = self.open.remove(key) {
             settled.pages = open.pages;
             settled.unproven = if shown { Vec::new() } else { open.reporters };

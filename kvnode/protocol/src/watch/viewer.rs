@@ -259,17 +259,22 @@ impl<T> Viewer<T> {
             self.phase = ViewerPhase::Listing { next: self.prefix.clone(), is_quiet: false, is_reading: false };
             return ViewerStep::Reset;
         }
+
         if let Some(what) = self.own_reads.pop_front() {
             return ViewerStep::Tell { what, is_all: false };
         }
+        // The queue is already empty; replacing it frees its buffer.
         self.own_reads = VecDeque::new();
+
         if matches!(self.phase, ViewerPhase::Complete) {
             self.phase = ViewerPhase::Live;
             return ViewerStep::Complete;
         }
+
         if let Some(step) = self.dequeue() {
             return step;
         }
+
         match &mut self.phase {
             ViewerPhase::CatchingUp(keys) => match keys.pop_front() {
                 Some(key) => {

@@ -74,9 +74,11 @@ impl UpdateBatch {
         let (mut verdicts, mut named) = (Vec::<UpdateResult>::new(), Vec::<(UpdateId, usize)>::new());
         for (position, update) in self.updates.iter().enumerate() {
             let Some(name) = update.name else {
+                // Without an idempotency key, the history cannot show whether an earlier attempt was applied.
                 verdicts.push(if may_be_applied { UNKNOWN_RESULT } else { state.apply(update) });
                 continue;
             };
+
             let fingerprint = self.fingerprints[position];
             // A retry can wait in the same batch as its first attempt.
             let earlier = match named.iter().rfind(|(other, _)| other.slot == name.slot) {
@@ -88,9 +90,11 @@ impl UpdateBatch {
                 None if known.is_reused(name, fingerprint, now) => Some(UpdateResult::KEY_REUSED),
                 None => self.earlier_result(position, name, known),
             };
+
             named.extend(earlier.is_none().then_some((name, position)));
             verdicts.push(earlier.unwrap_or_else(|| state.apply(update)));
         }
+
         (verdicts, named)
     }
 }

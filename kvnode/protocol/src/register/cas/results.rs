@@ -225,14 +225,17 @@ impl Cas {
                     micros_to_seconds(at)
                 }
             };
+
             // The entry also stands for those of its session that it replaces, which never reach the mark themselves.
             let in_batch = timed.iter().rfind(|other| other.name.slot == name.slot);
             let replaced = in_batch.or_else(|| history.find(name.slot)).map(|entry| entry.seconds);
             let replaced = replaced.filter(|_| self.disabled_rule != Some(RetryRule::SessionKeepsTime));
             let seconds = time.max(replaced.unwrap_or(0));
+
             let verdict = fingerprint.stored_result(verdict, self.confirmed_seconds);
             timed.push(HistoryEntry { name, serial: 0, seconds, verdict, digest: fingerprint.digest });
         }
+
         self.evicted_results = history.record(&timed, micros_to_seconds(now_micros));
         history.store(proposal, at);
     }

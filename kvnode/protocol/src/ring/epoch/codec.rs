@@ -45,6 +45,7 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
         (None, GcHorizon::NONE) => VERSION_STABLE,
         (None, _) => VERSION_WITH_GC_HORIZON,
     });
+
     out.put_u128(draft.cluster.bits());
     out.put_u64(draft.number.0);
     out.put_slice(&draft.parent.0);
@@ -55,6 +56,7 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     out.put_slice(&draft.partitioner.hash_key());
     out.put_u32(u32::from(draft.partitioner.count()));
     out.put_u8(u8::try_from(draft.table.replicas()).unwrap_or(u8::MAX));
+
     put_count(&mut out, draft.nodes.len());
     for node in &draft.nodes {
         put_node(&mut out, node);
@@ -63,10 +65,14 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     for voter in &draft.voters {
         put_count(&mut out, draft.nodes.iter().position(|node| node.id == *voter).unwrap_or(usize::MAX));
     }
+
     for &cell in draft.table.rows().flatten() {
         out.put_u16(cell);
     }
+    // The number of further write tables is reserved, and always 0.
     out.put_u8(0);
+
+    // Versions 1 and 3 imply whether a GC horizon follows, so only version 2 needs a flag.
     if draft.change.is_some() {
         out.put_u8(u8::from(draft.floor != GcHorizon::NONE));
     }
@@ -77,6 +83,7 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     if let Some(change) = &draft.change {
         put_change(&mut out, change, &draft.nodes);
     }
+
     out
 }
 
@@ -123,11 +130,13 @@ pub(super) fn decode(bytes: &[u8]) -> Result<UncheckedEpoch, DecodeError> {
     if bytes.len() > MAX_ENCODED_BYTES {
         return Err(DecodeError::TooLarge { what: "ring epoch", found: bytes.len(), max: MAX_ENCODED_BYTES });
     }
+
     let mut input = Reader::new(bytes);
     let version = match input.u8("version")? {
         known @ (VERSION_STABLE | VERSION_CHANGING | VERSION_WITH_GC_HORIZON) => known,
         found => return Err(DecodeError::Unknown { what: "version of a ring epoch", found }),
     };
+
     let cluster = ClusterId::from_bits(input.u128("cluster")?);
     let number = EpochNumber(input.u64("number")?);
     let parent = EpochHash(input.array("parent")?);
@@ -136,18 +145,21 @@ pub(super) fn decode(bytes: &[u8]) -> Result<UncheckedEpoch, DecodeError> {
         5 => EpochKind::Forced,
         found => return Err(DecodeError::Unknown { what: "kind of a ring epoch", found }),
     };
+
     let partitioner = get_partitioner(&mut input)?;
     let replicas = usize::from(input.u8("replicas")?);
     let nodes = get_nodes(&mut input)?;
     let voters = get_voters(&mut input, &nodes)?;
     let table = get_table(&mut input, replicas, usize::from(partitioner.count()))?;
     get_reserved(&mut input, "number of further write tables")?;
+
     let has_gc_horizon = match version {
         VERSION_CHANGING => input.bool("number of floors")?,
         _ => version == VERSION_WITH_GC_HORIZON,
     };
     let floor = if has_gc_horizon { get_gc_horizon(&mut input)? } else { GcHorizon::NONE };
     let change = if version == VERSION_CHANGING { Some(get_change(&mut input, &nodes)?) } else { None };
+
     input.finish()?;
     Ok(UncheckedEpoch { cluster, number, parent, kind, nodes, voters, partitioner, table, change, floor })
 }

@@ -41,6 +41,7 @@ impl FirstEpochAcceptor {
         if let Some(epoch) = &self.committed {
             return Decision::reply_only(FirstEpochReply::Committed { epoch: Arc::clone(epoch) });
         }
+
         let promised = self.durable.promised;
         match request {
             &FirstEpochRequest::Prepare { ballot } if ballot > promised => Decision::persisting(

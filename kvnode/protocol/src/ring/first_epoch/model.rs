@@ -111,6 +111,7 @@ impl Model for World {
             let forgetful = FirstEpochAcceptorState { promised: Ballot::ZERO, ..node.acceptor.durable().clone() };
             node.acceptor.stored(forgetful);
         }
+
         let mut decision = node.acceptor.on_request(request);
         if let Some(durable) = decision.persist {
             node.acceptor.stored(durable.clone());
@@ -123,6 +124,7 @@ impl Model for World {
             node.ring = Some(Arc::clone(&epoch));
             self.committed.push(epoch);
         }
+
         if let (InjectedBug::AcceptedNotReported, FirstEpochReply::Promised { accepted, .. }) =
             (self.weakness, &mut decision.reply)
         {

@@ -133,6 +133,7 @@ impl Model for World {
         if let Some(durable) = stored.as_mut().filter(|_| is_accept && self.weakness == InjectedBug::NoPromiseCheck) {
             durable.promised = Ballot::ZERO;
         }
+
         let node = self.nodes.get_mut(&to).expect("only known nodes are asked");
         let mut decision = NextEpochAcceptor::new(to, node.ring.clone(), stored).on_request(request);
         if let Some(durable) = decision.persist {
@@ -142,11 +143,13 @@ impl Model for World {
                 (node.stored, node.accepted_in_memory) = (Some(durable), None);
             }
         }
+
         if let (InjectedBug::AcceptedNotReported, NextEpochReply::Promised { accepted, .. }) =
             (self.weakness, &mut decision.reply)
         {
             *accepted = None;
         }
+
         if let Some(epoch) = decision.adopt {
             node.ring = Some(Arc::clone(&epoch));
             self.record_decided(&epoch);

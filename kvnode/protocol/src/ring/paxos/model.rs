@@ -132,6 +132,7 @@ fn deliver<M: Model>(model: &mut M) {
     if network.is_empty() {
         return;
     }
+
     let message = network.swap_remove(random.random_range(0..network.len()));
     if random.random_bool(0.05) {
         return;
@@ -139,6 +140,7 @@ fn deliver<M: Model>(model: &mut M) {
     if random.random_bool(0.05) {
         network.push(message.clone());
     }
+
     let Message { run, node, body } = message;
     match body {
         Body::Request(request) => {
