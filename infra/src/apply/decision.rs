@@ -164,6 +164,7 @@ pub fn decide_after_lookup(
     if found > 0 {
         return LookupDecision::Adopt;
     }
+
     let timeout = match cause {
         LookupCause::Unknown => limits.soak,
         LookupCause::Exists => limits.invisible,
@@ -172,6 +173,7 @@ pub fn decide_after_lookup(
         let doubled = Duration::from_millis(500 << polled.saturating_sub(1).min(4));
         return LookupDecision::Again { after: doubled.min(timeout - waited) };
     }
+
     match cause {
         LookupCause::Exists => LookupDecision::Foreign,
         LookupCause::Unknown if recreated < limits.recreations => LookupDecision::Create,

@@ -64,6 +64,7 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
     let mut running = FuturesUnordered::new();
     let mut cancel = pin!(cancel);
     let mut cancelled = false;
+
     loop {
         let commands = machine.poll(clock.now());
         running.extend(commands.into_iter().map(|command| run_operation(cloud, plan, command)));
@@ -71,6 +72,7 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
         if machine.is_over() && running.is_empty() {
             return Ok(machine.into_outcome());
         }
+
         let wake = machine.wake().map(|at| at.saturating_sub(clock.now()));
         let mut alarm = pin!(async {
             match wake {
@@ -82,12 +84,14 @@ pub async fn apply_plan<C: Cloud, K: ApplyClock>(
             if let Poll::Ready(Some((step, result))) = running.poll_next_unpin(context) {
                 return Poll::Ready(LoopEvent::Completed(step, result));
             }
+            // The flag keeps `cancel` from being polled again after it has completed.
             if !cancelled && cancel.as_mut().poll(context).is_ready() {
                 return Poll::Ready(LoopEvent::Cancelled);
             }
             alarm.as_mut().poll(context).map(|()| LoopEvent::Woke)
         })
         .await;
+
         match turn {
             LoopEvent::Completed(step, result) => machine.finished(step, clock.now(), result),
             LoopEvent::Cancelled => {

@@ -177,6 +177,7 @@ impl<'p> ApplyMachine<'p> {
         limits: ApplyLimits,
     ) -> Result<Self, InvalidPlan> {
         validate_plan(plan)?;
+
         let mut dependents = vec![Vec::new(); plan.steps.len()];
         for (id, step) in plan.steps.iter().enumerate() {
             step.after.iter().for_each(|&after| dependents[after].push(id));
@@ -186,6 +187,7 @@ impl<'p> ApplyMachine<'p> {
             StepAction::Delete { found } => Some((found.kind(), found.id.clone())),
             StepAction::Create { .. } | StepAction::Update { .. } | StepAction::Await { .. } => None,
         });
+
         Ok(Self {
             plan,
             nonce: nonce.to_owned(),
@@ -266,6 +268,7 @@ impl<'p> ApplyMachine<'p> {
         self.in_flight = self.in_flight.saturating_sub(1);
         self.result_count += 1;
         self.adjust_concurrency(&result);
+
         let Some(progress) = self.active.get_mut(&step) else { return };
         let context = StepContext {
             now,
@@ -278,6 +281,7 @@ impl<'p> ApplyMachine<'p> {
         let mut news = Vec::new();
         let next = progress.advance(&context, result, &mut news);
         let id = progress.id().to_owned();
+
         news.into_iter().for_each(|one| self.emit(step, now, one));
         self.record_id(step, &id);
         match next {

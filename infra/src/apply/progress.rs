@@ -246,12 +246,15 @@ impl StepProgress {
         tries.count = tries.count.saturating_add(1);
         let (attempt, waited) = (tries.count, context.now.saturating_sub(tries.since));
         let tried = RetryHistory { attempt, waited, jitter: context.jitter };
+
         let limits = context.limits.for_kind(context.step.kind());
         let decision = match self.explain_denial(context, operation, &failure) {
             Some(cause) => decision::decide_after_denial(cause, tried, &limits),
             None => decision::decide_after_failure(operation, failure.class, tried, &limits),
         };
+        // The flag is set after the decision, because `explain_denial` must see only earlier denials.
         self.was_deletion_denied |= operation == OperationKind::Delete && failure.class == FailureClass::Denied;
+
         match decision {
             RetryDecision::Again { after } => {
                 let after_ms = millis(after);
@@ -260,6 +263,7 @@ impl StepProgress {
             }
             RetryDecision::Find => self.start_lookup(context, failure, events),
             RetryDecision::Ask { after } => {
+                // `enter` would clear `tries`, which records how long the deletion has been blocked.
                 self.phase = StepPhase::ListingHolders { again: context.now + after };
                 StepTransition::At(context.now)
             }
@@ -327,16 +331,19 @@ impl StepProgress {
             self.recreated += 1;
             return self.enter(StepPhase::Deleting, context.now);
         }
+
         if !context.limits.is_disabled(ApplySafeguard::NeverAdoptDeleted) {
             let kind = context.step.kind();
             ids.retain(|id| !context.planned_deletions.contains(&(kind, id.clone())) && !self.failed_ids.contains(id));
         }
         ids.sort_unstable();
+
         self.tries.clear();
         let waited = context.now.saturating_sub(self.since);
         let StepPhase::Finding { cause, failure, polled } = &mut self.phase else {
             return StepTransition::At(context.now);
         };
+
         *polled += 1;
         match decision::decide_after_lookup(*cause, ids.len(), *polled, waited, self.recreated, context.limits) {
             LookupDecision::Adopt => {
@@ -384,12 +391,15 @@ impl StepProgress {
     ) -> StepTransition {
         let waited = context.now.saturating_sub(self.since);
         let kind = context.step.kind();
+
+        // Configuring kept failing with "not found". If the resource itself exists, a dependency is missing.
         if let Some(failure) = self.missing.take() {
             return match condition {
                 ResourceStatus::Gone => self.on_vanished(context, events),
                 _ => StepTransition::Failed(StepFailureReason::Vanished { what: failure.to_string() }),
             };
         }
+
         match decision::decide_readiness(kind, condition, waited, context.limits) {
             ReadyDecision::Done => StepTransition::Done,
             ReadyDecision::Again { after, what } => self.wait(context, after, what, events),
@@ -400,6 +410,7 @@ impl StepProgress {
                     id: self.id().to_owned(),
                 });
                 self.mark_for_replacement();
+                // The deletion is already under way, so the step only waits for it.
                 self.deleted = Some((context.now, context.now));
                 self.enter(StepPhase::AwaitingDeletion, context.now)
             }

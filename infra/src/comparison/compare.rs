@@ -21,10 +21,12 @@ pub(super) fn diff_graphs(
     second: &ResourceGraph,
     other: ComparisonSide,
 ) -> EngineComparison {
+    // Several resources can have the same key, so each key has a list of candidates.
     let mut left: BTreeMap<&ResourceKey, Vec<&ResourceNode>> = BTreeMap::new();
     for node in &second.nodes {
         left.entry(&node.key).or_default().push(node);
     }
+
     let (mut differences, mut same) = (Vec::new(), 0);
     for node in &first.nodes {
         let Some(alike) = left.get_mut(&node.key).and_then(|all| take_closest_match(node, all, (one, other))) else {
@@ -34,8 +36,10 @@ pub(super) fn diff_graphs(
         same += usize::from(alike.is_empty());
         differences.extend(alike);
     }
+
     differences.extend(left.into_values().flatten().map(|node| resource_difference(DifferenceKind::OnlySecond, node)));
     differences.sort_by(|one, other| sort_key(one).cmp(&sort_key(other)));
+
     EngineComparison {
         first: one,
         second: other,

@@ -157,6 +157,7 @@ pub fn desired_resources_for_reading(
     let binary_sha256 = details.artifact_sha256.clone().or_else(|| snapshot.artifact_sha256());
     let inputs =
         DesiredInputs { account: account.unwrap_or_default(), artifact_sha256: binary_sha256.unwrap_or_default() };
+
     let digest_of = |name: &str| {
         let found = snapshot.observed.found.iter().find_map(|found| match &found.spec {
             Spec::Object(object) if object.path.ends_with(name) => Some(object.sha256.clone()),
@@ -165,6 +166,7 @@ pub fn desired_resources_for_reading(
         found.unwrap_or_default()
     };
     let digests = desired::JobDigests { kvctl: digest_of("/kvctl"), prometheus: digest_of("/prometheus") };
+
     let mut resources = desired::resources(network, &inputs);
     // Only Terraform's files list the jobs' objects; `verify` does not observe them.
     if !details.places.is_empty() {

@@ -14,6 +14,7 @@ pub fn format_verdict(comparison: &EngineComparison) -> String {
     let EngineComparison { first, same, differences, undetermined, .. } = comparison;
     let (one, other) = side_labels(comparison);
     let both = if *first == ComparisonSide::Model { "The two engines" } else { "The two sides" };
+
     match comparison.outcome() {
         ComparisonOutcome::Same if *first == ComparisonSide::Model => {
             format!("The two engines create the same {same} resources.")

@@ -42,6 +42,8 @@ enum AlarmScope {
 pub(super) fn add(list: &mut ResourceList<'_>) {
     let network = list.network;
     let Some(topic) = network.alert_topic(&list.inputs.account) else { return };
+
+    // The tag makes later observations look for leftovers, so the topic and the alarms wait for the bucket.
     list.tag(&bucket_key(), ALERTS_TAG, "used");
     let mut needs = vec![bucket_key()];
     if let Some(email) = network.alert_email() {
@@ -50,6 +52,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         list.tag(&key, EMAIL_TAG, email);
         needs.push(key);
     }
+
     let definitions: BTreeMap<String, AlarmDefinition> =
         serde_json::from_str(DEFINITIONS).expect("invariant: the tests read the embedded definitions");
     for (name, AlarmDefinition { scope, rule }) in definitions {
@@ -115,6 +118,7 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
     let per_node = |alarm: &dyn Fn(&str) -> Alarm| {
         network.nodes().iter().map(|node| (format!("{}-{name}", node.name), alarm(node.name.as_str()))).collect()
     };
+
     let listener =
         list.specs().find_map(|spec| if let Spec::Listener(listener) = spec { Some(listener) } else { None });
     match scope {

@@ -28,6 +28,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     if !network.has_load_balancer() {
         return;
     }
+
     let group = TargetGroup {
         vpc: list.vpc(),
         protocol: "HTTPS".to_owned(),
@@ -41,8 +42,10 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         deregistration_delay_seconds: DEREGISTRATION_DELAY_SECONDS,
     };
     list.add("nodes", network.name("tg-nodes"), Spec::TargetGroup(group), Vec::new());
+
     let certificate = add_certificate(list);
     add_load_balancer(list);
+
     let listener = Listener {
         load_balancer: load_balancer_key().into(),
         port: network.draft().listener_port(),
@@ -52,6 +55,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         default_status: Some(404),
     };
     let listener = list.add_by_content(Spec::Listener(listener), Vec::new());
+
     let rule = ListenerRule {
         listener: listener.into(),
         priority: 1,

@@ -20,12 +20,14 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
     if !network.is_offline() || network.vpc_id().is_some() {
         return;
     }
+
     let spec = SecurityGroup {
         vpc: vpc_key().into(),
         description: format!("{}: the VPC endpoints", network.cluster()),
         default: false,
     };
     let group = list.add(ENDPOINTS_ROLE, network.name("sg-endpoints"), Spec::SecurityGroup(spec), Vec::new());
+
     let rule = SecurityGroupRule {
         group: group.clone().into(),
         direction: Direction::In,
@@ -35,6 +37,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         description: "HTTPS from nodes".to_owned(),
     };
     let rule = list.add_by_content(Spec::SecurityGroupRule(rule), Vec::new());
+
     let kms = network.draft().session_kms_key.is_some().then_some("kms");
     for service in SERVICES.into_iter().chain(network.has_alerts().then_some("monitoring")).chain(kms) {
         let prefix = if service == "ec2" && network.partition() == "aws-cn" { "cn." } else { "" };

@@ -52,6 +52,7 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared:
         kms_key: network.draft().kms_key.clone(),
     });
     let volume = list.add(name, network.name(&format!("vol-{name}")), volume, Vec::new());
+
     let mut needs = shared.to_vec();
     needs.extend(routing::egress_dependencies(zone, network.gateway_zone(zone)));
     let subnets = [zone.private_role(), network.gateway_zone(zone).public_role()];
@@ -59,9 +60,11 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared:
     needs.extend(services::parameters_read_by(name));
     let spec = instance_spec(list, zone, node);
     let instance = list.add(name, network.name(&format!("node-{name}")), spec, needs);
+
     let device = DATA_DEVICE.to_owned();
     let attachment = VolumeAttachment { volume: volume.into(), instance: instance.clone().into(), device };
     let attachment = list.add_by_content(Spec::VolumeAttachment(attachment), Vec::new());
+
     if !network.has_load_balancer() {
         return;
     }

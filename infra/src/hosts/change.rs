@@ -48,6 +48,7 @@ impl Hosts {
         let (mut both, mut setup) = (self.draft.clone(), self.setup.clone());
         for host in others {
             let ssh_jump = known.jump(host).map(|jump| jump.to_string());
+            // `NO_JUMP` keeps a host that was reached directly from getting the new file's jump host.
             let ssh_jump = ssh_jump.or_else(|| setup.jump.as_ref().map(|_| NO_JUMP.to_owned()));
             // Without a setting of its own, a leaving host would get the new file's directory.
             let data_dir =
@@ -56,6 +57,7 @@ impl Hosts {
             if own != HostOverrides::default() {
                 setup.hosts.insert(host.node.api.ip().to_string(), own);
             }
+
             let draft = HostSpec {
                 name: Some(host.node.name.to_string()),
                 address: host.node.api.ip().to_string(),
@@ -68,6 +70,7 @@ impl Hosts {
                 None => both.zones.push(HostZoneSpec { name: host.node.zone.to_string(), hosts: vec![draft] }),
             }
         }
+
         // The zone outage check applies to the old and new layouts, not to the transitional one.
         both.accept_zone_outage |= !survives_zone_loss(&to_topology_spec(&both));
         Self::parse_with(both, setup)

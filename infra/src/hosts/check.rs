@@ -78,6 +78,7 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
             ));
             continue;
         };
+
         if address.is_unspecified() || address.is_multicast() || address.is_broadcast() {
             problems.push(validation_error(
                 &path,
@@ -90,6 +91,7 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
         }
         known.push((path, address));
     }
+
     // All hosts on loopback is a valid single-machine test setup. In a mixture, nodes cannot reach each other.
     let loopback = known.iter().filter(|(_, address)| address.is_loopback()).count();
     if loopback > 0 && loopback < known.len() {
@@ -98,6 +100,7 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
             problems.push(validation_error(path, reason, "give the address that the others see"));
         }
     }
+
     known.into_iter().map(|(_, address)| address).collect()
 }
 
@@ -105,6 +108,7 @@ fn check_addresses(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Ve
 fn check_names(draft: &HostsSpec, problems: &mut Vec<ValidationError>) -> Vec<NodeName> {
     let mut names: Vec<NodeName> = Vec::new();
     let mut chosen: Vec<NodeName> = Vec::new();
+
     for (index, zone) in draft.zones.iter().enumerate() {
         for (place, host) in zone.hosts.iter().enumerate() {
             let path = format!("zones[{index}].hosts[{place}].name");
@@ -196,6 +200,7 @@ fn build_hosts(
     addresses: &[Ipv4Addr],
     names: &[NodeName],
 ) -> Result<Vec<Host>, Vec<ValidationError>> {
+    // `parse` calls this only if it found no problem, so the lists have one name and one address for each host.
     let mut places = names.iter().zip(addresses);
     let mut hosts = Vec::new();
     for (index, zone) in draft.zones.iter().enumerate() {
@@ -210,6 +215,7 @@ fn build_hosts(
             let login = setup.ssh_logins.get(&ssh_host).cloned().unwrap_or_default();
             let configured_port = if setup.omits_ssh_port { login.port } else { None };
             let configured_user = if setup.omits_ssh_user { login.user } else { None };
+
             hosts.push(Host {
                 node: TopologyNode {
                     name: node.clone(),

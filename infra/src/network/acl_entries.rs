@@ -144,10 +144,12 @@ fn entries_for_rule(vpc: Ipv4Net, number: u16, rule: &TrafficRule) -> Vec<ExtraA
         ProtocolPorts::Icmp(message) => return icmp_entries(vpc, number, rule, message),
         ProtocolPorts::All => return Vec::new(),
     };
+
     let mut needs = RuleEntries { number, tcp, ports, entries: Vec::new() };
     let own = AclSide::of(rule.group);
     let (cidr, others, outside) = locate_peer(vpc, rule);
     needs.add(own, rule.direction, EntryPurpose::Own, ports, cidr);
+
     match rule.direction {
         Direction::In => {
             // Built-in entries already allow TCP replies from public subnets to anywhere, and from private ones to the

@@ -104,6 +104,7 @@ pub(super) fn allocate_subnets(
     vpc: Ipv4Net,
     errors: &mut Vec<ValidationError>,
 ) -> Option<SubnetPairs> {
+    // All explicit blocks are collected first, so that the allocator also avoids those of later zones.
     let before = errors.len();
     let mut taken: Vec<(String, Ipv4Net)> = Vec::new();
     let mut given = |index: usize, zone: &AwsZoneSpec, public: bool| {
@@ -124,11 +125,13 @@ pub(super) fn allocate_subnets(
     if errors.len() > before {
         return None;
     }
+
     let size = subnet_prefix_len(vpc, draft.zones.len());
     let mut free = SubnetAllocator { vpc, size, taken: taken.into_iter().map(|(_, net)| net).collect() };
     let private: Vec<_> =
         explicit.iter().map(|(private, _)| private.or_else(|| free.take(MAX_PRIVATE_PREFIX))).collect();
     let public: Vec<_> = explicit.iter().map(|(_, public)| public.or_else(|| free.take(MAX_PUBLIC_PREFIX))).collect();
+
     let pairs: Option<SubnetPairs> =
         private.into_iter().zip(public).map(|(private, public)| private.zip(public)).collect();
     if pairs.is_none() {
@@ -157,6 +160,7 @@ fn check_subnet(
             format!("choose a block inside {vpc}"),
         ));
     }
+
     let longest = if public { MAX_PUBLIC_PREFIX } else { MAX_PRIVATE_PREFIX };
     if net.prefix_len() > longest {
         let reason = format!(
@@ -165,6 +169,7 @@ fn check_subnet(
         );
         errors.push(validation_error(path, reason, format!("{} for example", widen_to_prefix(net, longest))));
     }
+
     if let Some((other, overlapped)) = taken.iter().find(|(_, other)| other.contains(&net) || net.contains(other)) {
         let reason = format!("{net} overlaps {overlapped} ({other})");
         errors.push(validation_error(

@@ -39,6 +39,7 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     check_region(&draft, &mut errors);
     let vpc = addresses::parse_vpc_cidr(&draft, &mut errors);
     check_zones(&draft, &mut errors);
+
     // Subnets can be allocated only for a valid number of zones.
     let possible = vpc.filter(|_| (1..=MAX_ZONES).contains(&draft.zones.len()));
     let is_own = existing.vpc_id.is_none();
@@ -50,14 +51,18 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     if let Some(pairs) = pairs.as_ref().filter(|_| is_own) {
         check_subnet_capacity(&draft, pairs, &mut errors);
     }
+
     check_replicas_and_ports(&draft, &mut errors);
     check_instances(&draft, &mut errors);
+
     let clients = parse_client_cidrs(&draft, &mut errors);
     let reference = vpc.map_or_else(Vec::new, |vpc| rules::built_in_rules(&draft, is_own.then_some(vpc), &clients));
     let extra = rules::parse_extra(&draft, &reference, &mut errors);
+    // The ACLs of an existing VPC are its owner's, and `parse_extra` has already reported too many rules.
     if let Some(vpc) = vpc.filter(|_| is_own && extra.len() <= rules::MAX_EXTRA_RULES) {
         acl_entries::check_entry_quota(vpc, &extra, clients.len(), &mut errors);
     }
+
     tags::check(&draft, &mut errors);
     let joined_routes = routes::parse(&draft, vpc, &mut errors);
     let denied = denied::parse(&draft, &mut errors);
@@ -66,10 +71,12 @@ pub(super) fn parse(mut draft: NetworkSpec, existing: ExistingResources) -> Resu
     check_services(&draft, &mut errors);
     options::check(&draft, &mut errors);
     existing::check(&draft, &existing, &mut errors);
+
     let (Some(vpc), Some(pairs), true) = (vpc, pairs, errors.is_empty()) else { return Err(errors) };
     let rules = [reference, extra].concat();
     let network =
         build(draft, existing, vpc, &pairs, TrafficSettings { rules, joined_routes, denied, waivers, clients })?;
+
     // Checked last, because the addresses of a group's members are known only once the network is built.
     let contradictions = denied::find_contradictions(&network);
     if contradictions.is_empty() { Ok(network) } else { Err(contradictions) }
@@ -94,6 +101,7 @@ fn build(
     let name = |path: &str, error: &topology::NameError| vec![layout::invalid_name_error(path, error)];
     let cluster: ClusterName =
         format!("{}-{}", draft.project, draft.environment).parse().map_err(|error| name("project", &error))?;
+
     let (mut zones, mut nodes) = (Vec::new(), Vec::new());
     for (zone_spec, (private, public)) in draft.zones.iter().zip(pairs) {
         let zone: topology::ZoneName = zone_spec.name.parse().map_err(|error| name("zones", &error))?;
@@ -111,6 +119,7 @@ fn build(
         }
         zones.push(AwsZone { name: zone, private: *private, public: *public });
     }
+
     let TrafficSettings { rules, joined_routes, denied, waivers, clients } = filters;
     Ok(Network { draft, existing, cluster, vpc, zones, nodes, rules, joined_routes, denied, waivers, clients })
 }
@@ -128,16 +137,20 @@ fn check_names(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             format!("{project:?}: a project name must start with a letter and contain only a-z, 0-9 and inner '-'");
         errors.push(validation_error("project", reason, "for example kvstore"));
     }
+
+    // Every name has a hyphen after the project, which can complete a prefix such as `sg-`.
     let full = format!("{project}-");
     if let Some(start) = RESERVED_PREFIXES.into_iter().find(|start| full.starts_with(start)) {
         let reason = format!("AWS reserves names that start with {start}");
         errors.push(validation_error("project", reason, "choose another name, for example kvstore"));
     }
+
     // Forbidding hyphens here keeps `{project}-{environment}` unambiguous.
     if environment.is_empty() || !plain(environment) {
         let reason = format!("{environment:?}: an environment name may contain only a-z and 0-9");
         errors.push(validation_error("environment", reason, "for example dev"));
     }
+
     let length = project.len() + 1 + environment.len();
     if length > MAX_CLUSTER_NAME_LENGTH {
         let reason = format!(
@@ -271,9 +284,11 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
         let plenty = |name: &str| topology::LocalZoneSpec { name: name.to_owned(), nodes: MAX_NODES_PER_ZONE };
         ring.zones = ["a", "b", "c"].map(plenty).to_vec();
     }
+
     let before = errors.len();
     layout::check_replication(&ring, errors);
     let countable = errors.len() == before && !bad_zones;
+
     layout::check_ports(ring.ports, errors);
     let ports = [("ports.api", ring.ports.api), ("ports.peer", ring.ports.peer), ("ports.gossip", ring.ports.gossip)];
     for (path, port) in ports {
@@ -282,12 +297,14 @@ fn check_replicas_and_ports(draft: &NetworkSpec, errors: &mut Vec<ValidationErro
             errors.push(validation_error(path, reason, "choose one between 1024 and 32767"));
         }
     }
+    // Prometheus and the node exporter use TCP, so the gossip port (UDP) cannot clash with them.
     for (path, port) in &ports[..2] {
         if [PROMETHEUS_PORT, NODE_EXPORTER_PORT].contains(port) {
             let reason = format!("port {port} is used by Prometheus or the node exporter");
             errors.push(validation_error(*path, reason, "choose another port"));
         }
     }
+
     if countable && !draft.accept_zone_outage && !layout::survives_zone_loss(&ring) {
         errors.push(layout::zone_outage_error(&ring));
     }
@@ -314,6 +331,7 @@ fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         }
         Some(_) => {}
     }
+
     let hexadecimal = |id: &str| matches!(id.len(), 8 | 17) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     let parameter =
         image.starts_with('/') && image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
@@ -321,6 +339,7 @@ fn check_instances(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         let reason = format!("{image:?} is neither an AMI ID nor an SSM parameter");
         errors.push(validation_error("image", reason, "ami-0123456789abcdef0, or /aws/service/…"));
     }
+
     if draft.volume_gib == 0 || draft.volume_gib > MAX_VOLUME_GIB {
         let reason = format!("{} GiB is out of range; a gp3 volume has 1 to {MAX_VOLUME_GIB} GiB", draft.volume_gib);
         errors.push(validation_error("volume_gib", reason, "for example 100"));
@@ -355,12 +374,14 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         let reason = format!("CloudWatch does not support a retention of {} days", draft.flow_log_days);
         errors.push(validation_error("flow_log_days", reason, format!("the nearest supported value is {nearest}")));
     }
+
     let policy = &draft.tls_policy;
     let modern = ["TLS13-1-2", "TLS13-1-3", "TLS-1-2", "FS-1-2"].iter().any(|version| policy.contains(version));
     if !policy.starts_with("ELBSecurityPolicy-") || !modern {
         let reason = format!("{policy:?} is not a policy that requires TLS 1.2 or later");
         errors.push(validation_error("tls_policy", reason, format!("for example {}", super::DEFAULT_TLS_POLICY)));
     }
+
     if let Some(arn) = draft.certificate_arn() {
         let start = format!("arn:{}:acm:{}:", aws_partition(&draft.region), draft.region);
         let parts = arn.strip_prefix(&start).and_then(|rest| rest.split_once(":certificate/"));
@@ -373,6 +394,7 @@ fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             ));
         }
     }
+
     if let Some(domain) = draft.domain.as_deref().filter(|domain| !is_hostname(domain)) {
         errors.push(validation_error("domain", format!("{domain:?} is not a host name"), "for example kv.example.com"));
     }

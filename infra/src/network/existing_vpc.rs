@@ -58,9 +58,11 @@ pub(super) fn check(draft: &NetworkSpec, existing: &ExistingResources, errors: &
         }
         return;
     };
+
     if !is_id(id, "vpc-") {
         errors.push(validation_error("vpc_id", format!("{id:?} is not a VPC ID"), "for example vpc-0123456789abcdef0"));
     }
+
     let gateways = draft.nat.is_some() && !draft.is_offline();
     for (key, is_set) in [("nat", gateways), ("routes", !draft.routes.is_empty())] {
         if is_set {
@@ -82,6 +84,7 @@ pub(super) fn parse_subnets(
     let before = errors.len();
     let needs_public = draft.zones.len() > 1 && draft.load_balancer.as_deref() != Some("internal");
     let (none, mut pairs) = (ExistingZone::default(), SubnetPairs::new());
+
     for (number, zone) in (0_u8..).zip(&draft.zones) {
         let (known, path) = (existing.zones.get(&zone.name).unwrap_or(&none), format!("zones[{number}]"));
         let keys = [
@@ -106,13 +109,17 @@ pub(super) fn parse_subnets(
                 _ => {}
             }
         }
+
         let mut read =
             |text: &Option<String>, key: &str| parse_cidr(text.as_deref()?, &format!("{path}.{key}"), errors);
         let (private, public) = (read(&zone.private_cidr, "private_cidr"), read(&zone.public_cidr, "public_cidr"));
         check_addresses(&known.addresses, private, &path, errors);
+
+        // A block from the reserved range stands in until `placement` has filled in the real one.
         let private = private.unwrap_or_else(|| Ipv4Net::new_assert([240, 0, number, 0].into(), 24));
         pairs.push((private, public.unwrap_or(private)));
     }
+
     (errors.len() == before).then_some(pairs)
 }
 

@@ -108,6 +108,7 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             ));
         }
     }
+
     if let Some(port) = draft.client_port.filter(|port| *port != 443 && *port < 1024) {
         errors.push(validation_error(
             "client_port",
@@ -115,6 +116,7 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             "choose 443, or a port from 1024 up",
         ));
     }
+
     check_hosted_zone(draft, errors);
     if draft.certificate.as_deref() == Some(ACM) && draft.hosted_zone.is_none() {
         errors.push(validation_error(
@@ -123,6 +125,7 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
             "add domain and hosted_zone, or give the ARN of an existing certificate",
         ));
     }
+
     let partition = aws_partition(&draft.region);
     // KMS aliases are rejected: AWS reports the key's own ARN, which could not be compared with an alias.
     let arns = [

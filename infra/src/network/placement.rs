@@ -126,9 +126,11 @@ impl VpcLayout {
         let public = known.public_subnet.as_deref().map(subnet).transpose()?;
         (zone.private_cidr, zone.public_cidr) =
             (Some(private.cidr.to_string()), public.map(|one| one.cidr.to_string()));
+
         let mut room = private.free;
         for (index, node) in zone.node_names(network.region()).enumerate() {
             if index == known.addresses.len() {
+                // A node that already has an address in this subnet keeps it, and takes none of the free ones.
                 let own = self.nodes.get(&node).copied().filter(|address| private.cidr.contains(address));
                 let address = own.or_else(|| {
                     room = room.checked_sub(1)?;
@@ -138,6 +140,7 @@ impl VpcLayout {
                     .ok_or_else(|| (format!("{} has no free address for {node}", private.id), "use another subnet"))?;
                 known.addresses.push(address.to_string());
             }
+
             let address = &known.addresses[index];
             if let Some(holder) = address.parse::<Ipv4Addr>().ok().and_then(|address| self.taken.get(&address)) {
                 return Err((
@@ -146,6 +149,8 @@ impl VpcLayout {
                 ));
             }
         }
+
+        // In the nodes' subnet, the load balancer has only the addresses that the new nodes leave.
         let (id, free) =
             public.filter(|one| one.id != private.id).map_or((&private.id, room), |one| (&one.id, one.free));
         if network.has_load_balancer() && free < MIN_FREE_BALANCER_ADDRESSES && !self.balancer_subnets.contains(id) {
@@ -179,7 +184,9 @@ impl VpcLayout {
                 .filter(|one| one.zone == zone && one.is_public == is_public)
                 .max_by_key(|one| (one.free, &one.id))
         };
+
         if !zones_are_fixed {
+            // A regular zone's name is the region plus one letter. Validation rejects the others, such as Local Zones.
             let mut usable: Vec<&str> = self
                 .subnets
                 .iter()
@@ -194,6 +201,7 @@ impl VpcLayout {
                 }
             }
         }
+
         draft.vpc_cidr = self.cidr.to_string();
         let is_public = draft.zones.len() > 1 && draft.zones.iter().all(|zone| best(&zone.name, true).is_some());
         if draft.zones.len() == 1 {
@@ -205,6 +213,7 @@ impl VpcLayout {
         if draft.zones.iter().any(|zone| best(&zone.name, false).is_some_and(|subnet| subnet.is_isolated)) {
             draft.nat = Some("none".to_owned());
         }
+
         let mut existing = ExistingResources { vpc_id: Some(self.id.clone()), ..ExistingResources::default() };
         for zone in &mut draft.zones {
             let missing = || {
@@ -223,6 +232,7 @@ impl VpcLayout {
             };
             existing.zones.insert(zone.name.clone(), known);
         }
+
         Network::parse_with(draft, existing)
     }
 }

@@ -53,6 +53,7 @@ fn parse_route(
 ) -> Option<ExternalRoute> {
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
+
     let cidr = spec.destination.parse::<Ipv4Net>().ok().filter(|cidr| cidr.trunc() == *cidr);
     let overlaps_vpc = |cidr: &Ipv4Net| vpc.is_some_and(|vpc| vpc.contains(cidr) || cidr.contains(&vpc));
     match cidr {
@@ -66,12 +67,14 @@ fn parse_route(
         }
         Some(_) => {}
     }
+
     let id = |rest: &str| matches!(rest.len(), 8 | 17) && rest.bytes().all(|byte| byte.is_ascii_hexdigit());
     let known = TARGET_PREFIXES.iter().any(|start| spec.target.strip_prefix(start).is_some_and(id));
     if !known {
         let reason = format!("{:?} is not a peering connection, transit gateway or VPN gateway", spec.target);
         refuse("target", reason, "use its ID: pcx-…, tgw-… or vgw-…");
     }
+
     let destination = cidr.filter(|cidr| known && !overlaps_vpc(cidr))?;
     Some(ExternalRoute { destination, target: spec.target.clone() })
 }

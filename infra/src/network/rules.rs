@@ -164,6 +164,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
     let api = |other, description: &str| {
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(ports.api), other, description)
     };
+
     let mut rules = vec![match vpc {
         Some(_) => api(network, "REST from the network"),
         None => api(RulePeer::Group(ClusterGroup::LoadBalancer), "REST from the load balancer"),
@@ -172,6 +173,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
     // 0.0.0.0/0 would open the nodes to the whole VPC, so such clients must use the load balancer.
     let direct = clients.iter().filter(|client| vpc.is_none() && (client.prefix_len() > 0 || draft.zones.len() == 1));
     rules.extend(direct.map(|client| api(RulePeer::Cidr(*client), "REST from clients")));
+
     rules.extend([
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::tcp(ports.peer), nodes, "replication between nodes"),
         TrafficRule::inbound(ClusterGroup::Nodes, ProtocolPorts::udp(ports.gossip), nodes, "membership between nodes"),
@@ -188,6 +190,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
             "node exporter from the network",
         ),
     ]);
+
     let public = clients.iter().map(|client| {
         TrafficRule::inbound(
             ClusterGroup::LoadBalancer,
@@ -197,6 +200,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
         )
     });
     rules.extend(public);
+
     // Any router on the path to a client may send "fragmentation needed".
     let anywhere = RulePeer::Cidr(Ipv4Net::default());
     rules.push(TrafficRule::inbound(
@@ -205,6 +209,7 @@ pub(super) fn built_in_rules(draft: &NetworkSpec, vpc: Option<Ipv4Net>, clients:
         anywhere,
         "packets too large for their way",
     ));
+
     rules.extend(ClusterGroup::ALL.map(|group| TrafficRule {
         group,
         direction: Direction::Out,
@@ -270,18 +275,22 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
     let before = errors.len();
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
+
     let group = ClusterGroup::from_name(&spec.group);
     if group.is_none() {
         refuse("group", format!("unknown security group {:?}", spec.group), "nodes, lb or monitoring");
     }
+
     let direction = match spec.direction.as_str() {
         "in" => Direction::In,
         "out" => Direction::Out,
         other => {
             refuse("direction", format!("{other:?} is not a direction"), "in or out");
+            // Any direction will do, because the recorded error discards the rule.
             Direction::In
         }
     };
+
     let packets = parse_packets(spec, &mut refuse);
     let other = parse_peer(&spec.peer).or_else(|| GroupId::parse(&spec.peer).map(RulePeer::Foreign));
     if other.is_none() {
@@ -292,9 +301,11 @@ fn parse_rule(spec: &RuleSpec, path: &str, errors: &mut Vec<ValidationError>) ->
             "use nodes, lb, monitoring, a group ID (sg-…), or a block without host bits such as 10.1.0.0/16",
         );
     }
+
     if let Some(reason) = description_error(&spec.description) {
         refuse("description", reason, "1 to 255 letters, digits, spaces and ._-:/()#,@[]+=&;{}!$*");
     }
+
     let rule = TrafficRule {
         group: group?,
         direction,

@@ -112,11 +112,13 @@ pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
         let fix = format!("choose {} to {}", BACKUP_DAYS.start(), BACKUP_DAYS.end());
         errors.push(validation_error("backup_days", format!("{days} is out of range"), fix));
     }
+
     let nodes: usize = draft.zones.iter().map(|zone| usize::from(zone.nodes)).sum();
     if draft.prometheus_path().is_some() && nodes > MAX_PROMETHEUS_TARGETS {
         let reason = format!("it monitors at most {MAX_PROMETHEUS_TARGETS} nodes, and the cluster has {nodes}");
         errors.push(validation_error("prometheus", reason, "write off, and run your own Prometheus"));
     }
+
     let Some(recipient) = draft.alerts.as_deref().filter(|text| *text != OFF && !is_email(text)) else { return };
     let start = format!("arn:{}:sns:{}:", aws_partition(&draft.region), draft.region);
     match recipient.strip_prefix(&start).and_then(|rest| rest.split_once(':')) {

@@ -93,9 +93,11 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
     let before = errors.len();
     let mut refuse =
         |field: &str, reason: String, fix: &str| errors.push(validation_error(format!("{path}.{field}"), reason, fix));
+
     if !is_check_id(&spec.check) {
         refuse("check", format!("{:?} is not the id of a check", spec.check), "for example KV-SG-004");
     }
+
     let (resource, reason) = (spec.resource.trim(), spec.reason.trim());
     if resource.is_empty() || resource.chars().count() > MAX_RESOURCE_LENGTH {
         let fix = "parts of the fingerprint such as instance/a1, a name, or \"*\"";
@@ -105,6 +107,7 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
         let fix = "for example bastion/tcp/22/from/198.50.0.0/15+192.0.2.7/32";
         refuse("resource", format!("{block:?} is not a CIDR block"), fix);
     }
+
     if reason.is_empty() || reason.chars().count() > MAX_REASON_LENGTH {
         refuse(
             "reason",
@@ -112,10 +115,13 @@ fn parse_waiver(spec: &WaiverSpec, path: &str, errors: &mut Vec<ValidationError>
             "explain why the finding is accepted",
         );
     }
+
+    // `Day::parse` also accepts a timestamp, so the length is checked too.
     let until = Day::parse(&spec.until).filter(|_| spec.until.len() == "YYYY-MM-DD".len());
     if until.is_none() {
         refuse("until", format!("{:?} is not a date", spec.until), "for example 2026-12-31");
     }
+
     let (resource, reason) = ((resource != "*").then(|| resource.to_owned()), reason.to_owned());
     let waiver = Waiver { check: spec.check.clone(), resource, reason, until: until? };
     (errors.len() == before).then_some(waiver)

@@ -43,10 +43,12 @@ impl Plan {
     fn build(manager: &str, desired: &[DesiredResource], observed: &ObservedCluster, outdated: &[NodeName]) -> Self {
         let survey = OwnedResources::of(observed);
         let matching = Matching::of(desired, &survey);
+
         let unseen: BTreeSet<Kind> = observed.unseen.iter().flat_map(|unseen| unseen.kinds.clone()).collect();
         let foreign = name_conflicts(desired, &survey, &matching, &observed.cluster);
         let names: BTreeSet<&ResourceKey> = foreign.iter().filter_map(conflicting_resource_key).collect();
         let blocked = |resource: &DesiredResource| unseen.contains(&resource.key.kind) || names.contains(&resource.key);
+
         let mut decisions = PlanDecisions::between(desired, &survey, &matching, &blocked);
         outdated.iter().for_each(|node| {
             decisions.replace(
@@ -55,12 +57,15 @@ impl Plan {
             );
         });
         let steps = order_steps(&mut decisions);
+
         let kinds: BTreeSet<Kind> = desired.iter().map(|resource| resource.key.kind).collect();
         let relevant = observed.unseen.iter().filter(|unseen| unseen.kinds.iter().any(|kind| kinds.contains(kind)));
         let mut blockers: Vec<Blocker> = relevant.cloned().map(Blocker::Unseen).collect();
         blockers.extend(other_manager_blockers(&survey, manager));
         blockers.extend(foreign.iter().cloned());
         blockers.extend(immutable_setting_blockers(desired, &survey, &matching));
+
+        // This must follow `order_steps`, which can turn an update into a replacement, whose old id must not be used.
         let ids = (0..desired.len())
             .filter(|at| {
                 matches!(
@@ -70,6 +75,7 @@ impl Plan {
             })
             .filter_map(|at| Some((desired[at].key.clone(), survey.found[matching.kept[at]?].id.clone())))
             .collect();
+
         Self {
             format: FORMAT,
             cluster: observed.cluster.clone(),
@@ -246,6 +252,7 @@ fn name_conflicts(
         .iter()
         .flat_map(|found| [((found.kind(), found.name.as_str()), *found), ((found.kind(), found.id.as_str()), *found)])
         .collect();
+
     let missing = desired.iter().zip(&matching.kept).filter(|(_, kept)| kept.is_none());
     let named = missing.filter(|(resource, _)| resource.key.kind.identity() == IdentifiedBy::Name);
     named

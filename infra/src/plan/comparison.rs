@@ -62,6 +62,7 @@ impl<'a> ResourceComparison<'a> {
         let matching = Matching::of(desired, &survey);
         let mut comparison =
             Self { kept: BTreeMap::new(), missing: Vec::new(), seconds: Vec::new(), extras: Vec::new() };
+
         for (resource, kept) in desired.iter().zip(&matching.kept) {
             let Some(at) = *kept else {
                 comparison.missing.push(resource);
@@ -71,6 +72,7 @@ impl<'a> ResourceComparison<'a> {
             let differences = differences(resource, found, &matching.spec_with_keys(&survey, desired, at));
             let _none = comparison.kept.insert(&resource.key, MatchedResource { resource, found, differences });
         }
+
         for (at, standing) in matching.statuses.iter().enumerate() {
             let found = survey.found[at];
             match standing {
@@ -85,6 +87,7 @@ impl<'a> ResourceComparison<'a> {
                 }
             }
         }
+
         comparison
     }
 }

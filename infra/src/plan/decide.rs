@@ -58,6 +58,7 @@ impl<'a> PlanDecisions<'a> {
             notes: Vec::new(),
             specs: (0..survey.found.len()).map(|at| matching.spec_with_keys(survey, desired, at)).collect(),
         };
+
         for (at, resource) in desired.iter().enumerate() {
             let action = match matching.kept[at] {
                 Some(found) => decisions.compare(at, found),
@@ -66,6 +67,7 @@ impl<'a> PlanDecisions<'a> {
             };
             decisions.actions.push(action);
         }
+
         decisions.delete_undesired();
         decisions.cascade();
         decisions
@@ -108,6 +110,7 @@ impl<'a> PlanDecisions<'a> {
     fn compare(&mut self, at: DesiredIndex, found_at: ObservedIndex) -> PlannedAction {
         let (resource, found) = (&self.desired[at], self.survey.found[found_at]);
         let all = differences(resource, found, &self.specs[found_at]);
+
         // A volume may hold data, and a default security group lives as long as its VPC.
         let stays = resource.key.kind == Kind::Volume || is_default_group(&found.spec);
         if let ResourceStatus::Failed { reason } = &found.condition {
@@ -123,11 +126,13 @@ impl<'a> PlanDecisions<'a> {
                 describe_difference(difference)
             ));
         }
+
         let (left, changes): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|difference| difference.on_change == OnChange::Leave);
         for difference in &left {
             self.note(at, format!("{}; it is left as it is", describe_difference(difference)));
         }
+
         match (&found.condition, changes.is_empty()) {
             (ResourceStatus::Pending { state }, true) => PlannedAction::Await(state.clone()),
             (_, true) => PlannedAction::Same,
@@ -250,12 +255,15 @@ impl<'a> PlanDecisions<'a> {
         if self.deletions[user].is_some() || self.desired[at].key.kind == Kind::Volume {
             return None;
         }
+
         let name = self.label(gone);
         if self.survey.deleted_with[user] == Some(gone) {
             return Some(format!("it is deleted together with {name}"));
         }
+
         let MatchStatus::Kept(replaced) = self.matching.statuses[gone] else { return None };
         let reference = Reference::Key(self.desired[replaced].key.clone());
+        // `fields` has references as keys, for matching. The observed fields have the ids, for the old value.
         let fields = self.specs[user].fields();
         let naming = fields.iter().zip(self.survey.found[user].spec.fields());
         let mut changes = Vec::new();
@@ -271,6 +279,7 @@ impl<'a> PlanDecisions<'a> {
                 OnChange::Leave => {}
             }
         }
+
         self.add_changes(at, changes);
         None
     }

@@ -62,6 +62,7 @@ impl Plan {
                 }
             });
         }
+
         differences.sort_by_key(|difference| difference.state);
         differences
     }

@@ -80,6 +80,7 @@ impl Matching {
                 unmatched.push(at);
             }
         }
+
         // If the `kvstore:role` tag was changed, match by name, unless another resource has that role. Several may
         // match.
         let mut named: BTreeMap<DesiredIndex, Vec<ObservedIndex>> = BTreeMap::new();
@@ -94,6 +95,7 @@ impl Matching {
             }
         }
         groups.append(&mut named);
+
         for (key, group) in groups {
             self.keep_one(desired, key, survey, &group);
         }

@@ -195,6 +195,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
     fn wait_for_released_claims(&mut self) {
         let survey = self.decisions.survey;
         let mut leaving: BTreeMap<ExclusiveClaim<'_>, Vec<StepIndex>> = BTreeMap::new();
+        // Subnets conflict whenever their blocks overlap, which a claim cannot express.
         let mut subnets = Vec::new();
         for (at, found) in survey.found.iter().enumerate() {
             let Some(step) = self.deleting_step(at).filter(|_| !creates_before_delete(found.kind())) else { continue };
@@ -205,6 +206,7 @@ impl<'d, 'a> StepGraph<'d, 'a> {
                 subnets.push((subnet.cidr, step));
             }
         }
+
         let takers =
             (0..self.decisions.desired.len()).filter(|at| self.will_be_created(*at) || self.will_be_attached(*at));
         for at in takers.collect::<Vec<DesiredIndex>>() {

@@ -49,6 +49,7 @@ impl Plan {
             instances().filter_map(|step| Some((&step.key, created_instance(step)?))).collect();
         let stays: BTreeSet<&str> =
             self.ids.iter().map(|(key, _)| key).chain(made.keys().copied()).filter_map(instance_role).collect();
+
         let spare = usize::from(replicas.saturating_sub(1) / 2);
         let mut outage = Outage { anew: Vec::new(), gone: Vec::new(), missing: 0, spare, other_ports: false };
         for step in instances() {
@@ -63,6 +64,8 @@ impl Plan {
                 outage.gone.push(step.name.clone());
             }
         }
+
+        // A replaced instance also has a create step, and must not be counted twice.
         outage.missing =
             instances().filter(|step| is_down_before(step) && !outage.anew.contains(&step.key.role)).count();
         let too_many = !outage.anew.is_empty() && outage.anew.len() + outage.missing > spare;

@@ -33,6 +33,7 @@ impl<'a> OwnedResources<'a> {
             observed.found.iter().filter(|one| one.condition != ResourceStatus::Gone).collect();
         all.sort_by(|one, other| (one.kind(), &one.id).cmp(&(other.kind(), &other.id)));
         all.dedup_by(|one, other| one.kind() == other.kind() && one.id == other.id);
+
         let mut survey = Self {
             found: Vec::with_capacity(all.len()),
             uses: Vec::new(),
@@ -41,6 +42,7 @@ impl<'a> OwnedResources<'a> {
             foreign: Vec::new(),
             index_by_id: HashMap::with_capacity(all.len()),
         };
+
         // Kinds are sorted so that parents come before their children.
         for one in all {
             if survey.is_ours(one, &observed.cluster) {
@@ -50,6 +52,7 @@ impl<'a> OwnedResources<'a> {
                 survey.foreign.push(one);
             }
         }
+
         survey.index_references();
         survey
     }

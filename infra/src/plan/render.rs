@@ -110,6 +110,7 @@ fn row(step: &PlanStep, replaced: &BTreeSet<&ResourceKey>) -> StepRow {
         StepAction::Delete { found } if found.id == step.name => ("delete", step.because.clone(), Vec::new()),
         StepAction::Delete { found } => ("delete", format!("{}; {}", found.id, step.because), Vec::new()),
     };
+
     let risk = match step.risk {
         Risk::Safe => "",
         Risk::Disruptive => "  (DISRUPTIVE)",

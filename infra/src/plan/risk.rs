@@ -15,6 +15,7 @@ fn field_change_risk(kind: Kind, change: &FieldDifference) -> Risk {
     if change.field.starts_with("tag ") {
         return Risk::Safe;
     }
+
     match kind {
         // CloudWatch deletes log events older than the new retention period.
         Kind::LogGroup if shortens_retention(change) => Risk::Destructive,

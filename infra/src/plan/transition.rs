@@ -71,6 +71,7 @@ impl NodeTransition {
         let count = |draft: &NetworkSpec, zone: &str| {
             draft.zones.iter().find(|one| one.name == zone).map_or(0, |one| one.nodes)
         };
+
         let mut leaving = Vec::new();
         // Without a volume there is no ring, whatever was desired before.
         if observed.of(Kind::Volume).any(|volume| volume.role().is_some()) {
@@ -82,6 +83,7 @@ impl NodeTransition {
                     None => next.network.zones.push(zone),
                 }
             }
+
             for zone in &next.network.zones {
                 let names = zone.node_names(desired.region()).skip(count(desired.draft(), &zone.name).into());
                 leaving.extend(names.filter_map(|name| name.parse::<NodeName>().ok()));
@@ -90,6 +92,7 @@ impl NodeTransition {
             next.ring_unsettled = origin.ring_unsettled || grows || !leaving.is_empty();
         }
         next.retired = leaving.iter().map(ToString::to_string).filter(|node| origin.retired.contains(node)).collect();
+
         let NetworkSpec { image, instance_type, .. } = desired.draft();
         for (found, instance) in live_instances(observed) {
             next.replaced.extend(origin.replaced.get(&found.id).cloned());
@@ -98,9 +101,11 @@ impl NodeTransition {
                 next.images.insert(found.id.clone(), made_with.clone());
             }
         }
+
         let (mut absent, mut outdated) = (Vec::new(), Vec::new());
         for node in desired.nodes() {
             let own = live_instances(observed).filter(|(found, _)| found.role() == Some(node.name.as_str()));
+            // If a node has several instances, the one with the volume counts.
             let own = own.max_by_key(|(found, _)| has_volume(found, observed));
             if !own.is_some_and(|(found, instance)| instance.running && has_volume(found, observed)) {
                 absent.push(node.name.clone());
@@ -113,6 +118,7 @@ impl NodeTransition {
                 outdated.push(node.name.clone());
             }
         }
+
         Self { leaving, absent, outdated, origin: next }
     }
 

@@ -149,6 +149,7 @@ impl ProcessPlan {
                 }
                 Some(observed) => Ok(choose_action(observed)),
             };
+
             match decided {
                 Err(blocker) => blockers.push(blocker),
                 Ok((action, because)) => {
@@ -161,11 +162,13 @@ impl ProcessPlan {
                 }
             }
         }
+
         let unwanted = observation
             .nodes
             .iter()
             .filter(|(name, observed)| desired.node(name).is_none() && !matches!(observed, ObservedProcess::Absent));
         blockers.extend(unwanted.map(|(node, _)| ProcessBlocker::Unwanted { node: node.clone() }));
+
         Self { steps, forms_ring: !observation.formed, blockers }
     }
 

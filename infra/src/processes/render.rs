@@ -13,6 +13,7 @@ impl fmt::Display for ProcessPlan {
         if self.is_empty() {
             return write!(f, "NO CHANGES  {} nodes are up to date", self.steps.len());
         }
+
         if self.blockers.is_empty() {
             let counts = [
                 (count(|action| *action == ProcessAction::Start), "to start"),
@@ -32,6 +33,7 @@ impl fmt::Display for ProcessPlan {
                 write!(f, "\n  {blocker}")?;
             }
         }
+
         let name = self.steps.iter().map(|step| step.node.as_str().len()).max().unwrap_or(0);
         let zone = self.steps.iter().map(|step| step.zone.as_str().len()).max().unwrap_or(0);
         for step in &self.steps {

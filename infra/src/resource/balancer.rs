@@ -73,6 +73,7 @@ impl SpecModel for TargetGroup {
             unhealthy_after,
             deregistration_delay_seconds,
         } = self;
+
         vec![
             force_new_field("vpc", vpc),
             force_new_field("protocol", protocol),

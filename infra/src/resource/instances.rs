@@ -90,6 +90,7 @@ impl SpecModel for Instance {
             public_address,
             running,
         } = self;
+
         vec![
             force_new_field("subnet", subnet),
             force_new_field("address", address.to_string()),

@@ -59,6 +59,7 @@ impl LineIndex {
                 open.pop();
                 continue;
             }
+
             let mut path = String::new();
             if let Some(parent) = open.last_mut() {
                 if let (Position::Value { path }, Event::Scalar(value, ..), false) =
@@ -68,8 +69,10 @@ impl LineIndex {
                 }
                 path = parent.advance(&event);
                 path.truncate(path.floor_char_boundary(MAX_PATH_BYTES));
+                // A key and its value have the same path, and the key's line is the one to keep.
                 numbers.entry(path.clone()).or_insert(span.start.line());
             }
+
             match event {
                 // Only a brace gives the start of a mapping a length.
                 Event::MappingStart(..) => {

@@ -59,11 +59,14 @@ fn first_too_deep_line(text: &str) -> Option<usize> {
         let when = |depth: Option<usize>, holds: bool| depth.filter(|_| holds);
         let is_break = matches!(one, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
         let ends_tag = one.is_whitespace() || one == ',';
+
         let counted = match one {
             '[' | '{' => plain + 1,
             ']' | '}' => plain.saturating_sub(1),
             _ => plain,
         };
+
+        // `None` is less than any depth, so `max` keeps the deepest reading that is still possible.
         let quote_ends = when(single_quoted, one == '\'').max(when(double_quoted, one == '"'));
         let resumed = quote_ends.max(when(comment, is_break)).max(when(tag, ends_tag));
         depths = ScannerDepths {
@@ -74,6 +77,7 @@ fn first_too_deep_line(text: &str) -> Option<usize> {
             comment: when(comment, !is_break).max(starts('#')),
             tag: when(tag, !one.is_whitespace()).max(starts('!')),
         };
+
         if depths.plain > MAX_DEPTH {
             return Some(line);
         }

@@ -161,6 +161,7 @@ impl YamlReader {
                 return None;
             }
         };
+
         for key in map.keys() {
             let name = key.as_str().map_or_else(|| describe_type(key).to_owned(), str::to_owned);
             if let Some(other) = foreign.iter().find(|other| other.keys.contains(&name.as_str())) {
@@ -177,6 +178,7 @@ impl YamlReader {
                 self.add_problem(&join_path(path, &name), "unknown key", fix);
             }
         }
+
         Some(YamlSection { path: path.to_owned(), map })
     }
 

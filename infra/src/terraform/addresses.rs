@@ -144,6 +144,7 @@ fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
     let alb = |rest: &str| format!("module.alb[\"main\"].{rest}");
     let nodes = |rest: &str| format!("module.nodes.{rest}");
     let groups = |rest: &str| format!("module.security_groups.{rest}");
+
     let address = match spec {
         Spec::Vpc(_) => vpc("aws_vpc.main[0]"),
         Spec::InternetGateway(_) => vpc("aws_internet_gateway.main[0]"),

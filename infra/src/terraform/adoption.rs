@@ -102,23 +102,28 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
     if let Some(lock) = inputs.lock {
         return Err(AdoptionRefusal::Locked(Box::new(lock.clone())));
     }
+
     let mut plan = Plan::between(inputs.desired, inputs.observed);
     let mut mismatches = Vec::new();
     for blocker in std::mem::take(&mut plan.blockers) {
         match blocker {
             Blocker::Unseen(unseen) => return Err(AdoptionRefusal::Unseen(unseen)),
+            // Terraform is one of the two engines of the move, so its tag is expected.
             Blocker::OtherManager { manager, .. } if manager == TERRAFORM => {}
             Blocker::OtherManager { id, manager } => return Err(AdoptionRefusal::ThirdManager { id, manager }),
             Blocker::Foreign { .. } | Blocker::Fixed { .. } => mismatches.push(blocker.to_string()),
         }
     }
+
     if plan.ids.iter().all(|(key, _)| is_retained_by_down(key)) {
         return Err(AdoptionRefusal::Absent);
     }
+
     mismatches.extend(plan.steps.iter().filter(|step| !changes_only_manager_tag(step)).map(describe_step));
     if mismatches.is_empty() {
         return Ok(plan);
     }
+
     let more = mismatches.len().saturating_sub(MAX_REPORTED_DIFFERENCES);
     mismatches.truncate(MAX_REPORTED_DIFFERENCES);
     mismatches.extend((more > 0).then(|| format!("and {more} more")));

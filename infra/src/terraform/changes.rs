@@ -191,6 +191,7 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     if value.get("mode").and_then(Value::as_str) != Some("managed") {
         return None;
     }
+
     let actions = value.pointer("/change/actions").and_then(Value::as_array)?;
     let actions: Vec<&str> = actions.iter().filter_map(Value::as_str).collect();
     let imports = value.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
@@ -204,6 +205,7 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
         ["forget"] => ChangeAction::Forget,
         _ => ChangeAction::Replace,
     };
+
     let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let kind = text("type");
     let is_destroyed = matches!(deed, ChangeAction::Delete | ChangeAction::Replace);

@@ -138,8 +138,10 @@ impl Takeover {
         if text("mode") == "data" {
             return;
         }
+
         let imports = change.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
         self.imported += usize::from(imports);
+
         let actions = change.pointer("/change/actions").and_then(Value::as_array);
         let actions: Vec<&str> = actions.into_iter().flatten().map(|one| one.as_str().unwrap_or_default()).collect();
         let harm = match actions.as_slice() {
@@ -161,6 +163,7 @@ impl Takeover {
             }
             other => Some(format!("has a planned action that kvctl does not know ({})", other.join(", "))),
         };
+
         self.offences.extend(harm.map(|what| TakeoverViolation { address: address.to_owned(), what }));
     }
 }

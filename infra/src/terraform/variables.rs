@@ -96,12 +96,14 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
         "secrets_version": files.secrets_version,
         "s3_path_style": files.s3_path_style,
     });
+
     variables["request_certificate"] = json!(network.requests_certificate());
     variables["node_policies"] = json!(draft.node_policies);
     variables["session_kms_key"] = json!(draft.session_kms_key);
     if let Some(days) = draft.backup_days {
         variables["backup_days"] = json!(days);
     }
+
     let existing = network.existing();
     for (name, value) in [
         ("backups", &draft.backups),

@@ -20,6 +20,7 @@ pub(super) fn render(machine: &ScriptSettings) -> String {
     if !machine.bootstrap.is_empty() {
         lines.push(format!("bootstrap = {}", toml_array(&machine.bootstrap)));
     }
+
     lines.extend([
         format!("replicas = {}", machine.replicas),
         format!("partitions = {}", machine.partitions),
@@ -30,11 +31,13 @@ pub(super) fn render(machine: &ScriptSettings) -> String {
         "tokens-file = \"/etc/kvstore/credentials/tokens\"".to_owned(),
         "log-format = \"json\"".to_owned(),
     ]);
+
     lines.extend(machine.engine.map(|engine| format!("storage-engine = {}", toml_string(engine))));
     if !machine.node_settings.is_empty() {
         // The next `rolling-restart --config` replaces everything from this comment on.
         lines.extend(["# Added by kvctl rolling-restart.".to_owned(), machine.node_settings.clone()]);
     }
+
     lines.push(String::new());
     lines.join("\n")
 }

@@ -34,6 +34,7 @@ pub fn split_into_parameters(first: &str, list: &str) -> Vec<String> {
     if list.len() <= MAX_PARAMETER_BYTES {
         return vec![list.to_owned()];
     }
+
     let mut parts = vec![String::new()];
     for line in list.lines() {
         let full =
@@ -47,6 +48,8 @@ pub fn split_into_parameters(first: &str, list: &str) -> Vec<String> {
             part.push_str(line);
         }
     }
+
+    // A part's digest covers its own continuation comment, so the comments are added from last to first.
     for index in (1..parts.len()).rev() {
         let digest = Sha256::digest(parts[index].as_bytes());
         let digest = hex::encode(&digest[..DIGEST_BYTES]);

@@ -26,6 +26,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let balancer = ["loadbalancer", "listener", "listener-rule"]
         .map(|kind| scope.regional_arn("elasticloadbalancing", &format!("{kind}/app/{}/*", network.name("alb"))));
     let log_group = scope.regional_arn("logs", &format!("log-group:{}", network.name("lg-flow-logs")));
+
     let mut statements = network.vpc_id().map_or_else(|| own_vpc(scope), |vpc| existing_vpc(scope, vpc));
     statements.extend([
         scope.on_tagged("ChangeGroupsAndFlowLog", "ec2", &format!("{GROUP_CHANGES} {RULE_CHANGES} DeleteFlowLogs")),
@@ -42,6 +43,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("logs", "TagResource UntagResource")
             .condensed_to("logs:*"),
     ]);
+
     statements.extend(certificate_request(scope));
     statements.extend(network.alias().map(|alias| {
         // ACM's validation record has 32 digits after its underscore. `_*` would include `_dmarc` and subdomains.

@@ -117,6 +117,7 @@ fn remote_commands(scope: &PolicyScope<'_>) -> Vec<Statement> {
         public("document/AWS-StartPortForwardingSessionToRemoteHost"),
         scope.regional_arn("ssm", "document/SSM-SessionManagerRunShell"),
     ];
+
     vec![
         Statement::new("ReachNodes", [scope.ec2_arn("instance/*")]).allow("ssm", "SendCommand StartSession").when(
             "StringEquals",
@@ -145,6 +146,7 @@ pub(super) fn shared_secrets(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .allow("secretsmanager", "CreateSecret DeleteSecret GetSecretValue TagResource")
             .condensed_to("secretsmanager:*"),
     ];
+
     if scope.shared {
         let parameters = scope.regional_arn("ssm", &format!("parameter{}/*", scope.network.shared_path()));
         // `share --kms-key` takes any key or alias, so the key is limited by what it encrypts.

@@ -34,6 +34,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
     let objects = [("artifacts", "kvnode/*"), ("state", "state.json")];
     // Terraform waits until its change has reached all name servers.
     let dns = scope.hosted_zone().into_iter().flat_map(|zone| [zone, scope.arn("route53", "", "", "change/*")]);
+
     vec![
         Statement::new("ListResources", ["*"])
             .allow("acm", "DescribeCertificate ListCertificates ListTagsForCertificate")

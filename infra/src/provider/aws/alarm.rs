@@ -64,6 +64,7 @@ async fn read_tags(clients: &AwsClients, alarm: &MetricAlarm) -> Result<Option<T
 fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
     let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
     let count = |number: Option<i32>| number.unwrap_or_default().unsigned_abs();
+
     let (mut watched, mut dimensions) = (None, BTreeSet::new());
     for (name, value) in alarm.dimensions().iter().filter_map(|one| one.name().zip(one.value())) {
         match RESOURCE_DIMENSIONS.into_iter().find(|(_, known)| *known == name) {
@@ -71,6 +72,7 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
             None => dimensions.extend([format!("{name}={value}")]),
         }
     }
+
     let rule = AlarmRule {
         metric: text(alarm.metric_name()),
         statistic: alarm.statistic().map(ToString::to_string).unwrap_or_default(),
@@ -90,6 +92,7 @@ fn to_observed(alarm: &MetricAlarm, tags: Tags) -> ObservedResource {
         ok_actions: alarm.ok_actions().iter().cloned().collect(),
         actions_enabled: alarm.actions_enabled.unwrap_or(true),
     });
+
     let name = text(alarm.alarm_name());
     ObservedResource { id: name.clone(), name, tags, spec, condition: ResourceStatus::Ready }
 }
@@ -128,6 +131,7 @@ async fn put(cx: ResourceContext<'_>, spec: &Alarm, warm_up: Option<WarmUpConfig
     }
     let dimensions: Vec<Dimension> =
         dimensions.into_iter().map(|(name, value)| Dimension::builder().name(name).value(value).build()).collect();
+
     let rule = &spec.rule;
     let call = cx
         .clients

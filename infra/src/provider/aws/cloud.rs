@@ -185,12 +185,14 @@ impl Aws {
             .into_iter()
             .filter(chosen)
             .partition(|query| matches!(query.kinds, [kind @ (Kind::Topic | Kind::Alarm)] if !is_desired(kind)));
+
         for query in try_join_all(needed.into_iter().map(ObservationQuery::run)).await? {
             match query {
                 Ok(found) => observed.found.extend(found),
                 Err(unseen) => observed.unseen.push(unseen),
             }
         }
+
         // Only a cluster that has had alerts can have leftovers. Its operators may have lost the permission to see them.
         if observed.of(Kind::Bucket).any(|bucket| bucket.tags.contains_key(ALERTS_TAG)) {
             let leftovers = try_join_all(unused.into_iter().map(ObservationQuery::run)).await?;

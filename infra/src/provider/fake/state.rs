@@ -137,6 +137,7 @@ impl FakeCloudState {
     ) -> Result<T, CloudFailure> {
         *self.calls.entry(action.to_owned()).or_default() += 1;
         self.changes += u64::from(effect != FakeCallEffect::Read);
+
         let lost = if effect == FakeCallEffect::Create { FailureClass::Unknown } else { FailureClass::Transient };
         if self.faults.denied.contains(action) {
             return Err(cloud_failure(action, "UnauthorizedOperation", FailureClass::Denied));
@@ -150,6 +151,7 @@ impl FakeCloudState {
         if self.rng.permille(self.faults.lost_requests) {
             return Err(cloud_failure(action, "timeout", lost));
         }
+
         let response = run(self)?;
         if self.rng.permille(self.faults.lost_replies) {
             return Err(cloud_failure(action, "connection", lost));
@@ -190,8 +192,10 @@ impl FakeCloudState {
         if let Some(id) = self.reuse_existing(&spec) {
             return Ok(id);
         }
+
         guards::check_create(self, action, &resource.name, &spec)?;
         self.replace_association(&spec);
+
         let id = self.new_id(&resource.name, &spec);
         let kind = resource.key.kind;
         let slow = self.faults.slow;
@@ -207,6 +211,7 @@ impl FakeCloudState {
             deleted_at: None,
             stale_version: None,
         };
+
         self.resources.insert(id.clone(), stored);
         self.add_implicit_resources(&id);
         if takes_token {
@@ -287,6 +292,7 @@ impl FakeCloudState {
                         }
                     }
             };
+
             let candidates: Vec<String> = world
                 .resources
                 .values()
@@ -427,11 +433,13 @@ impl FakeCloudState {
                 |id| Reference::Id(id.clone()),
             ),
         });
+
         if let Some(key) = unknown {
             let mut failure = cloud_failure(action, "MissingParameter", FailureClass::Invalid);
             failure.message = format!("the id of {key} is unknown");
             return Err(failure);
         }
+
         // References by id are to external resources, which are assumed to exist.
         for key in spec.references().iter().filter_map(Reference::key) {
             let id = ids.get(key).map_or("", String::as_str);

@@ -42,6 +42,7 @@ impl FakeCloudState {
             .map(|resource| (resource.key.kind, resource.name.as_str()))
             .chain(optional.iter().map(|(kind, name)| (*kind, name.as_str())))
             .collect();
+
         let mut shown: BTreeSet<String> = BTreeSet::new();
         let mut found = Vec::new();
         let mut resources = self.visible_resources();
@@ -71,6 +72,7 @@ impl FakeCloudState {
             if !self.is_visible(&id) {
                 continue;
             }
+
             let old = self.rng.below(2) == 0;
             let Some(stored) = self.resources.get(&id) else { continue };
             let mut stored = stored.clone();
@@ -83,6 +85,7 @@ impl FakeCloudState {
             }
             shown.push(stored);
         }
+
         for (ghost, _) in self.recently_deleted.clone() {
             if self.rng.below(2) == 0 && !self.resources.contains_key(&ghost.id) {
                 shown.push(ghost);

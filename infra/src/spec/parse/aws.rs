@@ -90,6 +90,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
     ) else {
         return Default::default();
     };
+
     let default =
         reader.text(&root, "region").map_or_else(NetworkSpec::default, |region| NetworkSpec::for_region(&region));
     let nodes = reader.number(&root, "nodes_per_zone").unwrap_or(1);
@@ -139,6 +140,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResour
         node_policies: reader.string_list(&root, "node_policies", "write one policy ARN per line").unwrap_or_default(),
         permissions_boundary: reader.optional_text(&root, "permissions_boundary"),
     };
+
     (draft, read_existing(reader, &root, subnets))
 }
 
@@ -185,6 +187,7 @@ fn read_zones(
             zone.nodes = reader.number(&section, "nodes").unwrap_or(nodes);
             zone.private_cidr = reader.optional_text(&section, "private_cidr");
             zone.public_cidr = reader.optional_text(&section, "public_cidr");
+
             let known = ExistingZone {
                 private_subnet: reader.optional_text(&section, "private_subnet"),
                 public_subnet: reader.optional_text(&section, "public_subnet"),
@@ -195,10 +198,12 @@ fn read_zones(
             if known != ExistingZone::default() {
                 subnets.insert(zone.name.clone(), known);
             }
+
             if !section.has("name") {
                 reader.add_problem(&item.path, "the zone has no name", "add name:");
             }
         }
+
         // Keep an unreadable zone, so that later indexes stay correct. It causes no further errors.
         zones.push(zone);
     }
@@ -214,6 +219,7 @@ fn read_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<RuleSpec> {
             rules.push(placeholder_rule());
             continue;
         };
+
         let protocol = reader.text(&section, "protocol").unwrap_or_else(|| "tcp".to_owned());
         // An ICMP rule without `read_ports` covers all message types.
         let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| *key != "ports" || protocol != "icmp");
@@ -225,6 +231,7 @@ fn read_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<RuleSpec> {
                 "all four keys are required",
             );
         }
+
         rules.push(RuleSpec {
             group: reader.text(&section, "group").unwrap_or_default(),
             direction: reader.text(&section, "direction").unwrap_or_else(|| "in".to_owned()),

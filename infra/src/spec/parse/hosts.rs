@@ -41,6 +41,8 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
     let Some(root) = reader.root(&KEYS, &[OtherProviderKeys { keys: &of_aws, fix }]) else {
         return (default, HostsOptions::default());
     };
+
+    // `read_ssh` clears each `omits_ssh_*` flag if the file sets that key.
     let mut setup = HostsOptions {
         own_volume: reader.flag(&root, "own_volume"),
         firewall: reader.flag(&root, "firewall"),
@@ -52,6 +54,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
         node_exporter: reader.flag(&root, "node_exporter"),
         ..HostsOptions::default()
     };
+
     let draft = HostsSpec {
         cluster: reader.text(&root, "cluster").unwrap_or(default.cluster),
         zones: read_zones(reader, &root, &mut setup).unwrap_or_default(),
@@ -142,10 +145,12 @@ fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions)
     if let Some(address) = item.text() {
         return HostSpec { address: address.to_owned(), ..HostSpec::default() };
     }
+
     let Some(section) = reader.item(item, &HOST_KEYS) else { return HostSpec::default() };
     if !section.has("address") {
         reader.add_problem(&item.path, "the host has no address", "add address:");
     }
+
     let draft = HostSpec {
         name: reader.optional_text(&section, "name"),
         address: reader.text(&section, "address").unwrap_or_default(),
@@ -153,6 +158,7 @@ fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions)
         ssh_port: reader.number(&section, "ssh_port"),
         ssh_user: reader.optional_text(&section, "ssh_user"),
     };
+
     let own = HostOverrides {
         listen_address: reader.optional_text(&section, "listen_address"),
         ssh_jump: reader.optional_text(&section, "ssh_jump"),

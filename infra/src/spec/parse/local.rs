@@ -34,10 +34,12 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
         OtherProviderKeys { keys: &of_aws, fix: "for a cluster on AWS add provider: aws" },
         OtherProviderKeys { keys: &of_hosts, fix: HOSTS_PROVIDER_HINT },
     ];
+
     let Some(root) = reader.root(&known, if unknown { &[] } else { &foreign }) else { return default };
     if let Some(provider) = reader.text(&root, "provider").filter(|provider| provider != "local") {
         reader.add_problem("provider", format!("unknown provider {provider}"), "valid providers: local, hosts and aws");
     }
+
     let nodes = reader.number(&root, "nodes_per_zone").unwrap_or(1);
     LocalSpec {
         cluster: reader.text(&root, "cluster").unwrap_or(default.cluster),

@@ -11,6 +11,7 @@ pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> Strin
     if let Some(id) = &existing.vpc_id {
         text.line(&format!("vpc_id: {}", quote_yaml(id)), "an existing VPC, which kvctl does not change");
     }
+
     text.line("zones:", "failure domains; the replicas of a key go to different zones");
     text.line(super::NODES_COMMENT, "");
     for one in &draft.zones {
@@ -19,11 +20,13 @@ pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> Strin
             write_subnets(&mut text, known);
         }
     }
+
     write_ring(&mut text, draft);
     write_instances(&mut text, draft);
     write_backups_and_alerts(&mut text, draft);
     write_access(&mut text, draft);
     write_options(&mut text, draft);
+
     text.optional(
         "instance_profile",
         existing.instance_profile.as_deref(),
@@ -41,6 +44,7 @@ fn write_identity(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.line(&format!("region: {}", quote_yaml(&draft.region)), "");
     text.optional("profile", draft.profile.as_deref(), "work", "AWS profile; default: from the environment");
     text.optional("account", draft.account.as_deref(), "123456789012", "refuse to work in any other AWS account");
+
     for (key, value, example, comment) in [
         (
             "deletion_protection",
@@ -52,12 +56,14 @@ fn write_identity(text: &mut YamlWriter, draft: &NetworkSpec) {
     ] {
         text.line(&value.map_or_else(|| format!("# {key}: {example}"), |value| format!("{key}: {value}")), comment);
     }
+
     if !draft.tags.is_empty() {
         text.line("tags:", "extra tags for every resource");
     }
     for (key, value) in &draft.tags {
         text.line(&format!("  {}: {}", quote_yaml(key), quote_yaml(value)), "");
     }
+
     text.line(&format!("vpc_cidr: {}", quote_yaml(&draft.vpc_cidr)), "address range of the VPC");
 }
 
@@ -117,6 +123,7 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
     for cidr in &draft.client_cidrs {
         text.line(&format!("  - {}", quote_yaml(cidr)), "");
     }
+
     if draft.rules.is_empty() {
         text.line("rules: []", "extra rules for the security groups nodes, lb and monitoring, for example:");
         text.line("#   - group: nodes", "");
@@ -127,6 +134,7 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line("rules:", "security group rules in addition to the built-in ones");
     }
     draft.rules.iter().for_each(|one| write_rule(text, one));
+
     if !draft.routes.is_empty() {
         text.line("routes:", "routes to peered or attached networks");
     }
@@ -134,9 +142,11 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line(&format!("  - destination: {}", quote_yaml(&route.destination)), "");
         text.line(&format!("    target: {}", quote_yaml(&route.target)), "");
     }
+
     write_policy(text, draft);
     text.line(&format!("flow_log_days: {}", draft.flow_log_days), "retention of VPC flow logs");
     text.line(&format!("tls_policy: {}", quote_yaml(&draft.tls_policy)), "");
+
     text.optional(
         "certificate",
         draft.certificate.as_deref(),
@@ -157,6 +167,7 @@ fn write_options(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.optional("load_balancer", draft.load_balancer.as_deref(), "internal", "default: internet-facing");
     let port = draft.client_port.map_or_else(|| "# client_port: 443".to_owned(), |port| format!("client_port: {port}"));
     text.line(&port, "port of the load balancer; default: ports.api");
+
     text.optional(
         "kms_key",
         draft.kms_key.as_deref(),
@@ -166,12 +177,14 @@ fn write_options(text: &mut YamlWriter, draft: &NetworkSpec) {
     if let Some(key) = &draft.session_kms_key {
         text.line(&format!("session_kms_key: {}", quote_yaml(key)), "KMS key of Session Manager sessions");
     }
+
     if !draft.node_policies.is_empty() {
         text.line("node_policies:", "extra managed policies for the nodes' role");
     }
     for arn in &draft.node_policies {
         text.line(&format!("  - {}", quote_yaml(arn)), "");
     }
+
     let policy = "arn:aws:iam::123456789012:policy/NAME";
     text.optional(
         "permissions_boundary",

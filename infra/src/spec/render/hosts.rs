@@ -10,6 +10,7 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
         YamlWriter::new("# A kvstore cluster on existing machines. Check it: kvctl cluster plan -f cluster.yaml");
     text.line(&format!("cluster: {}", quote_yaml(&draft.cluster)), "names its state directory and its context");
     text.line("provider: hosts", "reached by ssh, set up by Ansible");
+
     text.line("zones:", "failure domains; replicas of a key go to different zones");
     for zone in &draft.zones {
         text.line(&format!("  - name: {}", quote_yaml(&zone.name)), "");
@@ -20,11 +21,13 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     text.line("#       name: \"archive\"", "default: zone and position, for example a1");
     text.line("#       ssh_host: \"db9.example\"", "this host's own ssh name; also ssh_port, ssh_user, ssh_jump");
     text.line("#       listen_address: \"10.0.0.9\"", "its own address, if NAT translates the one above");
+
     write_ssh(&mut text, draft, setup);
     write_ring(&mut text, draft);
     text.certificates(draft.certificate_days, draft.api_certificate.as_ref());
     write_cidrs(&mut text, "client_cidrs", &draft.client_cidrs, "who may reach the API; the nodes always may");
     write_cidrs(&mut text, "monitoring_cidrs", &draft.monitoring_cidrs, "who may read the host metrics (TCP 9100)");
+
     text.optional("data_dir", setup.data_dir.as_deref(), "/srv/kvnode", "default: /var/lib/kvnode/data");
     write_flag(&mut text, "own_volume", setup.own_volume, true, "never start without the volume of the data");
     write_firewall(&mut text, setup);
@@ -72,9 +75,11 @@ fn write_host(text: &mut YamlWriter, host: &HostSpec, setup: &HostsOptions) {
         ("listen_address", listen_address),
         ("data_dir", data_dir),
     ];
+
     if ssh_port.is_none() && own_volume.is_none() && texts.iter().all(|(_, value)| value.is_none()) {
         return text.line(&format!("      - {}", quote_yaml(address)), "");
     }
+
     text.line(&format!("      - address: {}", quote_yaml(address)), "");
     for (key, value) in texts {
         if let Some(value) = value {

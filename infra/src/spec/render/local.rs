@@ -12,21 +12,25 @@ use crate::topology::LocalSpec;
 pub(super) fn render(draft: &LocalSpec) -> String {
     let mut text = String::new();
     let LocalSpec { cluster, zones, replicas, partitions, engine, ports, accept_zone_outage, .. } = draft;
+
     let _infallible = (|| -> std::fmt::Result {
         writeln!(text, "# A kvstore cluster. Check it: kvctl cluster plan -f cluster.yaml")?;
         writeln!(text, "cluster: \"{cluster}\"        # name of its context and its state directory")?;
         writeln!(text, "provider: local        # nodes run on this machine, at 127.0.<zone>.<node>")?;
+
         writeln!(text, "zones:                 # failure domains; the replicas of a key go to different zones")?;
         writeln!(text, "{}", super::NODES_COMMENT)?;
         for zone in zones {
             writeln!(text, "  - name: \"{}\"", zone.name)?;
             writeln!(text, "    nodes: {}", zone.nodes)?;
         }
+
         writeln!(text, "replicas: {replicas}            # replicas of each key; a quorum is a majority of them")?;
         writeln!(text, "partitions: {partitions}        # a power of two; cannot be changed later")?;
         let unset = if engine.is_default() { "# " } else { "" };
         let engine = format!("{unset}engine: {}", engine.setting().unwrap_or("fjall"));
         writeln!(text, "{engine:23}# storage engine for new nodes; default: sled")?;
+
         writeln!(text, "ports:")?;
         writeln!(text, "  api: {}            # REST API over TLS (TCP)", ports.api)?;
         writeln!(text, "  peer: {}           # node to node, mutual TLS (TCP)", ports.peer)?;
@@ -36,6 +40,7 @@ pub(super) fn render(draft: &LocalSpec) -> String {
             "accept_zone_outage: {accept_zone_outage}  # true allows a layout that cannot survive a zone loss"
         )
     })();
+
     let mut text = YamlWriter::new(text.trim_end());
     text.certificates(draft.certificate_days, draft.api_certificate.as_ref());
     text.finish()

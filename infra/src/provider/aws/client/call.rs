@@ -103,6 +103,7 @@ impl AwsClients {
     {
         let mut wait = FIRST_RETRY_DELAY;
         let mut tries = 1;
+
         loop {
             match self.call(action, effect, call()).await {
                 Err(failure) if tries < MAX_ATTEMPTS && classes.contains(&failure.class) => {

@@ -115,6 +115,7 @@ impl AwsClients {
             .operation_attempt_timeout(options.call_timeout)
             .operation_timeout(options.call_timeout)
             .build();
+
         let region = Region::new(options.region.clone());
         let mut loader = aws_config::defaults(BehaviorVersion::latest())
             .http_client(http.clone())
@@ -122,6 +123,7 @@ impl AwsClients {
             .retry_config(RetryConfig::disabled())
             .timeout_config(timeouts.clone());
         if let Some(profile) = &options.profile {
+            // The profile's credential chain is built outside the loader, so it needs the same settings again.
             let config = ProviderConfig::without_region()
                 .with_region(Some(region))
                 .with_behavior_version(Some(BehaviorVersion::latest()))
@@ -133,6 +135,7 @@ impl AwsClients {
             loader = loader.endpoint_url(endpoint);
         }
         let config = loader.load().await;
+
         // Path-style addressing is the only form that works with every endpoint.
         let s3 = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
         Ok(Self {

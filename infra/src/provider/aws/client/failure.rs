@@ -41,6 +41,7 @@ where
         message,
         class,
     };
+
     match error {
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();

@@ -34,6 +34,7 @@ pub async fn probe_addresses(
 ) -> Result<Vec<Ipv4Addr>, CloudFailure> {
     tags.insert(CLUSTER_TAG.to_owned(), cluster.to_owned());
     let tagged = |kind| TagSpecification::builder().resource_type(kind).set_tags(Some(ec2_tags(&tags))).build();
+
     let filters = [filter("vpc-id", vpc), filter("group-name", name), super::tags::cluster_filter(cluster)];
     let group = match security_group::describe(clients, &filters).await?.pop() {
         Some(left) => left.group_id,
@@ -50,8 +51,11 @@ pub async fn probe_addresses(
     };
     let group =
         group.ok_or_else(|| incomplete_response("ec2:CreateSecurityGroup", "group id", FailureClass::Unknown))?;
+
+    // Interfaces that an interrupted probe left in the group are deleted with the new ones.
     let mut made = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
     let (mut addresses, mut outcome) = (Vec::new(), Ok(()));
+    // No interface is deleted until all exist, so that EC2 cannot pick an address twice.
     for subnet in subnets {
         let call = clients
             .ec2
@@ -72,6 +76,8 @@ pub async fn probe_addresses(
             }
         }
     }
+
+    // A failed creation is reported only after this cleanup.
     for id in made.iter().filter_map(|one| one.network_interface_id()) {
         let call = clients.ec2.delete_network_interface().network_interface_id(id);
         none_if_not_found(
@@ -80,6 +86,7 @@ pub async fn probe_addresses(
         )?;
     }
     none_if_not_found(with_retries(|| security_group::delete(clients, &group)).await)?;
+
     outcome?;
     if addresses.len() == subnets.len() {
         Ok(addresses)

@@ -54,6 +54,7 @@ pub async fn vpc_layout(
     let Some(vpc) = vpc::list(clients, &inside).await?.pop() else { return Ok(None) };
     let is_own = from_ec2_tags(vpc.tags()).get(CLUSTER_TAG).is_some_and(|tag| tag == cluster);
     let Some(cidr) = vpc.cidr_block().and_then(|cidr| cidr.parse().ok()).filter(|_| !is_own) else { return Ok(None) };
+
     let tables = route_table::list(clients, &inside).await?;
     let subnets = subnet::list(clients, &inside)
         .await?
@@ -73,11 +74,13 @@ pub async fn vpc_layout(
             })
         })
         .collect();
+
     let own = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
     let balancers = own.found.iter().filter_map(|found| match &found.spec {
         Spec::LoadBalancer(balancer) => Some(&balancer.subnets),
         _ => None,
     });
+
     Ok(Some(VpcLayout {
         id: id.to_owned(),
         cidr,
@@ -156,6 +159,7 @@ pub(crate) async fn observe_owner_resources(
     let inside = [filter("vpc-id", id)];
     let Some(vpc) = vpc::list(clients, &inside).await?.pop() else { return Ok(Vec::new()) };
     let mut all: Vec<ObservedResource> = vpc::describe(clients, &vpc).await?.into_iter().collect();
+
     let subnets: Vec<ObservedResource> =
         subnet::list(clients, &inside).await?.iter().filter_map(subnet::to_observed).collect();
     let (tables, reference) = (route_table::list(clients, &inside).await?, |id: &str| Reference::Id(id.to_owned()));
@@ -172,6 +176,7 @@ pub(crate) async fn observe_owner_resources(
     }
     all.extend(subnets);
     all.extend(observe_routes(clients, id, &tables).await?);
+
     for acl in network_acl::describe(clients, &inside).await? {
         all.extend(network_acl_entry::observed_entries(&acl));
         for subnet in acl.associations().iter().filter_map(|link| link.subnet_id()) {
@@ -186,6 +191,7 @@ pub(crate) async fn observe_owner_resources(
             ));
         }
     }
+
     all.extend(nat_gateway::list(clients, &inside).await?.iter().filter_map(nat_gateway::to_observed));
     let endpoints = gateway_endpoint::list(clients, &inside).await?;
     let groups: BTreeSet<String> =
@@ -197,6 +203,7 @@ pub(crate) async fn observe_owner_resources(
             .filter_map(interface_endpoint::to_observed)
             .filter(|found| found.condition == ResourceStatus::Ready),
     );
+
     // Tags such as ManagedBy must not be taken for the cluster's.
     all.iter_mut().for_each(|found| found.tags.clear());
     if let (Some(first), true) = (all.first_mut(), is_shared(clients, vpc.owner_id()).await?) {
@@ -218,6 +225,7 @@ async fn observe_routes(
     let lists =
         clients.pages("ec2:DescribePrefixLists", page, |response| (response.prefix_lists, response.next_token)).await?;
     let s3 = lists.iter().find(|list| list.prefix_list_name() == Some(&service));
+
     let mut all = Vec::new();
     for (table, one) in tables.iter().flat_map(|table| table.routes().iter().map(move |route| (table, route))) {
         let (Some(table), Some(destination)) = (table.route_table_id(), route::route_destination(one)) else {
@@ -228,6 +236,7 @@ async fn observe_routes(
             (s3.filter(|list| list.prefix_list_id() == Some(destination)), &target)
             && endpoint.starts_with("vpce-")
         {
+            // `verify::owner` follows packets by address, so the prefix list is expanded to its blocks.
             destinations = list.cidrs().to_vec();
             let spec = GatewayEndpoint {
                 vpc: Reference::Id(vpc.to_owned()),
@@ -236,6 +245,7 @@ async fn observe_routes(
             };
             all.push(observed_without_tags(endpoint.clone(), Spec::GatewayEndpoint(spec), ResourceStatus::Ready));
         }
+
         for destination in destinations {
             let id = format!("{table}/{destination}");
             all.push(observed_without_tags(

@@ -77,6 +77,7 @@ async fn read_boot_settings(
     if same.is_some() {
         return Ok(same);
     }
+
     let call = || {
         let call = clients.ec2.describe_instance_attribute().instance_id(id);
         call.attribute(InstanceAttributeName::UserData).send()
@@ -86,6 +87,7 @@ async fn read_boot_settings(
         Err(failure) if failure.class == FailureClass::Denied => None,
         response => response?,
     };
+
     let script = response.and_then(|response| response.user_data).and_then(|text| text.value);
     let script = script.and_then(|text| aws_smithy_types::base64::decode(text).ok());
     Ok(script.and_then(|bytes| BootSettings::of_script(&String::from_utf8_lossy(&bytes))))
@@ -118,6 +120,7 @@ fn to_observed(instance: &types::Instance) -> Option<ObservedResource> {
         public_address: instance.public_ip_address().is_some_and(|address| !address.is_empty()),
         running: matches!(state_name(instance), "pending" | "running"),
     };
+
     let condition = match status_of(instance) {
         // Report a stopped instance as ready, so that the planner sees `running` differ and starts it.
         ResourceStatus::Pending { .. } if state_name(instance) == "stopped" => ResourceStatus::Ready,
@@ -230,6 +233,7 @@ async fn put_profile(clients: &AwsClients, id: &str, spec: &Instance, ids: &Reso
         clients.pages(list, page, |response| (response.iam_instance_profile_associations, response.next_token)).await?;
     let current =
         associations.into_iter().find(is_active_association).and_then(|association| association.association_id);
+
     match (current, &spec.profile) {
         (Some(association), Some(profile)) => {
             let action = "ec2:ReplaceIamInstanceProfileAssociation";

@@ -91,17 +91,20 @@ pub(crate) async fn create_request(
 ) -> Result<RunInstancesFluentBuilder, CloudFailure> {
     let profile = spec.profile.as_ref().map(|profile| cx.resolve(RUN, profile)).transpose()?;
     let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
+
     let image = image_id(cx.clients, &spec.image).await?;
     let mut root = read_root_disk_mapping(cx.clients, &image).await?;
     if let Some(disk) = root.as_mut().and_then(|root| root.ebs.as_mut()) {
         disk.kms_key_id.clone_from(&spec.kms_key);
     }
+
     let interface = interface_specification(spec, cx.ids)?;
     let metadata = InstanceMetadataOptionsRequest::builder()
         .http_endpoint(InstanceMetadataEndpointState::Enabled)
         .http_tokens(http_tokens(spec.metadata_tokens_required))
         .http_put_response_hop_limit(METADATA_HOPS)
         .build();
+
     Ok(cx
         .clients
         .ec2

@@ -102,6 +102,7 @@ pub(crate) async fn configure(
         };
         let (subnets, desired, attached) =
             (resolve_all(cx, &spec.subnets)?, resolve_all(cx, &spec.groups)?, attached_group_ids(&now));
+
         let call = cx
             .clients
             .ec2
@@ -114,6 +115,7 @@ pub(crate) async fn configure(
             .set_private_dns_enabled(field_differs(changes, "private dns").then_some(spec.private_dns));
         cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
     }
+
     repair_tags(cx.clients, id, cx.resource, changes).await
 }
 

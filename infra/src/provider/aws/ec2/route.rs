@@ -63,6 +63,7 @@ pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
     if route.state() == Some(&RouteState::Blackhole) {
         return RouteTarget::Other(BLACKHOLE.to_owned());
     }
+
     let id = |id: &str| Reference::Id(id.to_owned());
     if let Some(gateway) = route.gateway_id().filter(|gateway| gateway.starts_with("igw-")) {
         return RouteTarget::InternetGateway(id(gateway));
@@ -70,6 +71,7 @@ pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
     if let Some(gateway) = route.nat_gateway_id() {
         return RouteTarget::NatGateway(id(gateway));
     }
+
     let others = [
         route.gateway_id(),
         route.instance_id(),
@@ -187,6 +189,7 @@ pub(crate) async fn configure(
     {
         return Ok(());
     }
+
     let target = desired_target(REPLACE, &spec.target, cx.ids)?;
     let [v4, v6, list] = destination_params(destination);
     let call = cx

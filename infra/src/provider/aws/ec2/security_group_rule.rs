@@ -185,10 +185,12 @@ pub(crate) async fn create(
             (AUTHORIZE_OUT, response.security_group_rules)
         }
     };
+
     let made = made.unwrap_or_default().into_iter().next();
     let (id, described) = made.map_or((None, None), |made| (made.security_group_rule_id, made.description));
     // The rule exists even if its id is missing, so `Unknown` makes the engine look it up.
     let id = id.ok_or_else(|| incomplete_response(action, "rule id", FailureClass::Unknown))?;
+
     // Some AWS-compatible endpoints drop the description of a rule that refers to a group.
     if described.unwrap_or_default() != rule.description {
         set_description(cx.clients, &id, &rule).await?;

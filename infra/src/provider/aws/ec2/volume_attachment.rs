@@ -118,6 +118,7 @@ pub(crate) async fn configure(
     if !any_differs(changes, &["instance"]) {
         return Ok(());
     }
+
     let (volume, _) = parse_id(ATTACH, id)?;
     let instance = cx.resolve(ATTACH, &spec.instance)?;
     let Some(attached) = find_current_attachment(cx.clients, volume).await? else {
@@ -127,6 +128,7 @@ pub(crate) async fn configure(
     if holder == instance {
         return Ok(());
     }
+
     if !matches!(status_of(&attached), ResourceStatus::Deleting { .. }) {
         let call = cx.clients.ec2.detach_volume().volume_id(volume).instance_id(holder).send();
         cx.clients.call(DETACH, CallEffect::Idempotent, call).await?;

@@ -81,16 +81,19 @@ pub(crate) async fn set(
     let arn = balancer.load_balancer_arn().unwrap_or_default().to_owned();
     let tags = read_tags(clients, std::slice::from_ref(&arn)).await?.remove(&arn).unwrap_or_default();
     let before = Alias::of_tags(&tags);
+
     // Check the new name first, so that the old one is kept if the new one is taken.
     let exists = match desired {
         Some(alias) => own_record_exists(clients, balancer, alias).await?,
         None => false,
     };
+
     if let Some(old) = before.as_ref().filter(|old| Some(*old) != desired)
         && let Some(record) = find_owned_record(clients, balancer, old).await?
     {
         change_record(clients, old, ChangeAction::Delete, record).await?;
     }
+
     let Some(alias) = desired else {
         if before.is_some() {
             let call = clients.elb.remove_tags().resource_arns(arn).tag_keys(ALIAS_TAG).send();
@@ -98,6 +101,7 @@ pub(crate) async fn set(
         }
         return Ok(());
     };
+
     if before.as_ref() != desired {
         set_tags(clients, &arn, &[(ALIAS_TAG.to_owned(), alias.to_string())].into()).await?;
     }

@@ -125,6 +125,7 @@ pub(crate) async fn observe(
                 .find(|one| Some(&one.key.role) == role)
                 .and_then(desired_certificate);
             let domain = desired.map(|desired| desired.domain.as_str());
+
             let mut found = to_observed(arn, tags, &detail, domain, unix_time_seconds());
             if let Some(zone) = desired.and_then(|desired| desired.validation_zone.as_ref())
                 && certificate_validation::exists(clients, &detail, zone).await?
@@ -256,10 +257,12 @@ pub(crate) async fn configure(
     if let Some(zone) = spec.validation_zone.as_ref().filter(|_| needs_setting(changes, "validation record")) {
         certificate_validation::write(cx.clients, read_detail(cx.clients, id).await?.as_ref(), zone).await?;
     }
+
     let again = any_differs(changes, &["ends soon"]);
     if again {
         import(cx.clients, &spec.domain, Some(id), None, material).await?;
     }
+
     let mut tags = tags_to_repair(cx.resource, changes);
     if again {
         // Some AWS-compatible endpoints drop the tags on reimport.
@@ -268,6 +271,7 @@ pub(crate) async fn configure(
     if tags.is_empty() {
         return Ok(());
     }
+
     let action = "acm:AddTagsToCertificate";
     let tags = acm_tags(action, &tags)?;
     let call = cx.clients.acm.add_tags_to_certificate().certificate_arn(id).set_tags(Some(tags)).send();

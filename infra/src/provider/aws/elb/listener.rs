@@ -122,6 +122,7 @@ pub(crate) async fn configure(
             .default_actions(default_action(spec.default_status));
         cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
     }
+
     if changes.is_none() {
         return set_tags(cx.clients, id, &cx.resource.tags).await;
     }

@@ -171,23 +171,27 @@ pub(crate) async fn configure(
             .attributes(attribute(IDLE_TIMEOUT, spec.idle_timeout_seconds.to_string()));
         cx.clients.call(MODIFY, CallEffect::Idempotent, call.send()).await?;
     }
+
     if any_differs(changes, &["subnets"]) {
         let action = "elasticloadbalancing:SetSubnets";
         let subnets = resolve_all(action, spec.subnets.iter(), cx.ids)?;
         let call = cx.clients.elb.set_subnets().load_balancer_arn(id).set_subnets(Some(subnets));
         cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
     }
+
     if any_differs(changes, &["groups"]) {
         let action = "elasticloadbalancing:SetSecurityGroups";
         let groups = resolve_all(action, spec.groups.iter(), cx.ids)?;
         let call = cx.clients.elb.set_security_groups().load_balancer_arn(id).set_security_groups(Some(groups));
         cx.clients.call(action, CallEffect::Idempotent, call.send()).await?;
     }
+
     // This must precede the tag repair, because the old tag locates the old record.
     if (changes.is_none() && spec.alias.is_some()) || any_differs(changes, &["alias", &format!("tag {ALIAS_TAG}")]) {
         let balancer = find_by_arn(cx.clients, id).await?.ok_or_else(|| not_visible_yet(DESCRIBE, id))?;
         alias::set(cx.clients, &balancer, spec.alias.as_ref()).await?;
     }
+
     repair_tags(cx.clients, id, cx.resource, changes).await
 }
 

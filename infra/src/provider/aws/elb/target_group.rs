@@ -41,11 +41,13 @@ pub(crate) async fn observe(
     let (names, networks) = (scope.names(Kind::TargetGroup), scope.vpc_ids(clients).await?);
     let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
     let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
+
     let named = |group: &types::TargetGroup| group.target_group_name().is_some_and(|name| names.contains(name));
     let near = |group: &types::TargetGroup| networks.iter().any(|network| group.vpc_id() == Some(network));
     let groups: Vec<_> = groups.into_iter().filter(|group| named(group) || near(group)).collect();
     let arns: Vec<String> = groups.iter().filter_map(|group| group.target_group_arn.clone()).collect();
     let mut tags = read_tags(clients, &arns).await?;
+
     let mut all = Vec::new();
     for group in &groups {
         let unreadable = || incomplete_response(DESCRIBE, "readable target group", FailureClass::Transient);
@@ -53,6 +55,7 @@ pub(crate) async fn observe(
         let tags = tags.remove(arn).unwrap_or_default();
         let tagged = tags.get(CLUSTER_TAG).is_some_and(|cluster| cluster == scope.cluster);
         if tagged || named(group) {
+            // A foreign group matters only as a name conflict, so its attributes are not read.
             let delay = if tagged { read_deregistration_delay(clients, arn).await? } else { DEFAULT_DELAY };
             all.push(to_observed(group, delay, tags).ok_or_else(unreadable)?);
         }
@@ -137,6 +140,7 @@ pub(crate) async fn create(cx: ResourceContext<'_>, spec: &TargetGroup, _token: 
         .unhealthy_threshold_count(to_i32(spec.unhealthy_after))
         .matcher(Matcher::builder().http_code(HEALTHY_STATUS).build())
         .set_tags(elb_tags(&cx.resource.tags));
+
     let response = cx.clients.call(action, CallEffect::Create, call.send()).await?;
     let arn = response.target_groups().first().and_then(types::TargetGroup::target_group_arn);
     arn.map(str::to_owned).ok_or_else(|| incomplete_response(action, "ARN", FailureClass::Unknown))
@@ -159,6 +163,7 @@ pub(crate) async fn configure(
         let call = cx.clients.elb.modify_target_group_attributes().target_group_arn(id).attributes(attribute).send();
         cx.clients.call("elasticloadbalancing:ModifyTargetGroupAttributes", CallEffect::Idempotent, call).await?;
     }
+
     if any_differs(changes, &HEALTH_FIELDS) {
         let call = cx
             .clients
@@ -176,6 +181,7 @@ pub(crate) async fn configure(
             .send();
         cx.clients.call("elasticloadbalancing:ModifyTargetGroup", CallEffect::Idempotent, call).await?;
     }
+
     repair_tags(cx.clients, id, cx.resource, changes).await
 }
 

@@ -27,6 +27,7 @@ pub(super) async fn list(clients: &AwsClients, by: &str, value: &str) -> Result<
 pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
     let state = interface.status().map_or("unknown", NetworkInterfaceStatus::as_str);
     let plain = RawHolder::new("network interface", interface.network_interface_id(), state);
+
     let instance = interface.attachment().and_then(|attachment| attachment.instance_id()).filter(|id| !id.is_empty());
     if let Some(instance) = instance {
         return RawHolder {
@@ -35,6 +36,7 @@ pub(super) fn to_holder(interface: &NetworkInterface) -> RawHolder {
             ..plain
         };
     }
+
     let description = interface.description().unwrap_or_default();
     let known = DESCRIPTION_PREFIXES.iter().find_map(|(start, noun)| Some((*noun, description.strip_prefix(start)?)));
     match known {

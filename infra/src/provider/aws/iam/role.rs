@@ -149,6 +149,8 @@ pub(crate) async fn configure(
     spec: &Role,
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
+    // `create` sets the boundary and the trust policy, so only a planned change writes them here. The boundary
+    // comes first, because the operator's policy allows the grants below only on a role that has it.
     if let Some(boundary) =
         spec.boundary.as_ref().filter(|_| changes.is_some() && needs_setting(changes, "permissions boundary"))
     {
@@ -159,6 +161,7 @@ pub(crate) async fn configure(
         let call = cx.clients.iam.update_assume_role_policy().role_name(id).policy_document(&spec.trust);
         cx.clients.call("iam:UpdateAssumeRolePolicy", CallEffect::Idempotent, call.send()).await?;
     }
+
     if needs_setting(changes, "policies") {
         for (name, document) in &spec.policies {
             put_inline_policy(cx.clients, id, name, document).await?;
@@ -167,6 +170,7 @@ pub(crate) async fn configure(
             list_inline_policies(cx.clients, id).await?.into_iter().filter(|name| !spec.policies.contains_key(name));
         remove_inline_policies(cx.clients, id, extra).await?;
     }
+
     if needs_setting(changes, "managed policies") {
         let there = list_managed_policies(cx.clients, id).await?;
         for arn in spec.managed_policies.iter().filter(|arn| !there.contains(arn)) {
@@ -175,6 +179,7 @@ pub(crate) async fn configure(
         }
         detach_policies(cx.clients, id, there.into_iter().filter(|arn| !spec.managed_policies.contains(arn))).await?;
     }
+
     if tags_differ(changes) {
         let call = cx.clients.iam.tag_role().role_name(id).set_tags(Some(iam_tags(&cx.resource.tags)));
         cx.clients.call("iam:TagRole", CallEffect::Idempotent, call.send()).await?;

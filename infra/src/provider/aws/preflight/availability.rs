@@ -58,6 +58,7 @@ async fn check_zones(clients: &AwsClients, desired: &BTreeSet<String>) -> Prefli
 fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> PreflightReport {
     let names: BTreeSet<&str> = existing.iter().filter_map(AvailabilityZone::zone_name).collect();
     let names = names.into_iter().collect::<Vec<_>>().join(", ");
+
     let mut report = PreflightReport::default();
     for name in desired {
         let zone = existing.iter().find(|zone| zone.zone_name() == Some(name));
@@ -94,6 +95,7 @@ async fn check_instance_types(
     } else {
         BTreeMap::new()
     };
+
     for (instance_type, place) in instances {
         let zone = match place {
             PlannedLocation::Zone(zone) => Some(zone),
@@ -101,6 +103,7 @@ async fn check_instance_types(
         };
         desired.entry(instance_type).or_default().extend(zone.cloned());
     }
+
     for (instance_type, desired) in desired {
         report.add(match zones_offering_instance_type(clients, instance_type).await {
             Ok(existing) => evaluate_offerings(instance_type, &desired, &existing),

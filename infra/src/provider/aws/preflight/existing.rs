@@ -72,6 +72,7 @@ async fn check_vpc(
     if obstacles.is_empty() {
         report.add(PreflightReport::fact(format!("in {id}, nodes can reach each other, S3, SSM and EC2")));
     }
+
     for (is_blocked, obstacle) in obstacles {
         report.add(match is_blocked {
             true => PreflightReport::problem(
@@ -82,6 +83,7 @@ async fn check_vpc(
             false => PreflightReport::warning(format!("not proven: {obstacle}")),
         });
     }
+
     if named.has_flow_log && owners.iter().any(|one| one.tags.contains_key(SHARED_TAG)) {
         report.add(PreflightReport::problem(
             PreflightTopic::Missing,

@@ -25,6 +25,7 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
         _ => None,
     });
     let all_ids = ids_with_placeholders(&named.flatten().collect(), &planned_names(plan).chain(ids.clone()).collect());
+
     let mut probes = BTreeMap::new();
     // Prefer dry runs on existing resources, whose results are conclusive.
     let (real, stand_ins): (Vec<&PlanStep>, Vec<&PlanStep>) =
@@ -35,6 +36,7 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
             probes.entry(action).or_insert(verdict);
         }
     }
+
     let mut probes = probes.into_iter().map(|(action, verdict)| async move { (action, verdict.await) });
     let Some(first) = probes.next() else { return PreflightReport::default() };
     // Send the first one alone, so that an endpoint that ignores the dry-run flag executes at most one call.
@@ -42,6 +44,7 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
     if verdicts[0].1 != DryRunResult::Executed {
         verdicts.extend(join_all(probes).await);
     }
+
     summarize(&verdicts)
 }
 
@@ -113,6 +116,7 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
         reported.map(|(action, more)| format!("{action}{more}")).collect()
     };
     let plain = |desired: DryRunResult| of(&|verdict| (*verdict == desired).then(String::new));
+
     let (allowed, missing, done) =
         (plain(DryRunResult::Allowed), plain(DryRunResult::Denied), plain(DryRunResult::Executed));
     let open = of(&|verdict| match verdict {
@@ -121,6 +125,7 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
             None
         }
     });
+
     let mut found = PreflightReport::default();
     if !missing.is_empty() {
         let what = format!("not allowed: {}", missing.join(", "));
@@ -131,6 +136,7 @@ fn summarize(verdicts: &[(&str, DryRunResult)]) -> PreflightReport {
              --skip-preflight",
         ));
     }
+
     let unsure = plain(DryRunResult::DeniedForPlaceholder);
     if !unsure.is_empty() {
         found.add(PreflightReport::warning(format!(

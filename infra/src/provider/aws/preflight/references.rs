@@ -53,6 +53,7 @@ pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport 
             Some(ExternalReference::Group(id)) => (id, check_peer_group(clients, id, network).await),
             None => continue,
         };
+
         report.add(
             response.unwrap_or_else(|failure| {
                 PreflightReport::inconclusive(&format!("whether {what} can be used"), &failure)
@@ -70,6 +71,7 @@ async fn check_alias(clients: &AwsClients, alias: &Alias, balancer: &str) -> Res
         let what = format!("this account has no hosted zone {zone}");
         return Ok(PreflightReport::problem(PreflightTopic::Missing, what, "correct hosted_zone in cluster.yaml"));
     };
+
     let apex = hosted.name.trim_end_matches('.');
     if !is_in_dns_zone(name, apex) {
         let what = format!("hosted zone {zone} is for {apex}, not for {name}");
@@ -79,6 +81,7 @@ async fn check_alias(clients: &AwsClients, alias: &Alias, balancer: &str) -> Res
             "correct domain or hosted_zone in cluster.yaml",
         ));
     }
+
     let host = load_balancer::read_dns_name(clients, balancer).await?;
     Ok(match alias::find_record(clients, alias).await? {
         Some(record) if !alias::points_to(&record, host.as_deref()) => PreflightReport::problem(

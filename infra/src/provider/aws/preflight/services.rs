@@ -51,10 +51,12 @@ async fn check_endpoint_service(
     let details = clients
         .pages("ec2:DescribeVpcEndpointServices", page, |response| (response.service_details, response.next_token))
         .await?;
+
     let offered: Vec<&str> = details.iter().flat_map(ServiceDetail::availability_zones).map(String::as_str).collect();
     if offered.is_empty() {
         return Ok(PreflightReport::warning(format!("EC2 lists no zones for the endpoint service {service}")));
     }
+
     let missing: Vec<&str> = zones.iter().copied().filter(|zone| !offered.contains(zone)).collect();
     if missing.is_empty() {
         return Ok(PreflightReport::default());

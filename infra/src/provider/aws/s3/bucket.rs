@@ -106,6 +106,7 @@ pub(crate) async fn observe(
                 (adopt_if_empty(clients, resource, tags).await?, settings)
             }
         };
+
         let (id, name) = (name.clone(), name.clone());
         all.push(ObservedResource { id, name, tags, spec: Spec::Bucket(spec), condition: ResourceStatus::Ready });
     }
@@ -183,6 +184,7 @@ pub(crate) async fn configure(
     if fresh || !tags_to_repair(cx.resource, changes).is_empty() {
         put_tags(cx.clients, id, &cx.resource.tags).await?;
     }
+
     if (fresh && spec.private) || any_differs(changes, &["private"]) {
         put_public_access_block(cx.clients, id, spec.private).await?;
     }
@@ -192,6 +194,7 @@ pub(crate) async fn configure(
     if (fresh && spec.versioned) || any_differs(changes, &["versioned"]) {
         put_versioning(cx.clients, id, spec.versioned).await?;
     }
+
     if let Some(days) = spec.backup_days.filter(|_| fresh || any_differs(changes, &["backup days"])) {
         backup_retention::put_days(cx.clients, id, days).await?;
     }

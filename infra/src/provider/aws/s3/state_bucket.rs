@@ -76,11 +76,13 @@ impl StateBucket {
             BucketOwnership::Foreign => return Err(StateBucketError::Foreign { name: self.name.clone() }),
             BucketOwnership::Tagged(tags) => tags,
         };
+
         // Only conflicting tags make the bucket foreign. Missing tags mean that its setup was interrupted.
         let other = |(key, value): (&String, &String)| tags.get(key).is_some_and(|found| found != value);
         if self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name").any(other) {
             return Err(StateBucketError::Foreign { name: self.name.clone() });
         }
+
         let mut lacks = Vec::new();
         if self.tags.keys().any(|key| !tags.contains_key(key)) {
             lacks.push("tags");
@@ -98,6 +100,7 @@ impl StateBucket {
         if !self.has_lifecycle(clients).await? {
             lacks.push("a lifecycle rule for old versions");
         }
+
         Ok(if lacks.is_empty() { StateBucketStatus::Complete } else { StateBucketStatus::Lacks(lacks) })
     }
 
@@ -131,6 +134,7 @@ impl StateBucket {
             }
             StateBucketStatus::Lacks(lacks) => lacks,
         };
+
         for what in lacks {
             match what {
                 "tags" => bucket::put_tags(clients, &self.name, &self.tags).await?,
@@ -209,12 +213,14 @@ pub(crate) async fn read_object(
         Err(failure) if failure.class == FailureClass::Gone => return Ok(None),
         Err(failure) => return Err(failure),
     };
+
     let unreadable = |message: String| CloudFailure {
         action: GET_OBJECT.to_owned(),
         code: "unreadable answer".to_owned(),
         message,
         class: FailureClass::Invalid,
     };
+    // The body is read into memory whole, so an object of unknown length is refused too.
     let length = response.content_length().and_then(|length| u64::try_from(length).ok());
     if length.is_none_or(|length| length > limit) {
         return Err(unreadable(format!("{bucket}/{key} is longer than {limit} bytes")));

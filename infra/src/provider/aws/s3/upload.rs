@@ -93,6 +93,7 @@ impl Upload {
             let (code, message) = ("too large".to_owned(), format!("an object has at most {MAX_PARTS} parts"));
             return Err(CloudFailure { action: PUT.to_owned(), code, message, class: FailureClass::Invalid });
         }
+
         if self.id.is_none() {
             let create = clients.s3.create_multipart_upload().bucket(bucket).key(&self.key);
             let create = create.metadata(self.token_name, &self.token).checksum_algorithm(ChecksumAlgorithm::Sha256);
@@ -101,6 +102,7 @@ impl Upload {
             self.id =
                 Some(created.upload_id.ok_or_else(|| incomplete_response(PUT, "upload id", FailureClass::Transient))?);
         }
+
         let (number, sum) = (i32::try_from(self.parts.len() + 1).unwrap_or(i32::MAX), checksum(&self.buffer));
         let send = || {
             let part = clients.s3.upload_part().bucket(bucket).key(&self.key).set_upload_id(self.id.clone());
@@ -108,6 +110,7 @@ impl Upload {
             part.customize().config_override(transfer_config()).send()
         };
         let etag = clients.call_idempotent(PUT, send).await?.e_tag;
+
         self.parts.push(CompletedPart::builder().part_number(number).set_e_tag(etag).checksum_sha256(sum).build());
         self.buffer.clear();
         Ok(())
@@ -120,6 +123,7 @@ impl Upload {
     pub async fn finish(&mut self, objects: &BucketClient) -> Result<(), CloudFailure> {
         let BucketClient { clients, bucket } = objects;
         let done = if self.id.is_some() {
+            // `write` sends a full part only when more bytes follow, so this last part is never empty.
             self.send_part(objects).await?;
             let parts = CompletedMultipartUpload::builder().set_parts(Some(self.parts.clone())).build();
             let complete = clients.s3.complete_multipart_upload().bucket(bucket).key(&self.key);
@@ -136,6 +140,7 @@ impl Upload {
             };
             clients.call_idempotent(PUT, send).await.map(drop)
         };
+
         match done {
             Err(failure) if ["PreconditionFailed", "NoSuchUpload"].contains(&failure.code.as_str()) => {
                 self.check_already_uploaded(objects, failure).await
@@ -204,6 +209,7 @@ impl BucketClient {
             let markers = markers.filter(|_| page.is_truncated == Some(true));
             (page.uploads, markers.map(|(id, key)| format!("{id} {key}")))
         });
+
         let mut aborted = Vec::new();
         for (key, id) in uploads.await?.into_iter().filter_map(|upload| upload.key.zip(upload.upload_id)) {
             if is_stale(&key) {

@@ -101,6 +101,7 @@ pub(crate) async fn observe(
         // Continuation parameters are part of the token list. They are reported separately only if it is missing.
         all.retain(|one| !one.name().is_some_and(|name| is_further_part(&first, name)));
     }
+
     let common = common_tags(scope.desired_of_kind(Kind::Parameter));
     let well_tagged = match common.get(CLUSTER_TAG) {
         Some(cluster) if cluster == scope.cluster && !all.is_empty() => {
@@ -113,6 +114,7 @@ pub(crate) async fn observe(
     for special in scope.desired_of_kind(Kind::Parameter).filter(|resource| has_more_tags(resource, &common)) {
         well_tagged.remove(&special.name);
     }
+
     let (well_tagged, common) = (&well_tagged, &common);
     let found = all.iter().map(|parameter| async move {
         let name = parameter.name().ok_or_else(|| incomplete_response(DESCRIBE, "name", FailureClass::Transient))?;

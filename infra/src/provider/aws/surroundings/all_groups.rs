@@ -29,6 +29,7 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
         return Ok((Inventory { refused: unseen.pop(), ..Inventory::default() }, unseen));
     };
     let mut inventory = Inventory { groups, ..Inventory::default() };
+
     let rules = inventory.groups.iter().flat_map(|group| &group.rules);
     let named: BTreeSet<&String> =
         rules.filter_map(|(_, rule)| if let Peer::PrefixList(id) = &rule.peer { Some(id) } else { None }).collect();
@@ -38,12 +39,14 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
             .prefix_lists
             .extend(record_if_denied(SnapshotQuery::PrefixLists, list, &mut unseen)?.unwrap_or_default());
     }
+
     let (interfaces, tables, acls) =
         join3(all_interfaces(clients, &vpcs), route_table::list(clients, &[]), network_acl::describe(clients, &[]))
             .await;
     let interfaces = record_if_denied(SnapshotQuery::Interfaces, interfaces, &mut unseen)?;
     let tables = record_if_denied(SnapshotQuery::Neighbours, tables, &mut unseen)?.unwrap_or_default();
     let acls = record_if_denied(SnapshotQuery::Neighbours, acls, &mut unseen)?.unwrap_or_default();
+
     inventory.has_all_members = interfaces.is_some();
     for interface in interfaces.into_iter().flatten() {
         let id = interface.subnet.clone();

@@ -31,6 +31,7 @@ pub(super) async fn read_foreign_groups(
     if !networks.is_empty() {
         reported = security_group::describe(clients, &[vpc_filter(networks)]).await?;
     }
+
     let known: BTreeSet<&str> =
         reported.iter().filter_map(SecurityGroup::group_id).chain(ours.iter().copied()).collect();
     let elsewhere: Vec<String> =
@@ -40,6 +41,7 @@ pub(super) async fn read_foreign_groups(
         let filter = Filter::builder().name("group-id").set_values(Some(some.to_vec())).build();
         reported.extend(security_group::describe(clients, &[filter]).await?);
     }
+
     let mut groups = ForeignGroups::new();
     for group in reported.iter().filter(|group| !group.group_id().is_some_and(|id| ours.contains(id))) {
         let unreadable = || incomplete_response(security_group::DESCRIBE, "group id", FailureClass::Transient);

@@ -41,8 +41,10 @@ fn to_interface(one: &NetworkInterface) -> Option<Interface> {
             addresses.push(address);
         }
     }
+
     let mut publics = one.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
     let public = one.association().and_then(|association| association.public_ip()).or_else(|| publics.next());
+
     Some(Interface {
         id: one.network_interface_id()?.to_owned(),
         subnet: one.subnet_id()?.to_owned(),

@@ -39,6 +39,7 @@ pub async fn take_snapshot(
     let before = clients.log().count();
     let account = clients.caller().await?.account;
     let mut observed = aws.observe(cluster, desired).await?;
+
     let mut refused = Vec::new();
     if let Some(vpc) = super::ec2::existing_vpc::existing_vpc_id(desired) {
         let owners = record_if_denied(
@@ -48,8 +49,10 @@ pub async fn take_snapshot(
         )?;
         observed.found.extend(owners.into_iter().flatten());
     }
+
     let mut surroundings = read_surroundings(clients, &observed).await?;
     surroundings.unseen.extend(refused);
+
     let source = SnapshotSource::Live { account, region: clients.region().to_owned() };
     let calls = clients.log().count() - before;
     Ok(Snapshot { format: FORMAT, source, taken, calls, observed, surroundings })

@@ -29,6 +29,7 @@ pub(super) async fn list_in_vpcs(
     if networks.is_empty() {
         return Ok((ForeignNetworkResources::default(), Vec::new()));
     }
+
     let filters: [Filter; 1] = [in_networks(networks)];
     let (subnets, tables, lists, networks) = try_join4(
         subnet::list(clients, &filters),
@@ -37,6 +38,7 @@ pub(super) async fn list_in_vpcs(
         vpc::list(clients, &filters),
     )
     .await?;
+
     let ours = |kind| observed.of(kind).map(|found| found.id.as_str()).collect::<BTreeSet<&str>>();
     let main = tables.iter().find(|table| is_main(table));
     let neighbours = ForeignNetworkResources {
