@@ -102,6 +102,8 @@ pub(super) fn restrict_to_range(
     if low == 0 && high == max_value(bits) {
         return then;
     }
+
+    // The most significant bit splits the range in two, and each part is a range of the remaining bits.
     let half = max_value(bits) / 2 + 1;
     let lower = if low < half {
         restrict_to_range(diagram, first + 1, bits - 1, &(low..=high.min(half - 1)), then)
@@ -113,6 +115,7 @@ pub(super) fn restrict_to_range(
     } else {
         NONE
     };
+
     diagram.node(first, lower, upper)
 }
 

@@ -110,26 +110,31 @@ impl Baseline {
 pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison {
     let mut compared = BaselineComparison { report, known: 0, stale: Vec::new() };
     let (grants, mut found) = (BaselineGrants::of(&baseline.fingerprints, &baseline.packets), BTreeSet::new());
+
     for finding in compared.report.findings.iter_mut().filter(|one| one.status == FindingStatus::Fail) {
         let listed = baseline.fingerprints.get(&finding.fingerprint);
         found.extend(listed.cloned());
+        // A finding with packets can widen without a change of its fingerprint, so only the grants can accept it.
         let mut is_known = listed.is_some() && finding.traffic.is_none();
         for (fingerprint, grant) in grants.matching(finding) {
             let effect = grant.apply(finding);
             found.extend(effect.is_used.then(|| (*fingerprint).to_owned()));
             is_known |= effect.accepts;
         }
+
         if is_known && finding.accepted.is_none() && finding.id != waive::EXPIRED.id {
             let reason = format!("known since {}", baseline.taken);
             finding.accepted = Some(FindingAcceptance { by: "baseline".to_owned(), reason, until: None });
             compared.known += 1;
         }
     }
+
     let reported = |fingerprint: &&String| {
         let check = fingerprint.split('/').next().unwrap_or_default();
         compared.report.is_conclusive(check)
     };
     compared.stale = baseline.fingerprints.difference(&found).filter(reported).cloned().collect();
+
     compared.report.sort_and_update_verdict();
     compared
 }

@@ -81,15 +81,19 @@ pub fn verify(
         topics,
         memo: FindingCache::default(),
     };
+
     let mut findings = Vec::new();
     let mut checked = Vec::new();
     let absent = checks::is_absent(&context);
+    // In an existing VPC, the owner's checks replace those of routes and ACLs, so any such topic selects them.
     let owners_part = network.vpc_id().is_some() && topics.iter().copied().any(checks::vpc_owner::is_network_topic);
     let chosen = |check: &&Check| match checks::vpc_owner::is_vpc_owner_check(check) {
         true => owners_part,
+        // This check is about interface endpoints, which the cluster needs only with `nat: none`.
         false if check.id == "KV-NET-015" && !network.is_offline() => false,
         false => topics.contains(&check.topic) || checks::is_always_run(check),
     };
+
     for check in checks::all().filter(chosen) {
         // If the cluster does not exist, only that is reported.
         let should_run =
@@ -99,10 +103,12 @@ pub fn verify(
         checked.push(CheckResult { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }
+
     // Tracing covers only the cluster's own subnets.
     if network.vpc_id().is_none() {
         trace_witnesses(&context, &mut findings);
     }
+
     let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: checked, findings };
     report.sort_and_update_verdict();
     report

@@ -89,9 +89,11 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
             Some((zone, network.subnet_ids(zone)?, nodes))
         })
         .collect();
+
     let mut all = Vec::new();
     let mut note =
         |flow: String, passage: PathResult| all.extend(passage.err().map(|one| TrafficObstacle { flow, ..*one }));
+
     for (zone, (subnet, balancer), nodes) in &zones {
         for (other, (other_subnet, _), peers) in &zones {
             let gossip = PacketBlock {
@@ -103,6 +105,7 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
                 .iter()
                 .try_for_each(|block| vpc.check_internal_path(subnet, other_subnet, block));
             note(format!("nodes of {} to those of {}", zone.name, other.name), between);
+
             if network.has_load_balancer() {
                 let blocks = from_high_ports(&tcp_block(&[zone.public.into()], peers, ports.api));
                 note(
@@ -111,9 +114,13 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
                 );
             }
         }
+
+        // `monitoring` is the service name of CloudWatch.
         for service in SERVICES.into_iter().chain(network.has_alerts().then_some("monitoring")) {
             note(format!("nodes of {} to {service}", zone.name), vpc.check_service_path(subnet, nodes, service));
         }
+
+        // Clients are followed only to a public load balancer, and one address stands for each of their blocks.
         for client in network.clients().iter().filter(|_| network.has_load_balancer() && !network.is_internal()) {
             let sample = if client.contains(&SAMPLE_INTERNET_HOST) {
                 IpAddr::V4(SAMPLE_INTERNET_HOST)
@@ -124,6 +131,7 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
             note(format!("{client} to the load balancer in {}", zone.name), vpc.check_client_path(balancer, &block));
         }
     }
+
     all
 }
 
@@ -157,6 +165,7 @@ impl OwnerVpc<'_> {
                 &to_packet_set(block),
             );
         };
+
         let entries = self.specs().filter_map(|spec| match spec {
             Spec::NetworkAclEntry(one) if one.acl == *acl => Some(SnapshotAclEntry {
                 direction: one.direction,
@@ -170,6 +179,7 @@ impl OwnerVpc<'_> {
         });
         let (id, entries) = (acl.to_string(), entries.collect::<Vec<_>>());
         let list = AccessList::of_entries(&id, &entries);
+
         let blocked = to_packet_set(block).difference(&list.admitted(direction));
         let Some(packet) = blocked.witness() else { return Ok(()) };
         let way = if direction == Direction::In { "inbound" } else { "outbound" };
@@ -215,6 +225,7 @@ impl OwnerVpc<'_> {
     fn check_routes(&self, subnet: &str, block: &PacketBlock, delivers: fn(&NextHop) -> bool) -> PathResult {
         let (table, resolved) = self.routes(subnet);
         let mut left = to_packet_set(block);
+
         for route in &resolved {
             let taken = left.intersection(&route.packets);
             left = left.difference(&route.packets);
@@ -242,6 +253,8 @@ impl OwnerVpc<'_> {
                 }
             };
         }
+
+        // If no route at all is visible, the packets are untraceable rather than blocked.
         if left.is_empty() {
             Ok(())
         } else {
@@ -268,6 +281,8 @@ impl OwnerVpc<'_> {
 
     fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
         let (is_it, (table, resolved)) = (|name: &str| name.ends_with(&format!(".{service}")), self.routes(subnet));
+
+        // An endpoint takes precedence over the default route, through its own routes or through private DNS.
         for found in self.0 {
             match &found.spec {
                 Spec::GatewayEndpoint(one) if is_it(&one.service) => {
@@ -286,11 +301,14 @@ impl OwnerVpc<'_> {
                 _ => {}
             }
         }
+
+        // Without an endpoint, the nodes call a public address of the service.
         let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], 443);
         let route = resolved.iter().find(|route| !route.packets.intersection(&to_packet_set(&block)).is_empty());
         let is_remote = |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !id.starts_with("vpce-"));
         let may_hide_endpoint =
             self.0.iter().any(|found| found.tags.contains_key(SHARED_TAG)) || resolved.iter().any(is_remote);
+
         match route.map(|route| &route.target) {
             None if may_hide_endpoint => obstacle_error(
                 false,
@@ -308,6 +326,7 @@ impl OwnerVpc<'_> {
                 self.check_acl_round_trip(subnet, Direction::Out, &block)?;
                 match target {
                     NextHop::NatGateway(id) => self.check_nat_path(id, &block),
+                    // No other target is known to deliver the packets, so this call only describes the obstacle.
                     _ => self.check_routes(subnet, &block, |_| false),
                 }
             }
@@ -360,9 +379,11 @@ impl OwnerVpc<'_> {
                 _ => None,
             })
             .collect();
+
         if nodes.iter().all(|node| blocks.iter().flatten().any(|block| block.contains(node))) {
             return Ok(());
         }
+
         // A rule for a group or a prefix list may still admit them.
         obstacle_error(
             blocks.iter().all(Option::is_some),

@@ -52,6 +52,7 @@ pub enum WaiveError {
 /// `today` is not a date, or a waiver names a check that does not exist.
 pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<WaivedReport, WaiveError> {
     let day = Day::parse(today).ok_or_else(|| WaiveError::NotADay { text: today.to_owned() })?;
+
     let ids = || super::checks().map(|check| check.id).chain(exposure::explanations().map(|check| check.id));
     let is_known = |waiver: &&Waiver| ids().any(|id| id == waiver.check);
     let unknown: Vec<String> =
@@ -59,6 +60,7 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
     if !unknown.is_empty() {
         return Err(WaiveError::UnknownChecks { ids: unknown });
     }
+
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
     for waiver in valid {
@@ -77,10 +79,12 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
                 waived.waived += 1;
             }
         }
+
         if !is_used && waived.report.is_conclusive(&waiver.check) {
             waived.unused.push(waiver.clone());
         }
     }
+
     pass_checks_with_waived_unknowns(&mut waived.report);
     waived.expired = expired.iter().map(|waiver| (*waiver).clone()).collect();
     if !waivers.is_empty() {

@@ -250,12 +250,15 @@ fn extra_traffic_finding(
     direction: Direction,
     extra: &PacketSet,
 ) -> Option<Finding> {
+    // Outside traffic to the nodes' ports is the worst part, so it supplies the witness and raises the severity.
     let world = world_to_nodes(context, acl, direction).intersection(extra);
     let shown = if world.is_empty() { extra } else { &world };
     let packet = familiar_witness(context.network, shown)?;
+
     let decided = acl.observed.effective_matches(direction);
     let responsible = decided.iter().filter(|(line, takes)| line.allow && !takes.intersection(extra).is_empty());
     let because: Vec<String> = responsible.map(|(line, _)| line.id.clone()).collect();
+
     let defect = AclDefect::LetsPass { acl: &acl.found.id, side: acl.side, direction, packet, entries: &because };
     let severity = if world.is_empty() { check.severity } else { check.severity.max(Severity::High) };
     let item = format!("{}/{direction}/{}", acl.side, service_label(&packet));
@@ -352,10 +355,14 @@ fn wrong_acl_finding(
 ) -> Finding {
     let key = ResourceKey::new(Kind::NetworkAcl, side.role());
     let names: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
+
+    // If the ACL in use treats every packet like the subnet's own, the finding is only informational.
     let other = AccessList::observed(context.snapshot, acl);
     let own = AccessList::desired(context.desired, &key);
     let witness = other.as_ref().and_then(|other| distinguishing_packet(context, side, &own, other));
     let same = other.is_some() && witness.is_none();
+
+    // The subject is the subnet's own ACL if that is missing, and otherwise the ACL in use.
     let resource = match (lookup.by_key(&key), context.resource(Kind::NetworkAcl, side.role())) {
         (None, Some(resource)) => FindingSubject::missing(resource),
         _ => FindingSubject { kind: Some(Kind::NetworkAcl), id: acl.to_owned(), name: String::new() },
@@ -364,6 +371,7 @@ fn wrong_acl_finding(
         Some(found) if lookup.by_key(&key).is_some() => FindingSubject::of(found),
         _ => resource,
     };
+
     let list = |kind: Kind| lookup.repair_steps(kind).filter(move |step| step.key.role.starts_with(side.role()));
     let mut repairing: Vec<ResourceKey> = list(Kind::NetworkAcl).map(|step| step.key.clone()).collect();
     if !repairing.is_empty() {
@@ -371,6 +379,7 @@ fn wrong_acl_finding(
     }
     let associations = names.iter().map(|role| ResourceKey::new(Kind::NetworkAclAssociation, *role));
     repairing.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
+
     let desired = &context.network.name(&format!("acl-{side}"));
     let defect = AclDefect::OtherList { subnets: &names, side, acl, desired };
     Finding {

@@ -242,6 +242,7 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     if lookup.by_role(Kind::Vpc, "main").is_none() {
         return Vec::new();
     }
+
     let mut findings = Vec::new();
     for zone in context.network.zones() {
         for side in SubnetTier::BOTH {
@@ -256,6 +257,7 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
                 });
                 continue;
             };
+
             if let (Spec::Subnet(actual), Spec::Subnet(expected)) = (&found.spec, &resource.spec)
                 && (actual.cidr, &actual.zone) != (expected.cidr, &expected.zone)
             {
@@ -270,6 +272,7 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
             }
         }
     }
+
     findings
 }
 
@@ -309,6 +312,7 @@ fn check_zone_nat_gateway(
     let subnet = lookup.by_role(Kind::Subnet, &zone.public_role())?;
     let resource = context.resource(Kind::NatGateway, zone.name.as_str())?;
     let desired = nat_repair_keys(lookup, zone);
+
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::NoNat { zone: zone.name.as_str() };
         return Some(Finding {
@@ -316,6 +320,7 @@ fn check_zone_nat_gateway(
             ..check.finding(FindingSubject::missing(resource), &[zone.name.as_str()], &defect)
         });
     };
+
     let Spec::NatGateway(gateway) = &found.spec else { return None };
     let elsewhere = lookup.by_id(Kind::Subnet, referenced_id(&gateway.subnet)).filter(|one| one.id != subnet.id);
     let defect = match (&found.condition, elsewhere) {
@@ -323,6 +328,7 @@ fn check_zone_nat_gateway(
         (_, Some(other)) => NetworkDefect::NatElsewhere { gateway: found, subnet: &other.name, desired: &subnet.name },
         (_, None) => return None,
     };
+
     let because = vec![found.id.clone()];
     Some(Finding { because, desired, ..check.finding(FindingSubject::of(found), &[zone.name.as_str()], &defect) })
 }
@@ -396,6 +402,7 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     if lookup.by_role(Kind::Vpc, "main").is_none() {
         return Vec::new();
     }
+
     let keys = vec![resource.key.clone()];
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::Missing { name: &resource.name };
@@ -404,6 +411,7 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
             ..check.finding(FindingSubject::missing(resource), &["missing"], &defect)
         }];
     };
+
     let (Spec::GatewayEndpoint(actual), Spec::GatewayEndpoint(expected)) = (&found.spec, &resource.spec) else {
         return Vec::new();
     };
@@ -417,6 +425,8 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
             ..check.finding(FindingSubject::of(found), &["service"], &defect)
         }];
     }
+
+    // A route table that does not exist counts as served, because its absence is reported separately.
     let tables = expected.tables.iter().filter_map(Reference::key);
     let served = |key: &&ResourceKey| {
         lookup.by_key(key).is_none_or(|table| actual.tables.iter().any(|one| referenced_id(one) == table.id))
@@ -425,6 +435,7 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
     if left_out.is_empty() {
         return Vec::new();
     }
+
     let defect = NetworkDefect::EndpointTables { name, id, tables: &left_out };
     vec![Finding { because, desired: keys, ..check.finding(FindingSubject::of(found), &left_out, &defect) }]
 }

@@ -159,8 +159,11 @@ fn wrong_table_finding(
 ) -> Option<Finding> {
     let resource = context.resource(Kind::RouteTable, own)?;
     let first = strays.first()?;
+
+    // These subnets all use the same wrong table, so the first one stands for the rest.
     let (severity, evidence) = assess_wrong_table(check, context, lookup, first);
     let roles: Vec<String> = strays.iter().map(|stray| stray.side.subnet_role(stray.zone)).collect();
+
     let table = lookup.by_key(&resource.key);
     let mut keys: Vec<ResourceKey> = Vec::new();
     if table.is_none() {
@@ -177,6 +180,7 @@ fn wrong_table_finding(
     }
     let associations = roles.iter().map(|role| ResourceKey::new(Kind::RouteTableAssociation, role.clone()));
     keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
+
     let defect = NetworkDefect::OtherTable { subnets: &roles, table: used, desired: &resource.name };
     let subject = if table.is_none() { FindingSubject::missing(resource) } else { FindingSubject::of(first.found) };
     Some(Finding {
@@ -197,6 +201,7 @@ fn assess_wrong_table(
 ) -> (Severity, Option<(Packet, bool)>) {
     let evaluator = RouteEvaluator { context, lookup, side: stray.side, zone: stray.zone };
     let routing = effective_route_table(context, lookup, stray.found);
+
     let mut worst = (Severity::Info, None);
     for route in routing.routes.iter().filter(|route| !route.packets.is_empty()) {
         let severity = match evaluator.classify(route) {
@@ -209,6 +214,8 @@ fn assess_wrong_table(
                 (severity, evaluator.witness(&route.packets).map(|packet| (packet, can_target_forward(lookup, route))));
         }
     }
+
+    // A packet without any route becomes the witness only if no route is wrong.
     match evaluator.witness(&evaluator.unrouted_packets(&routing)) {
         Some(packet) if worst.0 < check.severity => (check.severity, Some((packet, false))),
         _ => worst,

@@ -237,6 +237,7 @@ impl<'a> ArrivalTracer<'a> {
         });
         let members = distinct_members(members.iter().copied());
         let tried = forwarded.chain(members.map(|member| (Some(member), self.follow(member, set.clone(), is_v4))));
+
         let rank = |arrival: &Arrival<'_>| match arrival {
             Arrival::Arrives { .. } | Arrival::Forwarded { .. } => 0,
             Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } => 1,
@@ -247,15 +248,20 @@ impl<'a> ArrivalTracer<'a> {
         let without_members = if has_all_members { Arrival::Unused } else { Arrival::Unknown };
         let best = tried.min_by_key(|(_, (_, arrival))| rank(arrival));
         let (member, (mut packets, mut arrival)) = best.unwrap_or_else(|| (None, (set.clone(), without_members)));
+
+        // The packets count as stopped only if no unknown resource may use the group and receive them.
         if rank(&arrival) == 3 && (!(has_all_members || group.is_new) || set.overlaps(&self.reaching_unassigned)) {
             arrival = Arrival::Unknown;
         }
+
+        // The witness goes to the member's address, and to an administration or database port if it can.
         if packets.overlaps(&SERVICE_PORTS) {
             packets = packets.intersection(&SERVICE_PORTS);
         }
         if let Some(address) = member.and_then(|member| member_address(member, self.subnet(member), is_v4)) {
             packets = packets.intersection(&routes::packets_to(vec![address.into()]));
         }
+
         let (arrives, stopped_by) = match arrival {
             Arrival::Arrives { .. } | Arrival::Forwarded { .. } => (Some(true), None),
             Arrival::MayArrive { .. } | Arrival::MayBeForwarded { .. } | Arrival::Unknown => (None, None),
@@ -278,6 +284,7 @@ impl<'a> ArrivalTracer<'a> {
         if is_public == Some(false) {
             return (set, Arrival::NoPublicAddress { at });
         }
+
         let routes = subnet.and_then(|one| self.tables.get_key_value(one.routes.as_ref()?.0.as_str()));
         if let Some((&table, senders)) = routes {
             if !set.overlaps(&senders.possible) {
@@ -285,6 +292,7 @@ impl<'a> ArrivalTracer<'a> {
             }
             set = set.intersection(&senders.possible);
         }
+
         let acl = subnet.and_then(|one| self.acls.get_key_value(one.acl.as_ref()?.0.as_str()));
         if let Some((&acl, admitted)) = acl {
             if !set.overlaps(admitted) {
@@ -292,6 +300,7 @@ impl<'a> ArrivalTracer<'a> {
             }
             set = set.intersection(admitted);
         }
+
         let is_known = is_public.is_some() && acl.is_some() && member.groups.is_some();
         match routes.map(|(_, senders)| set.intersection(&senders.certain)) {
             Some(routed) if is_known && !routed.is_empty() => (routed, Arrival::Arrives { at }),

@@ -31,6 +31,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
     let empty = Inventory::default();
     let prior = inventory.prior.as_deref().unwrap_or(&empty);
     let (before, after) = (InventoryIndex::of(prior), InventoryIndex::of(inventory));
+
     let planned = inventory.groups.iter().map(|group| (group, before.counterpart(group), Some(group)));
     let deleted = prior.groups.iter().filter(|group| after.counterpart(group).is_none());
     let mut changes = Vec::new();
@@ -44,6 +45,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
             changes.push(change);
         }
     }
+
     let unseen = blocking_unseen_groups(&after);
     for exposure in find_exposures(&after, &before, &unseen) {
         let group = &exposure.group.label;
@@ -56,6 +58,7 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
             }
         }
     }
+
     changes.sort_by(|one, other| one.group.cmp(&other.group));
     changes
 }
@@ -85,12 +88,14 @@ fn compare(versions: [GroupVersion<'_>; 2], direction: Direction, change: &mut G
         redaction.add(group, &rules);
         rules
     });
+
     for (rules, others, rows) in [(&after, &before, &mut change.opens), (&before, &after, &mut change.closes)] {
         // An unknown rule on the other side may admit the same packets.
         let doubtful = to_set(others.iter().filter(|rule| !rule.is_certain()).map(|rule| &rule.form));
         let difference = subtract(rules, others);
         let mut by_peer: BTreeMap<&str, Vec<&ParsedRule<'_>>> = BTreeMap::new();
         difference.iter().for_each(|rule| by_peer.entry(rule.peer.name()).or_default().push(rule));
+
         for (peer, rules) in by_peer {
             let maybe_admitted = ports_that_may_admit(&rules[0].peer, others);
             let certain = packets_of(rules.iter().copied().filter(|rule| rule.is_certain()));

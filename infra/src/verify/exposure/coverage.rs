@@ -143,6 +143,8 @@ impl<'a> WaiverGrants<'a> {
         if class_ports(check).is_none() && ![LIMITED_SOURCES.id, DENIED.id, RULES_ARE_KNOWN.id].contains(&check) {
             return Self(Vec::new());
         }
+
+        // The resource may be a whole fingerprint, a group, or a group with ports. Each reading gets a grant.
         let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
         let mut grants = vec![(resource, within_class(check, PacketSet::all()))];
         // The ports in a fingerprint of a `denied` row identify the row, and hidden ports identify nothing.
@@ -152,6 +154,7 @@ impl<'a> WaiverGrants<'a> {
             let ranges = ranges.filter(|_| resource != "all");
             grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
         }
+
         let (peers, sources) = match sources {
             Some(blocks) => (GrantedPeers::Named(""), from_sources(blocks)),
             None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
@@ -219,6 +222,8 @@ fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: 
             masks_by_ports.entry(ports).or_default().insert(peer);
             continue;
         }
+
+        // A record for a whole address family also covers named peers, but a smaller block covers only addresses.
         let (peer, remotes) = match peer.parse::<IpNet>() {
             Ok(block) => ((block.prefix_len() > 0).then_some(""), vec![block]),
             Err(_) => (Some(peer), families.to_vec()),
@@ -226,6 +231,7 @@ fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: 
         let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));
         by_peer.entry(peer).or_default().extend(form);
     }
+
     let plain = by_peer.into_iter().map(|(peer, forms)| (peer.map_or(GrantedPeers::Any, GrantedPeers::Named), forms));
     let masked = masks_by_ports.into_iter().filter_map(|(ports, masks)| {
         let form = with_sources(&RuleTraffic::from_ports_label(ports)?, families.to_vec());

@@ -30,6 +30,7 @@ struct Violations<'a> {
 pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Finding> {
     let group = review.group;
     let mut findings = Vec::new();
+
     // A rule whose group is not known before the apply may belong to any group, except those of other stacks.
     let may_be_here = |name| !review.index.inventory.tolerates_unseen_groups || !review.index.named(name).is_empty();
     for row in rows.iter().filter(|row| group.matches_name(&row.to) || (group.is_unidentified && may_be_here(&row.to)))
@@ -37,6 +38,7 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
         let mut sure = Violations::default();
         let mut possible = Violations::default();
+
         // Certain rules come first: beside them, only an unknown value adds something, which a baseline must not hide.
         let mut judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, &ports)).collect();
         judged.sort_by_key(|(_, _, is_certain)| !is_certain);
@@ -50,6 +52,7 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
             list.parts.push(TrafficPart { check: DENIED.id, severity: DENIED.severity, peer, packets });
             list.rules.push(rule);
         }
+
         let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
         if !sure.rules.is_empty() {
             let shown =
@@ -59,12 +62,14 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
             let finding = Finding { witness, ..DENIED.finding(group.subject(), &item, &defect) };
             findings.push(review.with_evidence(finding, &sure.rules, sure.parts));
         }
+
         if let Some(rule) = possible.rules.first() {
             let what = &format!("whether {} allows {ports} from {} to {}", rule.place, row.from, row.to);
             let finding = DENIED.finding(group.subject(), &item, &ExposureDefect::Unknown { what });
             findings.push(review.with_evidence(finding, &possible.rules, possible.parts));
         }
     }
+
     findings
 }
 

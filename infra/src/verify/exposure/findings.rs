@@ -113,9 +113,12 @@ impl<'a> GroupReview<'a> {
         });
         let rules: Vec<ParsedRule<'_>> =
             narrowed.filter(|rule| !opening.parts_within(&to_set([&rule.form])).is_empty()).collect();
+
         let parts = self.raise_databases(opening.parts_within(&to_set(rules.iter().map(|rule| &rule.form))), true);
         let worst = parts.iter().max_by_key(|part| part.severity)?;
         let (witness, arrival) = self.tracer.trace(self.group, self.members(), &worst.packets, *is_v4);
+
+        // All rules get the same source here, so that their ports merge into ranges.
         let ports: Vec<RuleTraffic> = rules.iter().map(|rule| with_sources(&rule.form, family(true))).collect();
         let ports = if ports.len() == 1 { ports } else { to_rows(&to_set(&ports)) };
         let defect = ExposureDefect::Open {
@@ -127,6 +130,7 @@ impl<'a> GroupReview<'a> {
             arrival: &arrival.to_string(),
             is_wide: opening.check.id == LIMITED_SOURCES.id && worst.severity > Severity::Info,
         };
+
         let suffix = if *is_v4 { "" } else { "/ipv6" };
         let item = format!("{}/{}{suffix}", self.group.label, self.redaction.ports(range.ports_label()));
         let witness = witness.filter(|_| !self.redaction.hides_witness(range));
@@ -176,17 +180,21 @@ impl<'a> GroupReview<'a> {
         if examined.iter().all(|rule| rule.unknown.is_none()) {
             return Vec::new();
         }
+
         let has_addresses = |rule: &&ParsedRule<'_>| rule.has_addresses();
         let worst_openings = find_openings(self.rules.iter().filter(has_addresses));
         // For an exposed member it is the path that may be unknown, so known rules settle nothing.
         let settles = |rule: &&ParsedRule<'_>| rule.unknown.is_none() && self.exposed.is_empty();
         let known = AdmittedTraffic::of(&self.rules.iter().filter(settles).cloned().collect::<Vec<_>>());
+
+        // An unknown value matters only for the packets that the known rules do not admit already.
         let mut by_cause: BTreeMap<&str, Vec<ParsedRule<'a>>> = BTreeMap::new();
         for rule in examined {
             if let Some(what) = &rule.unknown {
                 by_cause.entry(what).or_default().extend(known.remainder(rule));
             }
         }
+
         let finding = |(what, rules): (&str, Vec<ParsedRule<'a>>)| {
             let packets: PacketSet = to_set(rules.iter().filter(has_addresses).map(|rule| &rule.form));
             let near =

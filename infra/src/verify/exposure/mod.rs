@@ -108,38 +108,48 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
         let unknown = UndeterminedReason::Refused { action: &refused.action, reason: &refused.reason };
         findings.push(RULES_ARE_KNOWN.finding(resource, &[format!("unseen/{}", refused.action)], &unknown));
     }
+
     let empty = Inventory::default();
     let index = InventoryIndex::of(inventory);
     let prior = InventoryIndex::of(inventory.prior.as_deref().unwrap_or(&empty));
     let tracer = ArrivalTracer::of(&index);
     let unseen = exposed::blocking_unseen_groups(&index);
     let exposures = if only_changes { exposed::find_exposures(&index, &prior, &unseen) } else { Vec::new() };
+
     let mut has_examined_rules = false;
     let mut examine = |review: GroupReview<'_>| {
         has_examined_rules = true;
         findings.extend(review.findings());
         findings.extend(denied::violations(&review, rows));
     };
+
     for group in &inventory.groups {
         let rules = parse_rules(&index, group, Direction::In);
         let mut redaction = Redaction::default();
         redaction.add(group, &rules);
+
+        // Without `only_changes`, `before` stays empty, so every rule is examined.
         let mut before = Vec::new();
         if only_changes && let Some(old) = prior.counterpart(group) {
             before = parse_rules(&prior, old, Direction::In);
             redaction.add(old, &before);
         }
+
         let examined = subtract(&rules, &before);
         if !examined.is_empty() {
             let exposed = Vec::new();
             examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
         }
     }
+
+    // Unchanged rules are examined too, for the members that the plan newly exposes to them.
     for GroupExposure { group, rules, members, redaction } in exposures {
         let exposed = members.iter().flat_map(|one| one.interfaces.clone()).collect();
         let examined = members.into_iter().flat_map(|one| one.rules).collect();
         examine(GroupReview { index: &index, tracer: &tracer, group, exposed, rules, examined, redaction });
     }
+
+    // This is decided before unmatched names are added, so that they do not make the other checks undetermined.
     let is_complete = findings.iter().all(|one| one.status != FindingStatus::Unknown);
     if has_examined_rules || !only_changes {
         // A row for a group that the plan deletes has done its job, unless a new group may be taking its place.
@@ -153,6 +163,7 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> 
             }
         }
     }
+
     let checked = |check: &Explanation| check_result(check, &findings, is_complete, !rows.is_empty());
     let mut report =
         VerifyReport { verdict: VerifyVerdict::Unknown, checks: ALL.iter().map(checked).collect(), findings };

@@ -112,6 +112,7 @@ pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>)
             (!form.remotes.is_empty()).then_some((rule.place, form))
         };
         let public: Vec<PublicRule<'a>> = rules.iter().copied().filter_map(narrowed).collect();
+
         let open = open_ranges(&public, is_v4, LARGEST_ALLOCATION);
         for range in &open {
             let (places, packets) = public_packets(public.iter().filter(|(_, form)| form.overlaps_ports(range)));
@@ -124,8 +125,10 @@ pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>)
                 }
             }
         }
+
         found.extend(limited_openings(&public, &open, is_v4));
     }
+
     found
 }
 

@@ -85,6 +85,7 @@ pub(super) fn parse_rules<'a>(
 ) -> Vec<ParsedRule<'a>> {
     let known = group.rules.iter().map(|(place, rule)| (place, rule, None));
     let possible = group.possible_rules.iter().map(|one| (&one.place, &one.worst_case, Some(one.unknown.clone())));
+
     let mut rules: Vec<ParsedRule<'a>> = Vec::new();
     for (place, rule, unknown) in known.chain(possible).filter(|(_, rule, _)| rule.direction == direction) {
         let next = parse_rule(index, place, rule, unknown, group.sensitive_peers.contains(place));
@@ -98,6 +99,8 @@ pub(super) fn parse_rules<'a>(
             _ => rules.push(next),
         }
     }
+
+    // An inbound rule about which nothing is known may admit every packet.
     rules.extend(group.unknown.iter().filter(|_| direction == Direction::In).map(|what| ParsedRule {
         place: what,
         form: all_traffic(all_addresses()),
@@ -106,6 +109,8 @@ pub(super) fn parse_rules<'a>(
         has_sensitive_peer: false,
         has_unknown_path: false,
     }));
+
+    // A group that admits a public network load balancer also admits the traffic that it forwards.
     if direction == Direction::In {
         rules.extend(index.relayed.get(group.id.as_str()).into_iter().flatten().cloned());
     }
@@ -123,6 +128,7 @@ fn parse_rule<'a>(
         unknown = Some(format!("the protocol or port range in {place}"));
         all_traffic(Vec::new())
     });
+
     let (peer, remotes) = match &rule.peer {
         Peer::Cidr(text) => match (text.parse::<IpNet>(), index.inventory.own_addresses.get(text)) {
             (Ok(block), _) => (RulePeer::Addresses, vec![block.trunc()]),
@@ -148,6 +154,7 @@ fn parse_rule<'a>(
             (RulePeer::Group { label: known.map_or(&id, |group| &group.label).clone(), id }, family(true))
         }
     };
+
     ParsedRule {
         place,
         form: RuleTraffic { remotes, ..ports },

@@ -149,13 +149,16 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool)
     };
     let port = |number: i32| u16::try_from(number).unwrap_or(u16::MAX);
     let ports = port(ports.from)..=port(ports.to);
+
     let gossip = network.ports().gossip;
     let others = match rule.other {
         RulePeer::Cidr(cidr) => split_into_endpoints(network, cidr),
         RulePeer::Group(group) => member_endpoints(network, group),
+        // The members of a foreign group are not known here, so the whole VPC stands for them.
         RulePeer::Foreign(_) => split_into_endpoints(network, network.vpc()),
     };
     let incidental = extra && matches!(rule.other, RulePeer::Cidr(cidr) if !network.vpc().contains(&cidr));
+
     let mut flows = Vec::new();
     for own in member_endpoints(network, rule.group) {
         for other in &others {
@@ -163,10 +166,12 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool)
                 Direction::In => (other.clone(), own.clone()),
                 Direction::Out => (own.clone(), other.clone()),
             };
+
             // Gossip datagrams have the same source and destination port.
             let between_nodes = protocol == UDP && ports == (gossip..=gossip);
             let chosen = if between_nodes { ports.clone() } else { ephemeral_ports_of(&from) };
             let first = packet_block(protocol, &from, chosen, &to, &ports);
+
             let (reason, only) = (rule.description.clone(), extra.then_some(rule.direction));
             flows.push(IntendedFlow {
                 reason,
@@ -179,6 +184,7 @@ fn rule_flows(network: &Network, rule: &TrafficRule, number: usize, extra: bool)
             });
         }
     }
+
     flows
 }
 
@@ -189,6 +195,7 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
         group: None,
         addresses: subtract_cidrs(Ipv4Net::default(), &[network.vpc()]),
     };
+
     let mut flows = Vec::new();
     for node in member_endpoints(network, ClusterGroup::Nodes) {
         // Without NAT gateways that is only HTTPS: to S3 through its gateway endpoint, and to the interface endpoints,
@@ -210,6 +217,7 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
                 incidental: false,
             });
         }
+
         for (protocol, port, what) in
             OUTBOUND_SERVICES.into_iter().filter(|(_, port, _)| *port == 443 || !network.is_offline())
         {
@@ -226,6 +234,7 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
             });
         }
     }
+
     flows
 }
 
@@ -288,6 +297,7 @@ fn split_into_endpoints(network: &Network, cidr: Ipv4Net) -> Vec<FlowEndpoint> {
             }
         }
     }
+
     if let Some(inside) = intersect_cidrs(cidr, network.vpc()) {
         ends.push(FlowEndpoint {
             place: FlowLocation::Elsewhere,
@@ -295,11 +305,13 @@ fn split_into_endpoints(network: &Network, cidr: Ipv4Net) -> Vec<FlowEndpoint> {
             addresses: subtract_cidrs(inside, &subnets),
         });
     }
+
     ends.push(FlowEndpoint {
         place: FlowLocation::Outside,
         group: None,
         addresses: subtract_cidrs(cidr, &[network.vpc()]),
     });
+
     ends.retain(|end| !end.addresses.is_empty());
     ends
 }

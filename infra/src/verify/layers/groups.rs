@@ -152,12 +152,14 @@ impl<'a> ResolvedGroups<'a> {
             members: member_addresses_by_group(snapshot),
             rules: Vec::new(),
         };
+
         if scope == MemberScope::WithFuture {
             for (index, group) in ClusterGroup::ALL.into_iter().enumerate() {
                 let Some(id) = groups.id(group) else { continue };
                 groups.members.entry(id).or_default().push(IpAddr::V4(reserved_address(network, index)).into());
             }
         }
+
         let found = snapshot.observed.of(Kind::SecurityGroupRule).filter(|one| one.condition != ResourceStatus::Gone);
         let found = found.filter_map(|one| match &one.spec {
             Spec::SecurityGroupRule(rule) => Some((one.id.as_str(), rule)),
@@ -168,6 +170,7 @@ impl<'a> ResolvedGroups<'a> {
         groups.rules = found.chain(around).map(|(id, rule)| groups.resolve_rule(id, rule)).collect();
         groups.rules.sort_by_key(|rule| rule.id);
         groups.rules.dedup_by_key(|rule| rule.id);
+
         groups
     }
 

@@ -229,6 +229,8 @@ impl PathEvaluator<'_> {
         if flow.from.place == flow.to.place {
             return gates;
         }
+
+        // An inbound extra rule for a block beyond the VPC promises nothing about the senders inside the VPC.
         if let FlowLocation::Subnet(side, zone) = flow.from.place
             && !(flow.incidental && flow.only_direction == Some(Direction::In))
         {
@@ -247,6 +249,7 @@ impl PathEvaluator<'_> {
                 FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), first.clone())),
             }
         }
+
         // An extra outbound rule does not promise that the receiver accepts the traffic. That needs its own rule.
         if let FlowLocation::Subnet(side, zone) = flow.to.place
             && flow.only_direction != Some(Direction::Out)
@@ -262,6 +265,7 @@ impl PathEvaluator<'_> {
                 FlowLocation::Outside => gates.push((PathGate::InternetRoute(side, zone), back)),
             }
         }
+
         if let Some(zone) = flow.nat_zone(self.network) {
             gates.extend(self.through_gateway(flow, zone));
         }
@@ -351,18 +355,22 @@ impl PathEvaluator<'_> {
         let mut rows = Vec::new();
         let inside = vec![IpNet::V4(self.network.vpc())];
         let outside = flows::subtract_cidrs(Ipv4Net::default(), &[self.network.vpc()]);
+
         for unit in self.groups.units(self.desired) {
             let ids: Vec<&str> = unit.ids.iter().map(|(_, id)| *id).collect();
             let names: Vec<&str> = unit.groups.iter().map(|group| group.role()).collect();
             let Some(group) = unit.groups.first() else { continue };
+
             let locals = unit.addresses_in_each_subnet(self.network);
             let intended = self.groups.intended_rules(&unit.groups, Direction::In);
             let intended: Vec<PacketSet> =
                 intended.iter().map(|row| row.form.packets(Direction::In, &locals)).collect();
             let admitted = self.groups.admitted(&ids, Direction::In, &locals);
             let extra = admitted.difference(&PacketSet::union_of(&intended));
+
             let side = if *group == ClusterGroup::LoadBalancer { SubnetTier::Public } else { SubnetTier::Private };
             let delivered = if extra.is_empty() { extra } else { extra.intersection(&self.deliverable_packets(side)) };
+
             for (from, sources) in [("the internet", &outside), ("the network", &inside)] {
                 let from_there = PacketSet::of(&[PacketBlock::between(sources.clone(), locals.clone())]);
                 let passing = delivered.intersection(&from_there);
@@ -377,6 +385,7 @@ impl PathEvaluator<'_> {
                 });
             }
         }
+
         rows
     }
 

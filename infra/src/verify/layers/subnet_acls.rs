@@ -158,6 +158,8 @@ pub(crate) fn acl_crossings(
 ) -> Vec<(Direction, PacketBlock, bool)> {
     let on = |place: FlowLocation| matches!(place, FlowLocation::Subnet(of, _) if of == side);
     let mut hops = Vec::new();
+
+    // An extra rule opens only its own direction, so the ACL on the peer's side need not allow the flow.
     if on(flow.from.place) && flow.only_direction != Some(Direction::In) {
         hops.push((Direction::Out, flow.request.clone(), false));
         hops.push((Direction::In, reply_block(&flow.request), true));
@@ -166,6 +168,7 @@ pub(crate) fn acl_crossings(
         hops.push((Direction::In, flow.request.clone(), false));
         hops.push((Direction::Out, reply_block(&flow.request), true));
     }
+
     // Traffic to the internet enters and leaves the public subnet through the NAT gateway.
     if side == SubnetTier::Public
         && flow.only_direction.is_none()
@@ -177,5 +180,6 @@ pub(crate) fn acl_crossings(
         hops.push((Direction::Out, translated.clone(), false));
         hops.push((Direction::In, reply_block(&translated), true));
     }
+
     hops
 }

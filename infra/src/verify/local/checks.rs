@@ -174,8 +174,10 @@ fn check_socket_owners(
                 if holder.is_some() && holder == node.pid {
                     continue;
                 }
+
                 let place = format!("{} {address}", socket.protocol());
                 let subject = format!("{}/{}", node.name, service.name());
+                // A socket whose process is not visible may still belong to the running node.
                 let defect = match holder {
                     None if node.pid.is_some() => MachineDefect::HolderUnknown { place: &place },
                     _ => MachineDefect::Held { node: &node.name, place: &place, socket },
@@ -185,6 +187,7 @@ fn check_socket_owners(
             }
         }
     }
+
     found
 }
 
@@ -264,7 +267,9 @@ fn check_probes(
             let subject = format!("{}/{}", node.name, probe.service().name());
             let one = |dial: &&PortProbeResult| dial.node == node.name && dial.probe == *probe;
             let outcome = machine.dials.iter().flatten().find(one).map(|dial| &dial.answer);
+
             let (node, probe) = (node.name.as_str(), *probe);
+            // A node must serve TLS on its API port, and must refuse every other probe.
             let must_serve = probe == PortProbe::ApiOverTls;
             let defect = match outcome {
                 None => MachineDefect::NotProbed { node, probe },
@@ -276,6 +281,7 @@ fn check_probes(
             found.push(finding(explanation, &subject, &defect));
         }
     }
+
     found
 }
 

@@ -25,10 +25,12 @@ pub fn render_sarif(document: &VerifyDocument) -> String {
         "semanticVersion": env!("CARGO_PKG_VERSION"),
         "rules": rules,
     });
+
     let mut invocation = json!({ "executionSuccessful": true, "exitCode": document.exit_code });
     if document.taken.ends_with('Z') {
         invocation["endTimeUtc"] = json!(document.taken);
     }
+
     let log = json!({
         "$schema": SCHEMA,
         "version": "2.1.0",
@@ -70,6 +72,7 @@ fn result(document: &VerifyDocument, finding: &Finding) -> Value {
     let subject = &finding.resource;
     let name = if subject.name.is_empty() { &subject.id } else { &subject.name };
     let (file, line) = finding.location.as_ref().map_or((&document.specification, 1), |at| (&at.file, at.line));
+
     let mut result = json!({
         "ruleId": finding.id,
         "kind": if open { "open" } else { "fail" },
@@ -90,6 +93,7 @@ fn result(document: &VerifyDocument, finding: &Finding) -> Value {
             "fix": finding.fix,
         },
     });
+
     if let Some(index) = document.checks.iter().position(|check| check.id == finding.id) {
         result["ruleIndex"] = json!(index);
     }

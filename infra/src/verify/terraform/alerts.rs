@@ -41,6 +41,7 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
     if !is_tagged(reader, item) {
         return;
     }
+
     let number = |name: &str| u32::try_from(item.values.get(name)?.as_u64()?).ok();
     let mut text = |name: &str| reader.text(item, Kind::Alarm, name);
     let namespace = text("namespace");
@@ -54,12 +55,15 @@ fn read_alarm<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) 
         missing_data: text("treat_missing_data"),
         description: text("alarm_description"),
     };
+
+    // The dimension that names the watched resource becomes a reference, and the others stay text.
     let mut dimensions = item.values.get("dimensions").and_then(Value::as_object).cloned().unwrap_or_default();
     let subject = RESOURCE_DIMENSIONS.into_iter().zip(WATCHED_TYPES).find(|(_, (known, _))| *known == namespace);
     let watched = subject.map(|((kind, dimension), (_, resource_type))| {
         dimensions.remove(dimension);
         (kind, reader.required_reference(item, Kind::Alarm, &["dimensions", dimension], &[resource_type]))
     });
+
     let texts = |name: &str| -> BTreeSet<String> {
         let all = item.values.get(name).and_then(Value::as_array).into_iter().flatten();
         all.filter_map(Value::as_str).map(str::to_owned).collect()

@@ -131,17 +131,22 @@ impl TerraformJson {
         let is_plan = whole.get("planned_values").is_some();
         let values = &whole[if is_plan { "planned_values" } else { "values" }];
         let mut items = resources_in(values, "managed")?;
+
+        // Data sources are listed in the prior state and in the values. The latter come last, so they take precedence.
         let data =
             resources_in(&whole["prior_state"]["values"], "data")?.into_iter().chain(resources_in(values, "data")?);
         let mut data =
             Vec::from_iter(data.map(|one| (one.address.clone(), one)).collect::<BTreeMap<_, _>>().into_values());
         add_marks(whole, items.iter_mut().chain(&mut data));
+
         let leaves = |one: &&Value| {
             array_items(&one["change"], "actions").any(|action| action == "delete" || action == "update")
         };
         let mut leaving: Vec<TerraformResource> =
             array_items(whole, "resource_changes").filter(leaves).filter_map(resource_before).collect();
+        // `previous` finds these by binary search.
         leaving.sort_by(|one, other| one.address.cmp(&other.address));
+
         let timestamp = whole.get("timestamp").and_then(Value::as_str).unwrap_or_default().to_owned();
         let text = |path: &str| whole.pointer(path).and_then(Value::as_str).map(str::to_owned);
         let account = text("/variables/account/value");
@@ -150,9 +155,12 @@ impl TerraformJson {
             |one: &TerraformResource| Some((one.text("name")?.to_owned(), one.text("insecure_value")?.to_owned()));
         let image_parameters =
             data.iter().filter(|one| one.kind == "aws_ssm_parameter").filter_map(parameter).collect();
+
+        // Only Terraform writes `complete`, and only since 1.8. Before that, the provider's registry shows the tool.
         let uses = |registry| uses_registry(&values["root_module"], registry);
         let is_from_terraform =
             !uses("registry.opentofu.org") && (whole.get("complete").is_some() || uses("registry.terraform.io"));
+
         let configuration = whole.pointer_mut("/configuration/root_module").map(Value::take);
         Ok(Self {
             is_plan,
@@ -257,6 +265,7 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
         Some(Value::Number(number)) => Some(number.to_string()),
         _ => None,
     };
+
     // In a state of format 0.1, an address may lack its module and its index.
     let (mut address, module) = (text("address")?, module.as_str().unwrap_or_default());
     if !module.is_empty() && !address.starts_with("module.") {
@@ -265,6 +274,7 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
     if key.is_some() && !address.ends_with(']') {
         address = format!("{address}[{}]", resource["index"]);
     }
+
     Some(TerraformResource {
         address,
         modules: parse_module_path(module),

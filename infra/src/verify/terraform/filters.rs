@@ -250,6 +250,7 @@ fn add_acl_entry<'a>(
         let texts = names.iter().filter_map(|name| values.get(name).and_then(Value::as_str));
         texts.into_iter().find(|text| !text.is_empty())
     };
+
     let rule_number = ["rule_no", "rule_number"].iter().find_map(|name| read_number(values, name));
     let Some(rule_number) = rule_number.and_then(|rule_number| u16::try_from(rule_number).ok()) else {
         return reader.record_unknown(Kind::NetworkAclEntry, item, "rule_number");
@@ -257,9 +258,11 @@ fn add_acl_entry<'a>(
     let Some(cidr) = text(&["cidr_block", "ipv6_cidr_block"]) else {
         return reader.record_unknown(Kind::NetworkAclEntry, item, "cidr_block");
     };
+    // A higher number is the final deny that AWS adds, which a snapshot never lists.
     if rule_number > MAX_ACL_RULE_NUMBER {
         return;
     }
+
     let protocol = text(&["protocol"]).unwrap_or("-1").to_ascii_lowercase();
     let protocol = acl_protocol(&protocol);
     let pair =

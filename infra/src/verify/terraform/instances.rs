@@ -40,6 +40,7 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     let Ok(address) = reader.text(item, kind, "private_ip").parse::<Ipv4Addr>() else {
         return reader.record_unknown(kind, item, "private_ip");
     };
+
     let text = |name: &str| item.values.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     let tag = |name: &str| ["tags_all", "tags"].iter().find_map(|tags| item.values.get(*tags)?.get(name)?.as_str());
     let tokens = item.values.get("metadata_options").and_then(|options| options.get(0)?.get("http_tokens")?.as_str());
@@ -49,6 +50,7 @@ fn read_instance<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
         Some(address) => address.as_str().is_some_and(|address| !address.is_empty()),
         None => reader.flag(item, "associate_public_ip_address", false),
     };
+
     let spec = Instance {
         subnet: resolve_instance_subnet(reader, item, address),
         address,

@@ -411,8 +411,10 @@ impl<'a> ResourceReader<'a> {
             .filter(|one| one.kind() == Kind::Vpc && ours.contains(one.id.as_str()))
             .map(|one| one.id.as_str())
             .collect();
+
         let mut notes = self.notes;
         notes.sort();
+        // `beyond` lists only what a snapshot cannot represent, so it must not get the notes below.
         let beyond = notes.clone();
         for one in self.found.iter().filter(|one| !ours.contains(one.id.as_str())) {
             let inside = one.spec.references().iter().any(|reference| match reference {
@@ -427,11 +429,13 @@ impl<'a> ResourceReader<'a> {
                 ));
             }
         }
+
         let unseen = self.unknown.iter().map(|(kind, what)| unreadable_kind(*kind, what)).collect();
         let ids: BTreeSet<String> = ours.into_iter().map(str::to_owned).collect();
         let (found, others) = self.found.into_iter().partition(|one| ids.contains(&one.id));
         notes.sort();
         notes.dedup();
+
         let TerraformJson { image_parameters, account, artifact_sha256, .. } = self.document;
         let details = TerraformDetails {
             places: self.places,
@@ -462,6 +466,7 @@ fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTr
             && (one.tags.get(CLUSTER_TAG).is_some_and(|tag| tag == cluster) || named(one))
     };
     let mut ours: BTreeSet<&str> = found.iter().filter(direct).map(|one| one.id.as_str()).collect();
+
     // The default security group belongs to its VPC even if it is untagged.
     let own = found.iter().filter(|one| match &one.spec {
         Spec::SecurityGroup(group) => group.default && ours.contains(group.vpc.to_string().as_str()),
@@ -469,6 +474,8 @@ fn cluster_resource_ids<'f>(found: &'f [ObservedResource], cluster: &str) -> BTr
     });
     let own: Vec<&str> = own.map(|one| one.id.as_str()).collect();
     ours.extend(own);
+
+    // Each round adds one level of children.
     for _ in 0..MAX_CHILD_DEPTH {
         let inside = found
             .iter()

@@ -134,6 +134,7 @@ impl<'a> ReferenceResolver<'a> {
     pub(super) fn new(document: &'a TerraformJson) -> Self {
         let (instances, by_key, configurations, module_instances, outputs) = Default::default();
         let mut all = Self { document, evaluator: None, instances, by_key, configurations, module_instances, outputs };
+
         for (at, item) in document.items.iter().enumerate() {
             Rc::make_mut(all.instances.entry((module_path(&item.modules), &item.kind, &item.name)).or_default())
                 .insert(at);
@@ -145,6 +146,7 @@ impl<'a> ReferenceResolver<'a> {
                 call.insert(step.key.as_deref(), &item.modules[..=depth]);
             }
         }
+
         let mut modules = Vec::from_iter(document.configuration.as_ref().map(|root| (String::new(), root)));
         while let Some((path, module)) = modules.pop() {
             let managed = array_items(module, "resources").filter(|one| one["mode"] == "managed");
@@ -154,6 +156,7 @@ impl<'a> ReferenceResolver<'a> {
             let calls = module["module_calls"].as_object().into_iter().flatten();
             modules.extend(calls.map(|(name, call)| (format!("{path}{name}/"), &call["module"])));
         }
+
         all
     }
 
@@ -193,6 +196,7 @@ impl<'a> ReferenceResolver<'a> {
                 return targets;
             }
         }
+
         let Some((scope, resource)) = self.configuration_of(item) else { return Some(ReferenceTargets::uncertain()) };
         let mut expression = resource.get("expressions")?;
         for (depth, step) in path.iter().enumerate() {
@@ -212,6 +216,7 @@ impl<'a> ReferenceResolver<'a> {
                 None => return None,
             }
         }
+
         if let Some(targets) = self.by_own_key(scope, item, path, expression) {
             return Some(targets);
         }
@@ -296,6 +301,7 @@ impl<'a> ReferenceResolver<'a> {
         types: &[&str],
     ) -> Option<(ReferenceTargets, bool)> {
         let parts = split_traversal(text);
+        // The key is `None` if the reference has no index, and `Some(None)` if the index is not known.
         let key = |at: usize| match parts.get(at) {
             Some(TraversalSegment::Key(key)) => Some(Some(key.clone())),
             // A reference that ends in an attribute is complete, so the next one is not its index.
@@ -303,6 +309,7 @@ impl<'a> ReferenceResolver<'a> {
             None => index.map(|index| self.constant(scope, index)),
         };
         let took = |at: usize| parts.get(at).is_none() && index.is_some();
+
         match parts.as_slice() {
             [TraversalSegment::Name("each"), TraversalSegment::Name("value"), ..] => {
                 Some((self.resolve_each_value(scope, types).unwrap_or_else(ReferenceTargets::uncertain), false))
@@ -414,11 +421,13 @@ impl<'a> ReferenceResolver<'a> {
         let Some(expression) = module.get("outputs").and_then(|outputs| outputs.get(output)?.get("expression")) else {
             return ReferenceTargets::uncertain();
         };
+
         let path = module_path(scope.modules);
         let cache_key = format!("{path}{name}[{key:?}].{output} {types:?}");
         if let Some(known) = self.outputs.borrow().get(&cache_key) {
             return known.clone();
         }
+
         let instances: Vec<&[ModuleSegment]> = match self.module_instances.get(&(path, name)) {
             Some(all) if key.is_none() => all.values().copied().collect(),
             all => all.and_then(|all| all.get(&key)).copied().into_iter().collect(),
@@ -428,6 +437,7 @@ impl<'a> ReferenceResolver<'a> {
             let scope = ExpressionScope { modules, module, key: None, for_each: None, depth: scope.depth };
             all.add(&self.resolve_expression(scope, expression, types));
         }
+
         self.outputs.borrow_mut().insert(cache_key, all.clone());
         all
     }
@@ -437,6 +447,7 @@ impl<'a> ReferenceResolver<'a> {
         if scope.depth > MAX_DEPTH {
             return None;
         }
+
         let parts = split_traversal(text);
         match parts.as_slice() {
             [TraversalSegment::Name("each"), TraversalSegment::Name("key")]

@@ -127,6 +127,7 @@ fn add_route<'a>(
     let Some(destination) = DESTINATION_ATTRIBUTES.iter().find_map(|name| text(name)).map(str::to_owned) else {
         return reader.record_unknown(Kind::Route, item, "destination");
     };
+
     let number = inline.map(|number| number.to_string());
     let path = |name| match &number {
         Some(number) => vec!["route", number.as_str(), name],
@@ -136,6 +137,7 @@ fn add_route<'a>(
     let nat = reader.optional_reference(item, Kind::Route, &path("nat_gateway_id"), NAT_GATEWAY);
     // With several blocks, the plan does not show which has which reference, so either attribute may apply.
     let target = match (gateway, nat) {
+        // AWS manages the local route and those of gateway endpoints, so a snapshot leaves them out.
         (Some(Reference::Id(id)), _) if id == "local" || id.starts_with("vpce-") => return,
         (Some(gateway), _) if reader.is_other_gateway(&gateway) => RouteTarget::Other(gateway.to_string()),
         (Some(gateway), _) => RouteTarget::InternetGateway(gateway),
@@ -145,6 +147,7 @@ fn add_route<'a>(
             None => return reader.record_unknown(Kind::Route, item, "target"),
         },
     };
+
     let id = format!("{table}/{destination}");
     reader.add_child(id, Spec::Route(Route { table, destination, target }), inline.is_some());
 }
@@ -172,13 +175,16 @@ fn read_gateway_endpoint<'a>(reader: &mut ResourceReader<'a>, item: &'a Terrafor
         reader.add(item, Spec::InterfaceEndpoint(spec));
         return;
     }
+
     if kind != "Gateway" {
         return reader.note(format!("{}: endpoints of type {kind} are not checked", item.address));
     }
+
     let mut tables = reader.references(item, Kind::GatewayEndpoint, &["route_table_ids"], TABLE);
     for one in reader.companions(item, "aws_vpc_endpoint_route_table_association", "vpc_endpoint_id") {
         tables.extend(reader.optional_reference(one, Kind::GatewayEndpoint, &["route_table_id"], TABLE));
     }
+
     let spec = GatewayEndpoint {
         vpc: reader.required_reference(item, Kind::GatewayEndpoint, &["vpc_id"], VPC),
         service: reader.text(item, Kind::GatewayEndpoint, "service_name"),

@@ -41,11 +41,13 @@ fn read_flow_log<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
     let Some(vpc) = reader.optional_reference(item, kind, &["vpc_id"], VPC) else {
         return reader.note(format!("{}: flow logs of single subnets or interfaces are not checked", item.address));
     };
+
     let destination = reader.optional_reference(item, kind, &["log_destination"], LOG_GROUP);
     let log_group = match destination {
         Some(destination) => destination,
         None => reader.required_reference(item, kind, &["log_group_name"], LOG_GROUP),
     };
+
     let role = match reader.optional_reference(item, kind, &["iam_role_arn"], ROLE) {
         // If the role is not in the file, take its name from the ARN.
         Some(Reference::Id(arn)) if arn.starts_with("arn:") => {
@@ -54,6 +56,7 @@ fn read_flow_log<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
         Some(role) => role,
         None => Reference::Id(String::new()),
     };
+
     let seconds = item.values.get("max_aggregation_interval").and_then(Value::as_u64);
     let spec = FlowLog {
         vpc,
@@ -88,11 +91,13 @@ fn read_role<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
         let (name, document) = (reader.text(policy, kind, "name"), reader.text(policy, kind, "policy"));
         policies.insert(name, canonicalize_json(&document));
     }
+
     let mut managed_policies: BTreeSet<String> =
         reader.references(item, kind, &["managed_policy_arns"], &[]).iter().map(ToString::to_string).collect();
     for attachment in reader.companions(item, "aws_iam_role_policy_attachment", "role") {
         managed_policies.insert(reader.text(attachment, kind, "policy_arn"));
     }
+
     let trust = canonicalize_json(&reader.text(item, kind, "assume_role_policy"));
     let boundary = item
         .values

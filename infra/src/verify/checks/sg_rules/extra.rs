@@ -107,14 +107,18 @@ fn collect_extra_rules<'a>(
         (!packets.is_empty()).then_some((group, rule, form, packets))
     });
     let rules: Vec<_> = rules.collect();
+
+    // Narrow rules may together open a port to the internet, so such ports are found before any rule is classified.
     let forms: Vec<&RuleTraffic> = rules.iter().map(|(_, _, form, _)| *form).collect();
     let rows: Vec<RuleTraffic> =
         analysis.groups.intended_rules(&unit.groups, direction).into_iter().map(|row| row.form).collect();
     let points = if direction == Direction::In { world::open_ports(&forms, &rows) } else { Vec::new() };
+
     for (group, rule, form, packets) in rules {
         let blocks = form.remotes.iter().any(|remote| remote.addr().is_ipv4()) && rule.peer == RulePeerKind::Addresses;
         let world = blocks && points.iter().any(|point| world::covers(form, *point));
         let class = classify(rule, form, &packets, world);
+
         let peer = if world { "the internet".to_owned() } else { peer_label(rule) };
         let same = (class, group, direction, form.ports_label(), peer.clone());
         let known = all.entry(same).or_insert_with(|| ExtraRules {

@@ -32,11 +32,13 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
         let is_made = |kind: Kind| {
             steps.iter().any(|step| step.kind() == kind && matches!(step.action, StepAction::Create { .. }))
         };
+        // If the VPC is missing too, only that is reported.
         let unmanaged = steps.iter().any(|step| step.key == desired.key) && !is_made(Kind::Vpc);
         let finding = check.finding(FindingSubject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
         let finding = Finding { desired: vec![desired.key.clone()], ..finding };
         return if unmanaged { vec![finding] } else { Vec::new() };
     };
+
     let inside = |spec: &Spec| match spec {
         Spec::SecurityGroupRule(rule) => rule.group == Reference::Id(id.clone()),
         _ => false,
@@ -46,6 +48,7 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
     if because.is_empty() {
         return Vec::new();
     }
+
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
     let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &because });
     vec![Finding { because, ..finding }]
@@ -161,11 +164,14 @@ fn find_redundant_rules<'j, 'a>(
         let form = rule.form.as_ref().ok()?;
         Some((group, rule, form))
     });
+
     let (others, fixed): (Vec<_>, Vec<_>) = rules.partition(|(_, rule, form)| {
         !analysis.is_desired(rule.id) && form.packets(direction, &locals).difference(&intended).is_empty()
     });
     let fixed: Vec<PacketBlock> = fixed.iter().map(|(_, _, form)| form.block(direction, &locals)).collect();
     let mut kept = PacketSet::of(&fixed);
+
+    // Each rule is compared with those kept so far and with all later ones, so one of two equal rules is kept.
     let packets: Vec<PacketSet> = others.iter().map(|(_, _, form)| form.packets(direction, &locals)).collect();
     let mut later = suffix_unions(&packets);
     let mut redundant = Vec::new();
@@ -180,6 +186,7 @@ fn find_redundant_rules<'j, 'a>(
             kept = kept.union(&own);
         }
     }
+
     redundant
 }
 
@@ -208,6 +215,8 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
             if rules.is_empty() {
                 continue;
             }
+
+            // A rule that is also redundant is left to `check_redundant_rules`.
             let redundant: Vec<&str> =
                 find_redundant_rules(&analysis, unit, direction).iter().map(|(_, rule)| rule.id).collect();
             for (group, rule, form) in rules.into_iter().filter(|(_, rule, _)| !redundant.contains(&rule.id)) {
@@ -219,6 +228,7 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
             }
         }
     }
+
     all.into_values().collect()
 }
 

@@ -47,15 +47,19 @@ fn find_masked_missing_rules(
     let mut all = Vec::new();
     for (group, id) in &unit.ids {
         let rules = analysis.groups.rules_of(&[*id], direction);
+        // An unreadable rule might allow anything, so no rule is known to be missing.
         if rules.iter().any(|rule| rule.form.is_err()) {
             continue;
         }
+
         let admitted = analysis.groups.admitted(&[*id], direction, &locals);
         for row in analysis.groups.intended_rules(&[*group], direction) {
             let passes = row.form.packets(direction, &locals).difference(&admitted).is_empty();
+            // Traffic that the groups block even together is reported by `missing`.
             if passes || together.iter().any(|(other, _)| std::ptr::eq(other.rule, row.rule)) {
                 continue;
             }
+
             let Some(key) = analysis.key(row.rule) else { continue };
             let missing = std::slice::from_ref(&key);
             let defect = GroupDefect::ByOtherGroup { network: analysis.context.network, row: row.rule, missing };
@@ -63,6 +67,7 @@ fn find_masked_missing_rules(
             all.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
         }
     }
+
     all
 }
 
@@ -77,14 +82,17 @@ fn find_dormant_extra_rules(
     let locals = unit.local_addresses();
     let mut all = Vec::new();
     for (group, id) in &unit.ids {
+        // Each group has a future member of its own, which tells apart groups whose current members are the same.
         let rows = with_future_members.intended_rules(&[*group], direction);
         let intended = PacketSet::of(&rows.iter().map(|row| row.form.block(direction, &locals)).collect::<Vec<_>>());
+
         for rule in with_future_members.rules_of(&[*id], direction) {
             let Ok(form) = &rule.form else { continue };
             let extra = form.packets(direction, &locals).difference(&intended);
             if extra.is_empty() || extra::is_reported(analysis.context, rule.id) {
                 continue;
             }
+
             let (group, peer) = (*group, &peer_label(rule));
             let because = vec![rule.id.to_owned()];
             let desired =
@@ -99,5 +107,6 @@ fn find_dormant_extra_rules(
             all.push(Finding { because, desired, ..finding });
         }
     }
+
     all
 }

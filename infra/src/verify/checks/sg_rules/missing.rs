@@ -72,12 +72,14 @@ fn collect_missing_rules<'a>(
 ) {
     let blocked = blocked_rules(analysis, unit, direction);
     let start = all.len();
+
     for (row, packets) in &blocked {
         // Two groups on one interface may have the same intended rule. Either would allow the traffic.
         if let Some(same) = all[start..].iter_mut().find(|other| other.row.form == row.form) {
             same.same.push(row.clone());
             continue;
         }
+
         let conversation = packets.intersection(&admitted_by_peers(analysis, unit));
         let (class, packets) = if direction == Direction::Out && !conversation.is_empty() {
             (MissingRuleClass::OneWay, conversation)

@@ -38,6 +38,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
             changed_elastic_ips: changed.filter_map(|item| item.text("public_ip")).collect(),
             has_stray_elastic_ip: false,
         };
+
         for item in &document.items {
             let attributes = match item.kind.as_str() {
                 "aws_eip" => ["instance", "network_interface"],
@@ -51,6 +52,7 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
                 }
             }
         }
+
         found
     }
 

@@ -77,19 +77,23 @@ impl RuleCompletion<'_> {
         let position =
             |block: &NestedBlock| changed.and_then(|name| block.attribute_offsets.get(name).copied()).or(block.offset);
         let offset = candidates.iter().min_by_key(|(_, is_sure)| !is_sure).and_then(|(block, _)| position(block));
+
         if candidates.is_empty() || (candidates.len() > 1 && candidates.iter().any(|(_, is_sure)| !is_sure)) {
             return (vec![planned.clone()], offset);
         }
+
         let mut all = Vec::new();
         for (block, _) in candidates {
             let mut values = planned.clone();
             // A block that may not exist limits the ports of the worst case, but opens nothing for certain.
             let names = LEGACY_RULE_ATTRIBUTES.iter().chain(&["security_groups", "self"]);
+            // The first three names are the protocol and the two ports.
             for name in names.take(if block.exists { usize::MAX } else { 3 }).filter(|name| is_omitted(planned, name)) {
                 self.fill(&mut values, name, block.attributes.get(*name).unwrap_or(&PartialValue::Null));
             }
             all.push(values);
         }
+
         all.dedup();
         (all, offset)
     }

@@ -103,11 +103,15 @@ pub(super) fn read<'a>(
     let (document, leaving) = (reader.document(), reader.document().superseded_state());
     let mut completion = RuleCompletion { evaluator: reader.evaluator(), own_addresses: BTreeMap::new() };
     let lists = prefix_lists::read(reader, &mut completion, undecided);
+
     let mut separate = separate_rules(reader, &mut completion);
     notes.extend(drop_revoked(reader, &mut completion, &mut separate));
+
+    // These identify the inline copies of separate rules: of those that the plan deletes or changes, and of the rest.
     let mut without_source = RuleCompletion { evaluator: None, own_addresses: BTreeMap::new() };
     let removed = identities(&separate_rules(&ResourceReader::new(&leaving, String::new()), &mut without_source));
     let repeated = identities(&separate);
+
     let mut locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
     let (mut groups, mut declared) = (BTreeMap::new(), Vec::new());
     for item in &document.items {
@@ -117,6 +121,7 @@ pub(super) fn read<'a>(
         };
         locations.extend(source.and_then(|source| Some((group.label.clone(), source.locate(item, None)?))));
         groups.insert(group.id.clone(), group);
+
         for (name, direction) in INLINE_BLOCKS.into_iter().filter(|_| is_group) {
             // Only the configuration can change inline rules, also through dynamic blocks that the plan does not show.
             let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
@@ -129,6 +134,7 @@ pub(super) fn read<'a>(
             }
         }
     }
+
     separate.extend(undecided.iter().flat_map(|item| undecided_rules(reader, &mut completion, item)));
     let looked_up = document.data.iter().filter(|one| one.kind == "aws_security_group");
     let looked_up: BTreeMap<&str, &TerraformResource> =
@@ -137,12 +143,15 @@ pub(super) fn read<'a>(
         let group = groups
             .entry(rules.group.clone())
             .or_insert_with(|| foreign_group(rules, looked_up.get(rules.group.as_str()).copied()));
+        // The label of a foreign group is its id, so a sensitive id needs another label.
         if rules.is_sensitive(&["security_group_id"]) && group.label == group.id && group.id.starts_with("sg-") {
             (group.label, group.has_sensitive_id) = (unidentified_label(&rules.place()), true);
         }
         locations.extend(source.and_then(|source| Some((rules.place(), locate(rules, document, source)?))));
         add_rules(group, rules, &lists, &completion);
     }
+
+    // A partly known list is left out here. `add_rules` has already expanded its known entries.
     let prefix_lists = lists.into_iter().filter(|(_, list)| list.is_read && !list.has_unknown);
     let prefix_lists = prefix_lists
         .filter_map(|(id, list)| Some((id, list.known.iter().map(|cidr| cidr.parse().ok()).collect::<Option<_>>()?)));
@@ -183,6 +192,7 @@ fn drop_revoked<'a>(
             revoked.extend(had.into_iter().filter(|rule| !kept.contains(rule)));
         }
     }
+
     let mut notes = Vec::new();
     let is_untouched = |item: &TerraformResource| item.text("id").is_some() && document.previous(item).is_none();
     for rules in separate.iter_mut().filter(|rules| is_untouched(rules.item)) {
@@ -196,6 +206,7 @@ fn drop_revoked<'a>(
         }
         rules.peers = peers;
     }
+
     notes
 }
 
@@ -205,6 +216,8 @@ fn identities(all: &[DeclaredRules<'_>]) -> BTreeSet<(String, Peer)> {
 
 fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> InventoryGroup {
     let is_unknown = reader.has_unknown_blocks(item, "ingress");
+
+    // A group's `unknown` holds only inbound rules, so unknown egress becomes possible rules for every address.
     let any_egress = |block: &str| PossibleRule {
         place: format!("{}.egress", item.address),
         unknown: format!("{}.egress", item.address),
@@ -217,6 +230,7 @@ fn managed_group<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
         ),
     };
     let has_unknown_egress = item.unknown["egress"] == true && reader.has_unknown_blocks(item, "egress");
+
     InventoryGroup {
         id: reader.id(item),
         name: item.text("name").unwrap_or_default().to_owned(),
@@ -257,6 +271,7 @@ fn add_rules(
     let (place, [v4, v6, prefix_lists, _]) = (rules.place(), rules.style.peers);
     let (mut known, mut unknown, mut is_sensitive) =
         (Vec::new(), rules.unknown.clone(), rules.is_sensitive(&rules.style.peers));
+
     for peer in &rules.peers {
         match (peer, if let Peer::PrefixList(id) = peer { lists.get(id) } else { None }) {
             (_, Some(list)) => {
@@ -270,13 +285,17 @@ fn add_rules(
             _ => known.push(peer.clone()),
         }
     }
+
+    // An unknown block may be its whole address family, and an unknown prefix list may be both families.
     let families = [(v4, ANY_V4), (v6, ANY_V6)]
         .into_iter()
         .filter(|(name, _)| unknown.contains(name) || unknown.contains(&prefix_lists));
     let mut possible: Vec<Peer> = families.map(|(_, any)| Peer::Cidr(any.to_owned())).collect();
+    // If more than the peers is unknown, even a known peer gives only a possible rule.
     if !rules.has_known_ports() {
         possible.append(&mut known);
     }
+
     let unknown = if unknown.contains(&EXISTENCE) {
         format!("whether {} is turned off or left out of the plan", rules.item.address)
     } else {
@@ -302,6 +321,7 @@ fn inline_rules<'a>(
     let old = reader.document().previous(item).and_then(|old| old.values.get(name)?.as_array());
     // The plan lists the references of all blocks together, so they can be followed only if one block has any.
     let is_only = |name: &str| blocks.iter().filter(|block| is_omitted(block, name)).count() == 1;
+
     let mut all = Vec::new();
     for (number, planned) in blocks.iter().enumerate() {
         let changed = old.and_then(|old| edits::changed_in_block(planned, blocks, old));
@@ -313,6 +333,7 @@ fn inline_rules<'a>(
             all.push(with_peers(reader, rules, &is_only));
         }
     }
+
     all
 }
 
@@ -332,14 +353,17 @@ fn rule_resource<'a>(
         "aws_security_group_rule" => &LEGACY,
         _ => return None,
     };
+
     let values =
         completion.resource(item, &[&style.ports[..], &style.peers, &["security_group_id", "type", "self"]].concat());
     let is_egress = item.kind.ends_with("egress_rule") || values["type"] == "egress";
     let direction = if is_egress { Direction::Out } else { Direction::In };
+
     let named =
         values["security_group_id"].as_str().filter(|id| !id.is_empty()).map(|id| reader.reference_to(id).to_string());
     let followed = || reader.referenced_ids(item, &["security_group_id"], GROUP).filter(|ids| ids.len() == 1)?.pop();
     let group = named.or_else(followed).unwrap_or_else(|| unidentified_label(&item.address));
+
     let lacks_type = reader.document().is_plan && item.kind == "aws_security_group_rule" && is_omitted(&values, "type");
     let unknown = Vec::from_iter(lacks_type.then_some("type"));
     Some(DeclaredRules {
@@ -368,12 +392,14 @@ fn undecided_rules<'a>(
     if let Some(mut rules) = rule_resource(reader, completion, item) {
         for name in rules.style.peers.into_iter().chain(rules.style.ports) {
             let is_unused = reader.evaluator().is_none() && rules.style.peers.contains(&name);
+            // `with_peers` takes an omitted value for an unknown one, so an unused attribute is set to null.
             if is_omitted(&rules.values, name) && (is_unused || !reader.is_configured(item, name)) {
                 rules.values[name] = Value::Null;
             }
         }
         all.push(rules);
     }
+
     let names = [&INLINE.ports[..], &INLINE.peers].concat();
     for (number, values) in completion.written_blocks(item, "ingress", &names).into_iter().enumerate() {
         all.push(DeclaredRules {
@@ -388,6 +414,7 @@ fn undecided_rules<'a>(
             unknown: Vec::new(),
         });
     }
+
     let inbound = all.into_iter().filter(|rules| rules.direction == Direction::In);
     inbound
         .map(|rules| with_peers(reader, DeclaredRules { unknown: vec![EXISTENCE], ..rules }, &|_| false))
@@ -410,6 +437,7 @@ fn with_peers<'a>(
     };
     let follow =
         |name: &str, types| reader.referenced_ids(rules.item, &rules.path(name), types).filter(|_| can_follow(name));
+
     let mut unknown = rules.unknown.clone();
     unknown.extend(rules.style.ports.into_iter().chain([v4, v6]).filter(|name| is_unknown(name)));
     let mut peers: Vec<Peer> = texts(v4).into_iter().chain(texts(v6)).map(Peer::Cidr).collect();
@@ -420,6 +448,7 @@ fn with_peers<'a>(
     if is_unknown("self") && *marks == true {
         peers.push(Peer::Group(Reference::Id(format!("{UNKNOWN_GROUP} {}.self)", rules.place()))));
     }
+
     // A rule resource cannot have both a source group and these peers, although a plan omits the unset group.
     let may_name_groups = !rules.block.is_empty() || (peers.is_empty() && !is_unknown(v4));
     peers.extend(texts(lists).into_iter().map(Peer::PrefixList));
@@ -430,6 +459,7 @@ fn with_peers<'a>(
         unknown.extend((!is_settled).then_some(lists));
         peers.extend(ids.into_iter().flatten().map(Peer::PrefixList));
     }
+
     if may_name_groups {
         let mut ids = texts(groups);
         if is_unknown(groups) {
@@ -442,5 +472,6 @@ fn with_peers<'a>(
                 .map(|id| Peer::Group(if id.contains('.') { Reference::Id(id) } else { reader.reference_to(&id) })),
         );
     }
+
     DeclaredRules { peers, unknown, ..rules }
 }

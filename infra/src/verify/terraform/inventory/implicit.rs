@@ -34,6 +34,7 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
         }
         _ => return None,
     };
+
     let place = format!("{address}.{attribute}");
     let rule = SecurityGroupRule {
         group: Reference::Id(address.clone()),
@@ -43,6 +44,7 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
         peer: Peer::Cidr(source.clone().unwrap_or_else(|| EVERYONE.to_owned())),
         description: String::new(),
     };
+
     group.sensitive_peers.extend(item.is_sensitive(&[attribute]).then(|| place.clone()));
     match source {
         Some(_) => group.rules.push((place, rule)),

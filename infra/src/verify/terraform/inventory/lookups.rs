@@ -30,12 +30,15 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
         if !has_mark(&lookup.unknown) || !TYPES.contains(&lookup.kind.as_str()) {
             continue;
         }
+
         let read = document.data.iter().filter(|one| !has_mark(&one.unknown));
         let mut found = document.items.iter().chain(read).filter(|one| one.kind == lookup.kind && matches(lookup, one));
         let Some(target) = found.next() else { continue };
+        // Several matches are still one result if they have the same id, like a resource and its data source.
         if found.any(|other| other.text("id").is_none() || other.text("id") != target.text("id")) {
             continue;
         }
+
         let shown = ATTRIBUTES.into_iter().filter(|name| !target.is_sensitive(&[name]));
         let mut values: BTreeMap<&str, Value> =
             shown.filter_map(|name| Some((name, target.values.get(name)?.clone()))).collect();
@@ -43,6 +46,7 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
         if target.text("id").is_none() {
             values.insert("id", target.address.clone().into());
         }
+
         let lookup = &mut document.data[at];
         for (name, value) in values {
             lookup.values.insert(name.to_owned(), value);

@@ -167,6 +167,7 @@ impl<'a> MemberReader<'_, 'a> {
         let has_other_source = has_block("network_interface")
             || has_block("primary_network_interface")
             || (has_block("launch_template") && template.is_none());
+
         let mut groups = self.groups(item);
         if is_new && groups.as_ref().is_some_and(Vec::is_empty) {
             if has_other_source {
@@ -174,19 +175,25 @@ impl<'a> MemberReader<'_, 'a> {
             }
             groups = template.map_or(groups, |template| self.groups(template));
         }
+
         let mut subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
         if subnet.is_none() && !self.reader.is_configured(item, "subnet_id") {
             subnet = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS)?.pop());
         }
+
         if groups.as_ref().is_some_and(Vec::is_empty) {
             groups = Some(self.default_groups());
         }
+
         let ipv6 = item.values.get("ipv6_addresses").and_then(Value::as_array).into_iter().flatten();
         let mut addresses = Vec::new();
+        // A witness would reveal a sensitive address.
         if !item.is_sensitive(&["private_ip"]) && !item.is_sensitive(&["ipv6_addresses"]) {
             let texts = item.text("private_ip").into_iter().chain(ipv6.filter_map(Value::as_str));
             addresses = texts.filter_map(|address| address.parse().ok()).collect();
         }
+
+        // A separate interface gets a public IPv4 address only from an Elastic IP.
         let has_public_ipv4 = if item.kind == "aws_network_interface" {
             self.addressing.with_elastic_ips(item, Some(false))
         } else if template.is_some_and(|template| self.may_request_public_address(template)) {
@@ -195,6 +202,7 @@ impl<'a> MemberReader<'_, 'a> {
             self.addressing.instance_ipv4(item, subnet.as_deref(), template.and_then(requests_public_address))
         };
         let has_public_ipv6 = ipv6_with_template(template, self.addressing.ipv6(item, subnet.as_deref()));
+
         GroupMember { place: item.address.clone(), groups, subnet, addresses, has_public_ipv4, has_public_ipv6 }
     }
 

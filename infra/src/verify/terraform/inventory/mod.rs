@@ -96,20 +96,26 @@ pub fn read_unit(
     let mut document = TerraformJson::from_json(&mut whole)?;
     let mut before = prior::read_prior_resources(&whole)?;
     let mut gap = prior::complete_document(&whole, &before, &mut document);
+    // OpenTofu, and Terraform before 1.8, do not say whether a plan is complete.
     let may_be_targeted = document.is_plan && whole.get("complete").is_none();
     drop(whole);
+
     let prefix = if unit.is_empty() { String::new() } else { format!("{unit}/") };
     for item in document.items.iter_mut().chain(&mut document.data).chain(&mut document.superseded).chain(&mut before) {
         item.address.insert_str(0, &prefix);
     }
+
+    // A lookup may copy a resource's address as its id, so the addresses must already have their prefix.
     lookups::resolve_deferred(&mut document);
     let mut unparsed = Vec::new();
     let source = TerraformSource::choose(candidates, &document, &mut unparsed);
     let evaluator = source.as_ref().map(|source| Evaluator::new(&document, source));
     let reader = ResourceReader::new(&document, String::new()).with_evaluator(evaluator.as_ref());
+
     let unchecked = document.items.iter().filter(|item| implicit::is_unchecked(item));
     let mut notes: Vec<String> =
         unchecked.map(|item| format!("{}: the ports that AWS opens for it are not checked", item.address)).collect();
+
     let mut undecided = Vec::new();
     if may_be_targeted && gap.is_none() {
         let omissions = omissions::find(&document, evaluator.as_ref());
@@ -121,14 +127,17 @@ pub fn read_unit(
             undecided.clear();
         }
     }
+
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     inventory.tolerates_unseen_groups = undecided_blocks == UndecidedBlocks::TurnedOff;
     if document.is_plan {
         let mut prior = prior_inventory(&document, before);
+        // `keep_former_names` pairs the groups by label, so the prior labels must be moved first.
         lineage::follow_names(&inventory, &mut prior);
         lineage::keep_former_names(&mut inventory, &prior);
         inventory.prior = Some(Box::new(prior));
     }
+
     if !unit.is_empty() {
         notes.extend(gap.map(|_| format!("the input for {unit} is not complete")));
         // A `denied` row may name an address in every unit.
@@ -136,6 +145,7 @@ pub fn read_unit(
             group.aliases.extend(group.label.strip_prefix(&prefix).map(str::to_owned));
         }
     }
+
     notes.extend(source.iter().flat_map(|source| source.notes.clone()));
     let taken = document.timestamp.clone();
     Ok(AllGroups { inventory, source: document.source(), taken, has_source_files: source.is_some(), notes, unparsed })

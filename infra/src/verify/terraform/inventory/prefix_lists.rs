@@ -47,6 +47,8 @@ pub(super) fn read<'a>(
     for item in document.items.iter().filter(|item| PREFIX_LIST.contains(&item.kind.as_str())) {
         lists.insert(reader.id(item), managed_list(reader, completion, item));
     }
+
+    // Old entries are removed before the planned ones are added, because an updated entry is among both.
     for item in document.superseded.iter().filter(|item| item.kind == ENTRY) {
         if let Some(list) =
             item.text("prefix_list_id").and_then(|id| lists.get_mut(id)).filter(|list| !list.declares_entries)
@@ -54,6 +56,7 @@ pub(super) fn read<'a>(
             list.known.remove(item.text("cidr").unwrap_or_default());
         }
     }
+
     let mut has_stray_entry = false;
     for item in document.items.iter().filter(|item| item.kind == ENTRY) {
         let ids = reader.ids(item, "prefix_list_id", PREFIX_LIST).unwrap_or_default();
@@ -67,13 +70,16 @@ pub(super) fn read<'a>(
         list.add(&completion.resource(item, &["cidr"])["cidr"]);
         list.is_sensitive |= item.is_sensitive(&["cidr"]);
     }
+
     for item in undecided.iter().filter(|item| item.kind == ENTRY) {
+        // Without the source, only a constant entry counts, as in `groups::undecided_rules`.
         if (reader.evaluator().is_some() || item.text("cidr").is_some())
             && let Some(id) = reader.single_id(item, "prefix_list_id", PREFIX_LIST)
         {
             lists.entry(id).or_default().has_unknown = true;
         }
     }
+
     // An entry whose list is not known may belong to any of them.
     lists.values_mut().for_each(|list| list.has_unknown |= has_stray_entry || list.may_hide_entries);
     lists
@@ -103,6 +109,7 @@ fn managed_list<'a>(
     let is_stale = item.unknown["version"] == true
         && item.text("id").is_some()
         && reader.document().previous(item).is_some_and(has_old_entries);
+
     let mut list = PrefixListEntries {
         known: BTreeSet::new(),
         is_read: true,
@@ -111,9 +118,12 @@ fn managed_list<'a>(
         declares_entries: reader.declares_blocks(item, "entry"),
         may_hide_entries: reader.document().is_plan && !item.values.contains_key("entry") && written.is_none(),
     };
+
     if !is_stale {
         array_items(&Value::Object(item.values.clone()), "entry").for_each(|entry| list.add(&entry["cidr"]));
     }
+
+    // The source may know what the plan does not. `add` sets `has_unknown` again for an entry that stays unknown.
     if list.has_unknown
         && let Some(written) = written
     {
@@ -123,5 +133,6 @@ fn managed_list<'a>(
             list.add(&cidr.and_then(|cidr| completion.convert(cidr)).unwrap_or_default());
         }
     }
+
     list
 }

@@ -41,6 +41,7 @@ pub(super) fn complete_document(
     if !document.is_plan {
         return (document.items.is_empty() && document.data.is_empty()).then_some(InputGap::Empty);
     }
+
     let actions: BTreeMap<&str, &Value> = array_items(whole, "resource_changes")
         .filter(|change| change["mode"] == "managed")
         .filter_map(|change| Some((change["address"].as_str()?, &change["change"]["actions"])))
@@ -48,19 +49,23 @@ pub(super) fn complete_document(
     // A `removed` block leaves the resource as it is, but Terraform lists it among the planned ones without values.
     let is_forgotten = |actions: &&Value| actions[0] == "forget" && actions.get(1).is_none();
     document.items.retain(|item| !actions.get(item.address.as_str()).is_some_and(is_forgotten));
+
     let planned: BTreeSet<&str> = document.items.iter().map(|item| item.address.as_str()).collect();
     let is_removed = |actions: &Value| actions.get(1).is_none() && (actions[0] == "delete" || actions[0] == "forget");
     let mut is_partial = whole["complete"] == false
         || array_items(whole, "deferred_changes").next().is_some()
         || actions.iter().any(|(address, actions)| !planned.contains(address) && !is_removed(actions));
+
     // Without a list of changes, the planned values alone say what remains.
     let lists_changes = is_partial || planned.is_empty() || !actions.is_empty();
     let mut kept = Vec::new();
     for one in prior.iter().filter(|one| lists_changes && !planned.contains(one.address.as_str())) {
         let action = actions.get(one.address.as_str());
+        // A resource that still exists and has no action was left out of the plan.
         is_partial |= action.is_none();
         kept.extend(action.is_none_or(|actions| actions[0] == "forget").then(|| one.clone()));
     }
     document.items.extend(kept);
+
     if document.is_errored { Some(InputGap::Errored) } else { is_partial.then_some(InputGap::Partial) }
 }

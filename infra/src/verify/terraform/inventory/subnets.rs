@@ -77,6 +77,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
     let document = reader.document();
     let tables = SubnetLists::read(reader, ROUTE_TABLES);
     let acls = SubnetLists::read(reader, NETWORK_ACLS);
+
     let mut vpcs = BTreeMap::new();
     for vpc in document.data.iter().chain(&document.items).filter(|item| VPCS.contains(&item.kind.as_str())) {
         vpcs.insert(reader.id(vpc), vpc);
@@ -85,6 +86,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
     for link in of_type(&document.items, "aws_main_route_table_association") {
         main_tables.extend(reader.single_id(link, "vpc_id", VPCS).map(|vpc| (vpc, tables.named_by(link))));
     }
+
     // A subnet of another configuration is known only through its associations.
     let mut subnets = BTreeMap::new();
     for id in tables.by_subnet.keys().chain(acls.by_subnet.keys()) {
@@ -92,6 +94,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
         let acl = acls.by_subnet.get(id).and_then(|acl| acls.entries(acl, false));
         subnets.insert(id.clone(), InventorySubnet { block: None, routes, acl });
     }
+
     for item in document.data.iter().chain(&document.items).filter(|item| SUBNETS.contains(&item.kind.as_str())) {
         let id = reader.id(item);
         let subnet = subnets.entry(id.clone()).or_default();
@@ -99,13 +102,16 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
         if !item.is_sensitive(&["cidr_block"]) {
             subnet.block = item.text("cidr_block").and_then(|block| block.parse().ok());
         }
+        // A looked-up subnet may have associations in another configuration, so the defaults cannot be assumed.
         if item.is_data() {
             continue;
         }
+
         let vpc_id = reader.single_id(item, "vpc_id", VPCS).unwrap_or_else(|| UNKNOWN.to_owned());
         let vpc = vpcs.get(&vpc_id);
         let attribute = |name: &str| vpc.and_then(|vpc| vpc.text(name));
         if tables.uses_default(&id) {
+            // Only the main table of a VPC that the plan creates is known to start empty.
             let is_new = vpc.is_some_and(|vpc| vpc.kind == "aws_vpc" && !vpc.is_data() && vpc.text("id").is_none());
             let table = main_tables.get(&vpc_id).map(String::as_str).or_else(|| attribute("main_route_table_id"));
             subnet.routes = Some(tables.routes(table.unwrap_or(&vpc_id), is_new && table.is_none()));
@@ -114,6 +120,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> BTreeMap<String, InventorySub
             subnet.acl = acls.entries(attribute(acls.schema.default_id).unwrap_or(&vpc_id), true);
         }
     }
+
     subnets
 }
 
@@ -132,6 +139,7 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
             by_subnet: BTreeMap::new(),
             has_stray_association: false,
         };
+
         let document = reader.document();
         let mut items: Vec<&TerraformResource> =
             document.items.iter().filter(|item| lists.schema.types[..2].contains(&item.kind.as_str())).collect();
@@ -139,29 +147,34 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         items.sort_by_key(|item| item.text("id").is_none() || document.previous(item).is_some());
         items.into_iter().for_each(|item| lists.add_list(item));
         lists.add_separate_rows();
+
         for link in of_type(&document.superseded, lists.schema.association_type) {
             lists.by_subnet.remove(link.text("subnet_id").unwrap_or_default());
         }
         for link in of_type(&document.items, lists.schema.association_type) {
             lists.associate(link, "subnet_id", &lists.named_by(link));
         }
+
         lists
     }
 
     fn add_list(&mut self, item: &'a TerraformResource) {
         let mut id = self.reader.id(item);
+        // A default list is stored under the id by which its VPC refers to it.
         if item.kind == self.schema.types[1] {
             let default = self.reader.single_id(item, self.schema.default_id, VPCS).unwrap_or_else(|| id.clone());
             self.adopted.insert(std::mem::replace(&mut id, default.clone()), default);
         } else {
             self.associate(item, "subnet_ids", &id);
         }
+
         let name = self.schema.inline_block;
         let blocks = item.values.get(name).and_then(Value::as_array).into_iter().flatten();
         let mut rows: Rows<Row> = blocks.map(|block| self.row(block, item.is_sensitive(&[name]))).collect();
         if self.reader.has_unknown_blocks(item, name) {
             rows.insert(UNKNOWN.to_owned(), None);
         }
+
         // A list repeats the rows that are separate resources, even while the plan deletes them.
         if !self.reader.declares_blocks(item, name) {
             for old in self.inbound_rows(&self.reader.document().superseded) {
@@ -170,6 +183,7 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
                 }
             }
         }
+
         self.described.insert(id.clone());
         self.rows.insert(id, rows);
     }

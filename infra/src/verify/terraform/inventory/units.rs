@@ -47,6 +47,7 @@ fn merge_inventory(all: &mut Inventory, other: Inventory) {
     let mut groups: BTreeMap<String, InventoryGroup> = BTreeMap::new();
     for mut group in std::mem::take(&mut all.groups).into_iter().chain(other.groups) {
         if let Some(mut more) = groups.remove(&group.id) {
+            // The version from the unit that owns the group is kept, with its label and name.
             if group.is_foreign {
                 std::mem::swap(&mut group, &mut more);
             }
@@ -60,12 +61,14 @@ fn merge_inventory(all: &mut Inventory, other: Inventory) {
         groups.insert(group.id.clone(), group);
     }
     all.groups = groups.into_values().collect();
+
     for (id, subnet) in other.subnets {
         let known = all.subnets.entry(id).or_default();
         known.block = known.block.or(subnet.block);
         known.routes = known.routes.take().or(subnet.routes);
         known.acl = known.acl.take().or(subnet.acl);
     }
+
     all.members.extend(other.members);
     all.prefix_lists.extend(other.prefix_lists);
     all.own_addresses.extend(other.own_addresses);
@@ -75,6 +78,7 @@ fn merge_inventory(all: &mut Inventory, other: Inventory) {
     all.forwarding.target_groups.extend(other.forwarding.target_groups);
     all.forwarding.registrations.extend(other.forwarding.registrations);
     all.forwarding.places.extend(other.forwarding.places);
+
     // No waiver accepts a failed plan, so that gap must not be hidden by another.
     if all.gap.is_none() || other.gap == Some(InputGap::Errored) {
         all.gap = other.gap;

@@ -155,6 +155,7 @@ impl<'a> Evaluator<'a> {
     ) -> Option<Vec<NestedBlock>> {
         let resource = self.definition(item)?;
         let scope = self.instance_scope(&item.modules, resource, item.key.as_deref());
+
         if let Some(attribute) = resource.body.get_attribute(name) {
             let List(items, _) = self.evaluate(&scope, &attribute.value) else { return None };
             let offset = attribute.key.span().map(|span| span.start);
@@ -169,6 +170,7 @@ impl<'a> Evaluator<'a> {
             };
             return items.iter().map(block).collect();
         }
+
         let mut all = Vec::new();
         for block in resource.body.blocks() {
             let mut add = |scope: &EvaluationScope<'_>, body: &Body, exists| {
@@ -183,6 +185,7 @@ impl<'a> Evaluator<'a> {
                     exists,
                 });
             };
+
             if block.has_ident(name) {
                 add(&scope, &block.body, true);
             } else if block.has_ident("dynamic") && block.labels.first()?.as_str() == name {
@@ -196,6 +199,7 @@ impl<'a> Evaluator<'a> {
                 }
             }
         }
+
         Some(all)
     }
 
@@ -344,9 +348,11 @@ impl<'a> Evaluator<'a> {
     fn traversal(&self, scope: &EvaluationScope<'_>, traversal: &Traversal) -> Option<PartialValue> {
         let (path, operators) = (scope.path, traversal.operators.as_slice());
         let root = traversal.expr.as_variable().map(hcl_edit::Ident::as_str);
+        // Only an unbound name, such as `var` or a resource type, starts a reference. Any other root is evaluated.
         let Some(root) = root.filter(|root| self.binding(scope, root).is_none()) else {
             return self.apply(scope, self.evaluate(scope, &traversal.expr), operators);
         };
+
         let name_at = |at: usize| match operators.get(at)?.value() {
             TraversalOperator::GetAttr(name) => Some(name.as_str()),
             _ => None,
@@ -358,6 +364,7 @@ impl<'a> Evaluator<'a> {
             "data" => (format!("data.{name}.{}", name_at(1)?), 2),
             kind => (format!("resource.{kind}.{name}"), 1),
         };
+
         let value = self.shared(path, key.clone(), || match root {
             "local" => Some(self.evaluate(&EvaluationScope::of(path), module.locals.get(name)?)),
             "var" => self.variable(path, name, &module.block(&key)?.body),

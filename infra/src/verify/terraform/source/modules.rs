@@ -54,6 +54,8 @@ impl ParsedModule {
             let name = path.rsplit('/').next().unwrap_or_default().trim_end_matches(".json");
             let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
             let is_override = stem == "override" || stem.ends_with("_override");
+
+            // An override file that is JSON, or that has a syntax error, is not read and may change anything.
             if path.ends_with(".json") {
                 module.has_overrides |= is_override;
                 continue;
@@ -66,6 +68,7 @@ impl ParsedModule {
                     continue;
                 }
             };
+
             let file = Rc::new(SourceFile { path, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() });
             for block in body.into_blocks() {
                 if is_override {
@@ -83,6 +86,7 @@ impl ParsedModule {
                 }
             }
         }
+
         module
     }
 
@@ -212,6 +216,7 @@ impl TerraformSource {
             files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
         let downloaded: BTreeMap<&str, &str> =
             array_items(&manifest, "Modules").filter_map(|one| one["Key"].as_str().zip(one["Dir"].as_str())).collect();
+
         let mut source = Self { modules: BTreeMap::new(), notes: Vec::new(), unparsed: Vec::new() };
         let mut by_dir: BTreeMap<Option<PathBuf>, Rc<ParsedModule>> = BTreeMap::new();
         let mut pending = vec![(String::new(), Some(PathBuf::new()), None, document.configuration.as_ref())];
@@ -219,10 +224,13 @@ impl TerraformSource {
             if source.modules.len() >= MAX_MODULE_CALLS || key.matches('.').count() > MAX_DEPTH {
                 break;
             }
+
+            // A directory is parsed once, however many calls use it.
             let parsed = Rc::clone(by_dir.entry(dir.clone()).or_insert_with(|| {
                 let found = dir.iter().flat_map(|dir| files.read_module(dir)).collect();
                 Rc::new(ParsedModule::parse(select_files(found, document.is_from_terraform), &mut source.unparsed))
             }));
+
             for (name, block) in parsed.blocks_of("module") {
                 let child = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
                 let path = block.body.get_attribute("source").and_then(|one| one.value.as_str()).unwrap_or_default();
@@ -234,6 +242,7 @@ impl TerraformSource {
                 let configuration = configuration.map(|module| &module["module_calls"][name]["module"]);
                 pending.push((child, dir, remote_call.clone().or(call), configuration));
             }
+
             let can_be_evaluated =
                 !parsed.has_overrides && configuration.is_none_or(|module| parsed.is_part_of(module));
             if !can_be_evaluated {
@@ -244,6 +253,7 @@ impl TerraformSource {
             }
             source.modules.insert(key, CalledModule { parsed, can_be_evaluated, remote_call });
         }
+
         source
     }
 

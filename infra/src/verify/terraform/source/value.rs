@@ -162,6 +162,7 @@ impl PartialValue {
             Expression::FuncCall(call) => (call.name.name.as_str(), call.args.get(0)),
             _ => return None,
         };
+
         let element = |item: &Self| inner.and_then(|inner| item.convert(inner, default)).unwrap_or(Self::Unknown);
         Some(match (name, self) {
             ("optional", Self::Null) => element(&kind.as_func_call()?.args.get(1).map_or(Self::Null, default)),
