@@ -172,6 +172,8 @@ fn make_credentials(make: &MakeCredentials) -> ExitCode {
             return report_config_errors(&[error]);
         }
     };
+
+    // The check comes first, because `write_credentials` creates a missing CA.
     let creates_ca = !credentials::CredentialPaths::own(&make.authority).credentials.ca_file.exists();
     match write_credentials(make, &name) {
         Ok(files) => {
@@ -250,6 +252,7 @@ fn new_token(make: &MakeToken) -> Result<(Token, Entry), (&'static str, String)>
 fn serve(mut config: Config) -> ExitCode {
     // Keep all new files private, including those of the storage engine, which contain user data.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
+
     let log = match start_log(&config.log) {
         Ok(log) => log,
         Err(problem) => {
@@ -258,17 +261,21 @@ fn serve(mut config: Config) -> ExitCode {
         }
     };
     log_panics(&log);
+
     apply_descriptor_limit(&mut config);
     disable_huge_pages();
     for warning in setting_variables().typo_warnings() {
         tracing::warn!("{warning}");
     }
+
     let runtime = build_runtime(config.worker_threads).map_err(|error| format!("cannot start the event loop: {error}"));
     let outcome = runtime.and_then(|runtime| {
         let outcome = runtime.block_on(run_node(config));
         runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
         outcome
     });
+
+    // The error goes through the log buffer too, so that a stalled standard error cannot delay the exit for long.
     let failure = outcome.err().map(|problem| format!("error: {problem}\n"));
     log.add(failure.as_deref().unwrap_or_default().as_bytes());
     log.flush(LOG_FLUSH_TIMEOUT);

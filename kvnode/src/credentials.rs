@@ -119,11 +119,14 @@ impl CredentialPaths {
 pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
     let generated_dir = config.data_dir.join("credentials");
     let own = CredentialPaths::own(&generated_dir);
+
+    // `read` refuses a secret that its group can write, so a volume's group access is removed first.
     let keys = config.credentials.as_ref().unwrap_or(&own.credentials);
     let ca_key = generated_dir.join("ca.key");
     let secrets = [&keys.key_file, &keys.gossip_key_file, &ca_key, &own.tokens].into_iter().chain(&own.admin_token);
     let secrets = secrets.chain(config.api_certificate.as_ref().map(|files| &files.key_file));
     secrets.filter(|path| path.starts_with(&config.data_dir)).for_each(|path| undo_volume_group_access(path));
+
     let files = match &config.credentials {
         Some(credentials) => {
             let tokens = config.tokens_file.clone().unwrap_or_else(|| own.tokens.clone());
@@ -140,6 +143,7 @@ pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
             CredentialPaths { tokens, ..own }
         }
     };
+
     read(files, config)
 }
 
@@ -237,13 +241,16 @@ pub fn make_for_cluster(
     create_private_dir(authority)?;
     create_private_dir(out)?;
     let _lock = open_authority(authority)?;
+
     let ca = read_public("the CA certificate", &shared.credentials.ca_file)?;
     let ca_key = read_private("the CA key", &authority.join("ca.key"))?;
     let issuer = CertificateAuthority::from_pem(&ca, &ca_key)?;
+
     // The zone is not known here. Consecutive names, such as a1 and b1 or kv-0 and kv-1, get different expiry dates.
     let slot = name.as_str().bytes().map(usize::from).sum();
     let validity = staggered_validity(DEFAULT_NODE_VALIDITY, slot, issuer.facts().not_after, now_seconds());
     let node = issuer.issue(&NodeCertificateRequest { name: name.clone(), hosts: hosts.to_vec(), validity })?;
+
     let files = CredentialPaths { admin_token: None, ..CredentialPaths::own(out) };
     node.write(&files.credentials.cert_file, &files.credentials.key_file)?;
     let gossip = read_private("the gossip keyring", &shared.credentials.gossip_key_file)?;

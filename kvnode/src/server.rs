@@ -345,12 +345,15 @@ async fn form_ring(node: Node, config: Config) {
         [] => return,
         named => named.to_vec(),
     };
+
     let most = u8::try_from(nodes.len()).unwrap_or(u8::MAX);
     let replicas = config.replicas.unwrap_or(3.min(most));
+
     let rank = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
     let pause =
         BOOTSTRAP_PAUSE * if rank < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(rank).unwrap_or(u32::MAX) };
     let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
+
     loop {
         match node.bootstrap(request.clone()).await {
             Ok(formed) => {

@@ -25,20 +25,24 @@ fn renew_if_due(config: &Config, dir: &Path, now: i64) -> Result<(), Error> {
     let Some(current) = CertificateFacts::first(&read_public("the certificate", &files.cert_file)?) else {
         return Ok(());
     };
+
     // A renewal may have been interrupted between its two files, or made while the clock was ahead.
     let is_torn = current.matches_key(&read_private("the private key", &files.key_file)?) == Some(false);
     if !(current.is_due(now) || is_torn || now < current.not_before) {
         return Ok(());
     }
+
     let Some(old_ca) = generated_issuer(dir, &current)? else { return Ok(()) };
     let ca = old_ca.extend(DEFAULT_CA_VALIDITY)?;
     // Extending keeps only the common name, so it changes the subject of most CAs that other tools have created.
     if !current.names_issuer(ca.facts()) {
         return Ok(());
     }
+
     let issued = ca.issue(&NodeCertificateRequest::new(config.name.clone(), current.hosts))?;
     certificates::write_public(&files.ca_file, ca.issued().certificate_pem.as_bytes())?;
     issued.write(&files.cert_file, &files.key_file)?;
+
     tracing::warn!(
         file = %files.ca_file.display(), days = (old_ca.facts().not_after - now) / 86_400,
         "renewed the generated certificate and CA; clients with a copy of the CA file need a new copy within these days"

@@ -131,6 +131,7 @@ impl Collector for RequestCounters {
                 ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
             }
         }
+
         let help = "Operations in batches, by kind and by whether they failed with a 5xx status.";
         let mut family = encoder.encode_descriptor("batch_operations", help, None, MetricType::Counter)?;
         for (kind, counts) in ["write", "read"].into_iter().zip(self.batched()) {
@@ -139,6 +140,7 @@ impl Collector for RequestCounters {
                 ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
             }
         }
+
         let (name, help) = ("http_request_duration_seconds", "Time from the request headers to the response.");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for operation in Operation::ALL {
@@ -152,6 +154,7 @@ impl Collector for RequestCounters {
             let labels: Label = [("op", operation.name().to_owned())];
             family.encode_family(&labels)?.encode_histogram::<Label>(seconds, took.iter().sum(), &buckets, None)?;
         }
+
         Ok(())
     }
 }

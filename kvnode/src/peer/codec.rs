@@ -149,14 +149,17 @@ fn put_frame(
     body: impl FnOnce(&mut BytesMut) -> Result<(), TooLarge>,
 ) -> Result<(), TooLarge> {
     let start = out.len();
+    // The length is filled in once the body is encoded.
     out.put_u32(0);
     out.put_u8(kind);
     out.put_u64(id);
+
     let result = body(out).and_then(|()| {
         let length = out.len() - start - LENGTH_BYTES;
         let fits = u32::try_from(length).ok().filter(|_| length <= MAX_FRAME_BYTES);
         fits.ok_or(TooLarge { what: "message" })
     });
+
     match result {
         Ok(length) => {
             out[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());

@@ -292,11 +292,13 @@ where
             if total >= READ_TURN_BYTES {
                 break IoStep::More;
             }
+
             // A large frame gets all its space at once, because growing the buffer copies it.
             let room = if total < FIRST_READ_BYTES { FIRST_READ_BYTES } else { READ_BYTES };
             let missing = codec::missing_bytes(&self.incoming);
             let is_large = self.incoming.len() + missing > READ_BYTES;
             self.incoming.reserve(if is_large { missing } else { room });
+
             // TLS would otherwise decrypt until the whole buffer is full.
             let mut space = (&mut self.incoming).limit(READ_BYTES);
             let length = match pin!(self.stream.read_buf(&mut space)).poll(cx) {
@@ -306,16 +308,19 @@ where
                 Poll::Ready(Ok(length)) => length,
             };
             total += length;
+
             let mut frames = 0;
             while let Some(frame) = codec::take_frame(&mut self.incoming)? {
                 self.handler.on_frame(frame, now)?;
                 frames += 1;
             }
             self.handler.count_received(frames, length);
+
             if self.handler.paused(&self.port.queue.lock()) {
                 break IoStep::More;
             }
         };
+
         if total > 0 {
             self.received = now;
             self.handler.on_frames_done(self.port, now);

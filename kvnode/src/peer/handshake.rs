@@ -160,10 +160,13 @@ impl LocalIdentity {
         if wire::negotiate_version(&theirs.versions).is_none() {
             return Some(HelloRefusal::Version { versions: wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION });
         }
+
         let (nonce, now) = (side.nonce(&session.binding), clock::monotonic_now());
         if let Some(Err(refusal)) = self.trust().map(|trust| trust.admit(other.id, proofs, nonce, now)) {
             return Some(refusal);
         }
+
+        // The key proofs are checked first, so that only a node of this cluster is treated as a duplicate.
         if other.id == mine.id {
             return Some(HelloRefusal::SameNode { holder: self.claim.as_ref().map(NodeIdClaim::as_other) });
         }
@@ -237,6 +240,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
         local.put_proofs(out, session, HandshakeSide::Dialer);
     };
     send(stream, hello).await?;
+
     let (welcome, proofs) = wire::decode_welcome_with_proofs(receive(stream).await?)?;
     match welcome {
         Welcome::Refused(refusal) => {
@@ -256,6 +260,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             if !(wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION).contains(&version) {
                 return Err(Malformed { what: "wire version" }.into());
             }
+
             if let Some(claim) = local.claim.as_ref().filter(|_| hello.process.is_some()) {
                 claim.evaluate_report(&hello.identity, &others);
             }
@@ -284,15 +289,18 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     let own = local.hello(theirs.purpose);
     let version = wire::negotiate_version(&theirs.versions);
     let objection = local.refusal_reason(&theirs, &proofs, session, HandshakeSide::Dialer);
+
     let encode = |out: &mut BytesMut, welcome: &Welcome| {
         wire::encode_welcome(out, welcome);
         local.put_proofs(out, session, HandshakeSide::Acceptor);
     };
+
     if let Some(refusal) = objection {
         send(stream, |out| encode(out, &Welcome::Refused(refusal.clone()))).await?;
         stream.shutdown().await?;
         return Err(HandshakeError::objection(theirs, refusal));
     }
+
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
     let (presence, others) = ProcessRegistration::register(local, theirs.identity.id, theirs.process).unzip();
     let (version, others) = (version.unwrap_or(wire::WIRE_VERSION), others.unwrap_or_default());

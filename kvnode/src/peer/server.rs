@@ -239,6 +239,7 @@ impl<S: PeerService> ServerShared<S> {
                 Ok(proven) => proven,
                 Err(refused) => return self.log_refusal(remote, &refused),
             };
+
         let AcceptedPeer { identity, purpose, presence } = greeted;
         let Some(_place) = ConnectionSlot::take(&self.connections, MAX_CONNECTIONS) else {
             increment_counter(&self.counters.over_limit);
@@ -247,6 +248,7 @@ impl<S: PeerService> ServerShared<S> {
         drop(unproven);
         increment_counter(&self.counters.accepted);
         tracing::debug!(peer = %identity.name, %remote, ?purpose, "accepted a peer connection");
+
         let port = Arc::new(SendQueue::new(ReplyState { in_flight: 0, ended: false }));
         self.register_queue(&port);
         let mut handler = ServerHandler { shared: Arc::clone(&self), port: Arc::clone(&port), identity, presence };
@@ -258,6 +260,7 @@ impl<S: PeerService> ServerShared<S> {
                 () = self.await_distrust(&session, generation) => CloseReason::Distrusted,
             }
         };
+
         let name = &handler.identity.name;
         if let CloseReason::Malformed(what) = &end {
             increment_counter(&self.counters.malformed);
@@ -481,9 +484,12 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
             }
             Frame::Reply { .. } | Frame::Pong { .. } => return Err(Malformed { what: "frame kind" }),
         };
+
         let request = wire::decode_request(body)?;
+        // The handle frees this slot when it is used or dropped, also for the refusals below.
         self.port.with(|queue| queue.state.in_flight += 1);
         let reply_handle = ReplyHandle { port: Arc::clone(&self.port), id, used: false };
+
         if remaining.is_zero() {
             increment_counter(&self.shared.counters.expired);
             reply_handle.send(&refusal_for_request(&request, ReplicaRefusal::Expired, FailureKind::Deadline));
@@ -497,6 +503,7 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
             ));
             return Ok(());
         }
+
         increment_counter(&self.shared.counters.requests);
         let respond = Box::new(move |reply| reply_handle.send(&reply));
         self.shared.service.handle(&self.identity, request, now + remaining, respond);

@@ -78,12 +78,15 @@ impl Storage {
             }
             config.engine = in_use;
         }
+
         let floor = config.free_floor;
         let guard = Arc::new(if is_on_disk {
             DiskGuard::with_reserve(dir.clone(), floor)
         } else {
             DiskGuard::new(None, floor)
         });
+
+        // Opening an engine writes to the disk, so it may use the whole reserve if the disk is full.
         let loan = guard.reserve.borrow(guard.reserve.target());
         let parts = open_engine(&config, &guard)?;
         let quarantined = is_on_disk.then(|| quarantine::last_quarantined_store(&dir)).flatten();
@@ -92,14 +95,17 @@ impl Storage {
             shared.store.close();
             open_error(&shared.config, &error)
         })?;
+
         drop(loan);
         shared.guard.refill_reserve(shared.store.size_on_disk());
         shared.readers.expect_misses(shared.store.size_on_disk());
+
         let thread = Committer::new(Arc::clone(&shared)).and_then(|it| worker::spawn("storage-commit", it));
         let thread = thread.map_err(|error| {
             shared.store.close();
             OpenError::Failed { folder: dir, reason: error.to_string().into() }
         })?;
+
         let inner = Inner { shared, committer: Mutex::new(Some(thread)), dir_lock: Mutex::new(dir_lock), quarantined };
         Ok(Self { inner: Arc::new(inner) })
     }

@@ -119,6 +119,8 @@ impl AuditLog {
             _ if action == ApiAction::Terraform(StateAction::Delete) => Some(AuditKind::StateDelete),
             _ => None,
         };
+
+        // Only the body shows whether a batch or an unlock needs a line, so their handlers set the kind later.
         let may_need_line = matches!(action, ApiAction::Batch | ApiAction::Terraform(StateAction::Unlock));
         let notes = (kind.is_some() || may_need_line).then(|| {
             let token = token_name(access, authorization.as_ref());
@@ -127,6 +129,7 @@ impl AuditLog {
             parts.extensions.insert(Arc::clone(&notes));
             notes
         });
+
         AuditGuard { log: self, access, action, client, authorization, notes }
     }
 }
@@ -155,6 +158,8 @@ impl AuditGuard<'_> {
             }
             (_, None) => {}
         }
+
+        // Without the notes, `drop` writes no second line.
         self.notes = None;
         result
     }
@@ -181,6 +186,7 @@ impl AuditGuard<'_> {
         reason: Option<&str>,
     ) {
         let Some(suppressed) = self.log.0[limit as usize].lock().admit(clock::monotonic_now()) else { return };
+
         let known = self.notes.as_ref().map(|notes| notes.token.clone());
         let token = known.unwrap_or_else(|| token_name(self.access, self.authorization.as_ref()));
         let action = match line.kind {
@@ -193,6 +199,7 @@ impl AuditGuard<'_> {
         let (detail, reason) = (line.detail.as_deref().map(sanitize), reason.map(sanitize));
         let (status, suppressed) = (status.map(|status| status.as_u16()), (suppressed > 0).then_some(suppressed));
         let prefix_sha256 = line.prefix_sha256.as_deref();
+
         tracing::info!(
             target: TARGET, action, token, client = %self.client, outcome, status, detail, prefix_sha256, reason,
             suppressed, "audit"

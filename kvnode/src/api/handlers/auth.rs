@@ -116,10 +116,12 @@ impl AccessPolicy {
         let Some(presented) = bearer_token(headers) else {
             return Err(not_authenticated("the request has no bearer token", "Bearer realm=\"kvstore\""));
         };
+
         let tokens = tokens.load();
         let Some(position) = tokens.position_of(presented) else {
             return Err(not_authenticated("the token is not one of this node's", INVALID_TOKEN_CHALLENGE));
         };
+
         let (held, terms) = (tokens.entries()[position].role, tokens.terms()[position]);
         if is_expired(terms) {
             let detail = format!("the token expired at {}", terms.expiry_text().unwrap_or_default());
@@ -129,6 +131,7 @@ impl AccessPolicy {
         if held < role {
             return Err(forbidden(role, held));
         }
+
         Ok(Some(found(&tokens, position)))
     }
 

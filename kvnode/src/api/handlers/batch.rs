@@ -57,12 +57,14 @@ pub(super) async fn batch<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
     let retries = BatchRetries::parse(&parts.headers)?;
+
     let (shared, expected) = (&api.shared, body::expected_length(body, MAX_BATCH_BYTES)?);
     let deadline = query.admission_deadline(clock::monotonic_now());
     if let Err(refused) = shared.reserve(&mut ticket, BODY_COPIES * expected, deadline).await {
         let may_be_retry = retries.standard_key.is_some() || idempotency::may_have_idempotency_key(body).await;
         return Err(conditional::adjust_overload_outcome(may_be_retry, refused));
     }
+
     let raw_body = body::read(body, MAX_BATCH_BYTES).await?;
     let (request, body_bytes): (BatchRequest, _) = (body::parse_json(&raw_body)?, BODY_COPIES * raw_body.len());
     // The operations of a batch are cheaper than single ones, because they share messages. Values count without base64.
@@ -70,6 +72,7 @@ pub(super) async fn batch<S: NodeService>(
     ticket.add_upload(upload);
     ticket.add_work((OPERATION_WORK / 4 * request.operations.len()).saturating_sub(upload));
     drop(raw_body);
+
     scope::check_batch(parts, &request.operations)?;
     if !(1..=MAX_BATCH_OPERATIONS).contains(&request.operations.len()) {
         let found = request.operations.len();
@@ -80,6 +83,7 @@ pub(super) async fn batch<S: NodeService>(
         api.shared.access.require(Role::Write, &parts.headers)?;
     }
     let prefix = audit::mark_bulk_delete(parts, &request.operations)?;
+
     let is_idempotent = request.operations.iter().any(|operation| retries.covers(operation));
     let shed = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
     shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(shed)?;
@@ -87,12 +91,14 @@ pub(super) async fn batch<S: NodeService>(
     if !session.outbox.has_room() {
         return Err(shed(shared.unread_responses_error()));
     }
+
     let now = clock::monotonic_now();
     let bytes = body_bytes
         + OPERATION_BYTES * request.operations.len()
         + max_response_bytes(&request.operations, shared.limits.max_value_bytes);
     shared.reserve(&mut ticket, bytes, query.admission_deadline(now)).await.map_err(shed)?;
     shared.start_operation(&mut ticket, RequestCost::Bulk, now, query.admission_deadline(now)).await.map_err(shed)?;
+
     let options = kv::operation_options(&query, now);
     let stages = run_small_operations(api, request.operations, retries, options, &mut ticket).await;
     let results: Vec<BatchResult> = stream::iter(stages)
@@ -107,9 +113,11 @@ pub(super) async fn batch<S: NodeService>(
         .scan(0, |value_bytes, result| std::future::ready(Some(enforce_value_limit(value_bytes, result))))
         .collect()
         .await;
+
     if let Some(prefix) = prefix {
         audit::describe_deletes(parts, &prefix, &results);
     }
+
     let value_bytes = results.iter().filter_map(|result| result.value.as_ref()).map(String::len).sum();
     let results = results.into_iter().map(|result| (result, Bytes::new()));
     let response = json_with_items(&BatchResponse { results: Vec::new() }, results, value_bytes).await;
@@ -144,6 +152,7 @@ async fn run_small_operations<S: NodeService>(
             room => room,
         },
     };
+
     let (mut items, mut shared, mut conditional, mut stages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for (index, operation) in operations.into_iter().enumerate() {
         if is_conditional(&operation, retries) {
@@ -157,12 +166,14 @@ async fn run_small_operations<S: NodeService>(
             stages.push((index, OperationStage::Waiting(operation)));
         }
     }
+
     let (outcomes, changed) = future::join(api.node.batch(items, options), future::join_all(conditional)).await;
     stages.extend(changed);
     stages.extend(shared.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
         None => (index, OperationStage::Waiting(operation)),
     }));
+
     stages.sort_unstable_by_key(|(index, _)| *index);
     stages.into_iter().map(|(_, stage)| stage).collect()
 }
@@ -248,6 +259,7 @@ async fn run_operation<S: NodeService>(
 ) -> BatchResult {
     let BatchRetries { issued, standard_key } = retries.for_operation(index, &operation);
     let is_read = matches!(operation, BatchOperation::Get { .. });
+
     let (key, result) = match operation {
         BatchOperation::Get { key } => {
             let result = get(api, &key, options).await;
@@ -283,6 +295,7 @@ async fn run_operation<S: NodeService>(
             (key, result)
         }
     };
+
     finish_operation(api, key, is_read, result)
 }
 
@@ -342,6 +355,7 @@ async fn write<S: NodeService>(
 ) -> Result<BatchResult, ApiError> {
     let (key, value) = (kv::parse_key(key)?, value?);
     let is_put = value.is_some();
+
     let wrote = match (conditional::parse(conditions, options.consistency)?, value) {
         (Some(conditional), value) => {
             let applied = Box::pin(conditional::write(api, key, conditional, value, options)).await?;

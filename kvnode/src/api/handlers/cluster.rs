@@ -193,6 +193,7 @@ fn this_node(view: &ClusterView) -> ThisNode {
     let (local, names) = (&view.local, nodes_by_id(view));
     let this = view.nodes.iter().find(|node| node.id == view.this);
     let dirty = local.dirty.iter();
+
     ThisNode {
         id: view.this.to_string(),
         name: this.map(|node| node.name.to_string()),

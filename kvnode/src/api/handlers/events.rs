@@ -112,12 +112,14 @@ pub(super) async fn watch<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let query = parse_query(parts)?;
     let visibility = KeyVisibility::of(parts)?;
+
     let has_types = parts.uri.path() == WATCH_PATH;
     let has_plus_sign = parts.uri.query().is_some_and(|query| query.contains('+'));
     if has_plus_sign && has_types {
         return Err(ApiError::new(INVALID_QUERY, "a + in the query could be a space or a plus sign")
             .with_hint("add plus=space if it is a space, or write %2B for a plus sign"));
     }
+
     let mut response = with_content_type(StatusCode::OK, "text/event-stream", Bytes::new());
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
@@ -125,12 +127,15 @@ pub(super) async fn watch<S: NodeService>(
     if parts.method == Method::HEAD {
         return Ok(response);
     }
+
+    // A new watcher has only partial state, so its first id makes a reconnect start over with a reset.
     let id = match query.start {
         WatchStart::Cursor(_) => String::new(),
         _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
     };
     let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
     let hello = Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"));
+
     let mut permit = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
     let Some(on_connection) = session.watches.enter(1) else {
         api.shared.metrics.shed(AdmissionRefusal::Watchers.name());
@@ -144,6 +149,7 @@ pub(super) async fn watch<S: NodeService>(
         WatchError::TooMany => api.shared.shed(ticket.account(), AdmissionRefusal::Watchers),
         error => watch_error(&error),
     })?;
+
     let notices = notices.take_while(move |_| future::ready(permit.is_still_valid()));
     // A hidden change still moves the cursor, and stands in for the heartbeat that it has put off.
     let notices = notices.map(move |notice| match notice {
@@ -152,7 +158,9 @@ pub(super) async fn watch<S: NodeService>(
         }
         notice => notice,
     });
+
     let texts = notices.then(render_unshared_change).flat_map(move |notice| {
+        // The stream owns this guard, so the watch counts against its connection until the stream is dropped.
         let _on_connection = &on_connection;
         stream::iter(render_notice(notice, has_types).into_iter().filter(|text| !text.is_empty()))
     });
@@ -251,6 +259,7 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
         let field = if has_type { type_field(name) } else { String::new() };
         format!("event: {name}\ndata: {{{field}}}\n\n")
     };
+
     let whole = match notice {
         WatchNotice::Reset => format!("id: {}\n{}", cursor::encode(&WatchCursor::NOWHERE), marker("reset")).into(),
         WatchNotice::Complete => marker("complete").into(),
@@ -260,17 +269,21 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
             let name = event_name(&change);
             let mut head = cursor.map(|cursor| format!("id: {}\n", cursor::encode(&cursor))).unwrap_or_default();
             let mut shared = Bytes::from_owner(RenderedChange(change));
+
+            // Watchers share one rendering without `type`, so the field is spliced in after its opening brace.
             if has_type {
                 let start = format!("event: {name}\ndata: {{");
                 shared = shared.slice(start.len()..);
                 head = format!("{head}{start}{},", type_field(name));
             }
+
             if head.is_empty() || shared.len() > MAX_COPIED_EVENT_BYTES {
                 return [head.into(), shared];
             }
             [head.as_bytes(), &shared].concat().into()
         }
     };
+
     [whole, Bytes::new()]
 }
 

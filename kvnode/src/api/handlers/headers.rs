@@ -54,11 +54,14 @@ static SINGLE_VALUE_HEADERS: [HeaderName; 3] = [header::HOST, header::AUTHORIZAT
 pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds, Result<(), ApiError>) {
     let (mut ids, mut counts, mut found) = (RequestIds::default(), [0; SINGLE_VALUE_HEADERS.len()], Ok(()));
     let mut length = parts.uri.path().len() + parts.uri.query().map_or(0, str::len);
+
+    // The loop continues after the first error, because a later header may hold a correlation id.
     for (name, value) in &parts.headers {
         length += name.as_str().len() + value.len();
         if let Some(single) = SINGLE_VALUE_HEADERS.iter().position(|single| single == name) {
             counts[single] += 1;
         }
+
         let checked = match *name {
             header::HOST => check_host(value),
             header::TRANSFER_ENCODING => check_transfer_encoding(value),
@@ -75,6 +78,7 @@ pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds,
         };
         found = found.and(checked);
     }
+
     // Only HTTP/2 gets here: the HTTP/1.1 parser stops reading at this limit.
     if length > MAX_HEAD_BYTES {
         found = Err(ApiError::new(
@@ -82,6 +86,7 @@ pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds,
             format!("the path and headers have {length} bytes; the limit is {MAX_HEAD_BYTES}"),
         ));
     }
+
     // RFC 9112 section 3.2. HTTP/2 uses `:authority` instead, and HTTP/1.0 does not require `Host`.
     let lacks_host = counts[0] == 0 && parts.version == Version::HTTP_11;
     if let Some(wrong) = counts.iter().position(|count| *count > 1).or(lacks_host.then_some(0)) {
@@ -91,6 +96,7 @@ pub(super) fn validate(parts: &Parts, action: Option<ApiAction>) -> (RequestIds,
         );
         found = found.and(Err(ApiError::new(INVALID_HEADER, detail)));
     }
+
     (ids, found)
 }
 

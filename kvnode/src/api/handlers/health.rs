@@ -31,6 +31,7 @@ pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
         gauge("partitions_unwritable", "Partitions that refuse new values", availability.unwritable),
         gauge("partitions_at_risk", "Partitions one failure from losing quorum", health.next_failure.node_stops_writes),
     ];
+
     let states = [
         ("ok", counts.ok),
         ("degraded", counts.degraded),
@@ -41,12 +42,14 @@ pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
         let help = "Partitions by what their complete, reachable replicas allow, as this node sees it";
         samples.push(gauge("partitions", help, count).with("state", state));
     }
+
     let verdicts =
         [("healthy", Verdict::Healthy), ("degraded", Verdict::Degraded), ("unavailable", Verdict::Unavailable)];
     for (name, verdict) in verdicts {
         let help = "1 for this node's verdict on the cluster";
         samples.push(gauge("health", help, usize::from(health.verdict == verdict)).with("verdict", name));
     }
+
     for condition in &health.conditions {
         let severity = if condition.severity == Severity::Warning { "warning" } else { "notice" };
         let sample = gauge("health_condition", "1 for each condition of the cluster that this node sees", 1);
@@ -54,11 +57,13 @@ pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
         let kind = CredentialTopic::of(condition).map_or(condition.kind.name(), |topic| topic.name);
         samples.push(sample.with("kind", kind).with("severity", severity).with("peer", peer));
     }
+
     for transfer in &health.transfers {
         let left = transfer.total.saturating_sub(transfer.done.unwrap_or(0));
         let help = "Partitions that a node still has to copy in a rebuild or a move";
         samples.push(gauge("transfer_pending_partitions", help, left).with("peer", &transfer.node));
     }
+
     samples.extend(super::backup::metric_samples(health));
     samples
 }

@@ -99,6 +99,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
             ApiError::new(KEY_ABSENT, "it was never written, was deleted or has expired").with_epoch(got.epoch.0)
         );
     };
+
     let etag = format_etag(stamp);
     // RFC 9110 section 13.2.2 requires evaluating `If-Match` before `If-None-Match`.
     if headers.contains_key(header::IF_MATCH)
@@ -110,6 +111,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
             outcome::if_match_error("the key's ETag is not among those in if-match", has_weak).with_epoch(got.epoch.0)
         );
     }
+
     let unchanged =
         headers.get_all(header::IF_NONE_MATCH).iter().any(|named| matches_etag(named, &etag, EtagComparison::Weak));
     let expiry = value.expires_at.and_then(times::moment);
@@ -118,6 +120,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
     if let Some(expiry) = expiry {
         response.headers_mut().insert(KV_EXPIRES, header_value(expiry));
     }
+
     if unchanged {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     } else {
@@ -131,6 +134,7 @@ fn read_response(got: ReadResult, consistency: Consistency, headers: &HeaderMap)
             response.headers_mut().insert(header::CONTENT_ENCODING, coding);
         }
     }
+
     response.headers_mut().insert(header::CACHE_CONTROL, ALWAYS_REVALIDATE);
     add_version_headers(&mut response, etag, got.epoch.0, consistency);
     Ok(response)
@@ -231,9 +235,11 @@ pub(super) async fn execute_update<S: NodeService>(
     let updated = api.node.update(key, write, options).await;
     let UpdateReceipt { verdict, wrote: receipt } =
         updated.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
+
     let if_match = parts.headers.get(header::IF_MATCH).and_then(|etags| etags.to_str().ok());
     let etag =
         outcome::update_etag_or_error(verdict, if_match).map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
+
     let status = match verdict.ending {
         UpdateStatus::Created => StatusCode::CREATED,
         _ if is_increment => StatusCode::OK,

@@ -59,6 +59,7 @@ pub(super) async fn list<S: NodeService>(
 ) -> Result<HttpResponse, ApiError> {
     let (ListingFormat { fields, shape }, requested) = parse_parameters(parts.uri.query())?;
     let visibility = KeyVisibility::of(parts)?;
+
     // Reporting the size of a value requires reading it.
     let with_values = fields.values || fields.details;
     let query = ListQuery {
@@ -73,10 +74,12 @@ pub(super) async fn list<S: NodeService>(
         let empty = encode_listing(&shape, WalkResult::default(), fields, requested.has_plus_sign).await;
         return Ok(with_cluster_id(api, empty));
     }
+
     let item_bytes = RESERVED_BYTES_PER_KEY + if with_values { 4 * api.shared.limits.max_value_bytes } else { 0 };
     let admitted_by = started + requested.timeout / 2;
     api.shared.reserve(ticket, (query.limit * item_bytes).min(MAX_RESPONSE_MEMORY_BYTES), admitted_by).await?;
     api.shared.start_operation(ticket, RequestCost::Bulk, started, admitted_by).await?;
+
     // A count, or a listing of sizes or prefixes, reads much more than its response shows.
     let read_bytes = AtomicUsize::new(0);
     let read = |query| {
@@ -87,6 +90,7 @@ pub(super) async fn list<S: NodeService>(
             page
         })
     };
+
     let found = match &shape {
         ListingShape::Keys => walk::list_keys(read, query).await,
         ListingShape::Delimited(delimiter) => walk::list_with_delimiter(read, query, delimiter).await,
@@ -94,6 +98,7 @@ pub(super) async fn list<S: NodeService>(
     };
     ticket.note_response(read_bytes.load(Ordering::Relaxed));
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
+
     let epoch = HeaderValue::from(found.epoch);
     let mut response = with_cluster_id(api, encode_listing(&shape, found, fields, requested.has_plus_sign).await);
     response.headers_mut().insert(KV_EPOCH, epoch);

@@ -87,6 +87,7 @@ pub(super) fn reused_key_error() -> ApiError {
 pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>) -> Result<String, ApiError> {
     let UpdateResult { ending, stamp, step, .. } = verdict;
     let etag = if step == 0 { format_etag(stamp) } else { format!("\"{stamp}-{step:x}\"") };
+
     Err(match ending {
         UpdateStatus::Created | UpdateStatus::Replaced => return Ok(etag),
         UpdateStatus::NotMet if stamp == Stamp::ZERO => if_match_error("the key has no value", false),

@@ -116,6 +116,7 @@ pub(super) fn cluster_samples(view: &ClusterView) -> Vec<MetricSample> {
         MetricSample::gauge("draining", "1 while the node is draining", f64::from(u8::from(local.draining))),
         MetricSample::gauge("uptime_seconds", "Seconds since start", as_f64(local.uptime_seconds)),
     ];
+
     if let Some(disk) = local.disk {
         samples.extend([
             MetricSample::gauge("disk_free_bytes", "Free bytes of the store's file system", as_f64(disk.free_bytes)),
@@ -126,6 +127,7 @@ pub(super) fn cluster_samples(view: &ClusterView) -> Vec<MetricSample> {
         let help = "Hints held for a node";
         samples.push(MetricSample::gauge("hints_pending", help, as_f64(node.hints)).with("peer", node.name.as_str()));
     }
+
     samples.extend(member_samples(view));
     samples
 }

@@ -144,6 +144,7 @@ impl ListParameters {
             timeout: DEFAULT_TIMEOUT,
             has_plus_sign: false,
         };
+
         let (mut prefix, mut cursor) = (Vec::new(), None);
         for_each_parameter(query.unwrap_or_default(), LIST, |name, value| {
             parsed.has_plus_sign |= matches!(name, "prefix" | "start" | "end") && value.contains('+');
@@ -160,12 +161,14 @@ impl ListParameters {
             }
             Ok(())
         })?;
+
         if !parsed.end.is_empty() && parsed.start >= parsed.end {
             return Err(QueryError::EmptyRange);
         }
         if parsed.values && parsed.limit > MAX_LIST_VALUES {
             return Err(QueryError::TooManyValues);
         }
+
         parsed.narrow(prefix, cursor);
         Ok(parsed)
     }

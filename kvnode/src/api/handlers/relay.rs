@@ -83,9 +83,11 @@ pub(super) async fn send<S: NodeService>(
         headers: header_texts(&parts.headers, |name| RELAYED_REQUEST_HEADERS.contains(&name.as_str())),
         body: String::from_utf8(body.to_vec()).map_err(|_| ApiError::new(INVALID_BODY, "the body is not UTF-8"))?,
     };
+
     let deadline = clock::monotonic_now() + if is_post { ADMIN_TIMEOUT } else { VIEW_TIMEOUT };
     let reply = api.node.relay(target.id, encode(&request), deadline).await;
     let response = reply.and_then(|message| decode_response(&message).ok_or(RelayError::NoResponse));
+
     let name = &target.name;
     response.map_err(|error| match error {
         RelayError::Unreachable => {

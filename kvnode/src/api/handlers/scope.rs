@@ -53,11 +53,14 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8
         | ApiAction::OpenApi
         | ApiAction::Dashboard => true,
     };
+
     if !inside {
         let refused = outside_prefix_error(&prefix);
         let hint = || format!("list them with ?prefix={}", key_text::encode(&prefix));
         return Err(if action == ApiAction::List { refused.with_hint(hint()) } else { refused });
     }
+
+    // `check_batch` finds the prefix here.
     parts.extensions.insert(TokenPrefix(prefix));
     Ok(())
 }

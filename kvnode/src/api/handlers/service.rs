@@ -86,6 +86,7 @@ impl<S: NodeService> Api<S> {
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
         let client = *ids.client.insert(self.shared.access.client_of(session.peer, &parts.headers));
+
         let mut replica = None;
         let (operation, result) = match (resolved, header_check) {
             (Ok(action), Ok(())) => {
@@ -99,20 +100,24 @@ impl<S: NodeService> Api<S> {
             (Ok(action), Err(refused)) => (action.operation(), Err(refused)),
             (Err(refused), _) => (Operation::Other, Err(refused)),
         };
+
         if result.as_ref().is_err_and(|refused| matches!(refused.kind(), OVERLOADED | RATE_LIMITED | NOT_AUTHENTICATED))
         {
             Box::pin(clock::sleep(REFUSAL_DELAY)).await;
         }
+
         let mut response =
             result.unwrap_or_else(|refused| session.track_unreserved(self.error_response(operation, refused, &ids)));
         if is_head {
             response = strip_body(response);
         }
+
         let now = clock::monotonic_now();
         response.headers_mut().insert(KV_TIME, self.shared.time.at(now, || self.node.now_micros()));
         if let Some(replica) = replica {
             response.headers_mut().insert(KV_REPLICA, replica);
         }
+
         let took = now.saturating_duration_since(started);
         self.shared.metrics.answered(operation, response.status().as_u16(), took);
         self.shared.slow.observe(operation, response.status(), started, took, &ids);
@@ -136,6 +141,7 @@ impl<S: NodeService> Api<S> {
         let mut caller = self.authorize_caller(action, &mut parts, is_lease, session)?;
         *replica = super::locate::replica_header(&self.node, action, &parts);
         let _in_flight = action.is_on_keys().then(|| self.shared.requests.enter(1));
+
         match action {
             ApiAction::List if events::is_watch_request(&parts) => {
                 Box::pin(events::watch(self, &parts, caller.ticket, session)).await
@@ -174,13 +180,16 @@ impl<S: NodeService> Api<S> {
                 (shared.accounts.for_token(tokens, position), entry.role, tokens.terms()[position].rate, prefix)
             })
         });
+
         // A request that needs no token is not restricted by role.
         let anonymous = || (Arc::clone(&shared.accounts.anonymous), Role::Admin, None, None);
         let (account, role, rate, prefix) = known.transpose()?.flatten().unwrap_or_else(anonymous);
         account.count_request();
+
         if let Some(prefix) = prefix {
             scope::check_request(action, parts, prefix)?;
         }
+
         let is_exempt = !action.is_on_keys() && matches!(role, Role::Admin | Role::Metrics);
         // A batch has not been read yet, and may hold a write with an idempotency key.
         let may_have_idempotency_key = || match action {
@@ -189,6 +198,8 @@ impl<S: NodeService> Api<S> {
             _ => false,
         };
         let shed = |refused| conditional::adjust_overload_outcome(may_have_idempotency_key(), refused);
+
+        // A connection beyond the token's share ends after this response, but may still renew or release a lease.
         let lease_account = is_lease.then(|| account.admit_lease(rate, clock::monotonic_now())).flatten();
         if needed.is_some() && !session.connection.claim(&account) && !is_exempt {
             session.end();
@@ -196,10 +207,12 @@ impl<S: NodeService> Api<S> {
                 return Err(shed(shared.shed(&account, AdmissionRefusal::Connections)));
             }
         }
+
         // A batch counts its operations once it has been read.
         if !is_exempt && action != ApiAction::Batch && lease_account.is_none() {
             shared.limit_rate(&account, rate, 1).map_err(shed)?;
         }
+
         Ok(Caller { ticket: AdmissionTicket::new(lease_account.unwrap_or(account)), rate, is_exempt })
     }
 
@@ -219,10 +232,12 @@ impl<S: NodeService> Api<S> {
                 _ => Box::pin(list::list(self, parts, now, &mut ticket)).await?,
             };
             let read = if parts.method == Method::HEAD { strip_body(read) } else { read };
+
             let OutboxFull { length } = match outbox.room_for(&read) {
                 Ok(()) => return Ok(outbox.track_reserved(read, ticket)),
                 Err(no_room) => no_room,
             };
+
             drop(read);
             // While it waits, the request still uses memory for its head and its task.
             ticket.finish();

@@ -170,6 +170,7 @@ impl ApiState {
         let to_f64 = |count: usize| as_f64(count as u64);
         let ((used, budget), transfers) = (self.capacity.memory(), self.capacity.transfer_bytes());
         let window = self.capacity.window().unwrap_or_default();
+
         let mut samples = vec![
             MetricSample::gauge("inflight_requests", "Operations in flight", to_f64(self.capacity.requests())),
             MetricSample::gauge("connections", "Open client connections", to_f64(self.connections.count())),
@@ -193,6 +194,7 @@ impl ApiState {
                 as_f64(dropped_lines()),
             ),
         ];
+
         if let Some(end) = expiry::certificate_expiry() {
             let help = "When the certificate of this node expires, in seconds since 1970";
             samples.push(MetricSample::gauge("certificate_end_seconds", help, as_f64(end.unsigned_abs())));
@@ -213,10 +215,12 @@ impl ApiState {
                     as_f64(at),
                 ));
             }
+
             let usage = account.usage();
             if usage.requests == 0 {
                 continue;
             }
+
             add(MetricSample::counter("token_requests", "Requests of a token", as_f64(usage.requests)));
             for (name, help, count) in [
                 ("token_inflight_requests", "Operations of a token in flight", usage.in_flight),
@@ -226,6 +230,7 @@ impl ApiState {
             ] {
                 add(MetricSample::gauge(name, help, as_f64(count as u64)));
             }
+
             for (refusal, count) in
                 AdmissionRefusal::ALL.into_iter().zip(usage.refusals).filter(|(_, count)| *count > 0)
             {

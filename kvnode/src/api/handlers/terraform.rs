@@ -61,11 +61,13 @@ pub(super) async fn respond<S: NodeService>(
     if action == StateAction::Delete {
         audit::describe_key(parts, key.as_bytes());
     }
+
     if action != StateAction::Read && split_version_key(key.as_bytes()).is_some() {
         let refused = ApiError::new(INVALID_KEY, "the name is that of a saved version, which is read-only");
         return Err(refused.with_hint("use a name that does not end in #version- and ten digits"));
     }
     refuse_unsupported_headers(parts, action)?;
+
     api.shared.reserve(&mut ticket, working_memory(api), default_deadline()).await?;
     let response = match action {
         StateAction::Read => read(api, key, &mut ticket).await,
@@ -91,6 +93,7 @@ pub(super) async fn respond<S: NodeService>(
             .await
         }
     }?;
+
     // A change has happened by now, so only a read can still be refused.
     if action == StateAction::Read {
         session.outbox.room_for(&response).map_err(|_| api.shared.unread_responses_error())?;
@@ -173,6 +176,7 @@ async fn apply<S: NodeService>(
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
     api.shared.start_operation(ticket, RequestCost::Bulk, clock::monotonic_now(), default_deadline()).await?;
+
     let (mut failures, mut unknown) = (0, None);
     for _ in 0..MAX_ATTEMPTS {
         let refused = match try_apply(api, &key, &mut change, ticket).await {
@@ -180,15 +184,18 @@ async fn apply<S: NodeService>(
             Ok(None) => continue,
             Err(refused) => refused,
         };
+
         failures += 1;
         let is_last = failures == MAX_FAILED_ATTEMPTS || !matches!(refused.kind().status.as_u16(), 503 | 504);
         // A later refusal does not undo an attempt that may have been applied.
         if is_last {
             return Err(unknown.unwrap_or(refused));
         }
+
         unknown = unknown.or((refused.outcome() == Outcome::Unknown).then_some(refused));
         clock::sleep(RETRY_DELAY).await;
     }
+
     Err(unknown.unwrap_or_else(|| ApiError::new(DEADLINE, "other clients kept changing the state or its lock")))
 }
 
@@ -205,12 +212,14 @@ async fn try_apply<S: NodeService>(
         Some((stamp, value)) => (Some(stamp), StoredState::parse(&value)?),
         None => (None, StoredState::default()),
     };
+
     let holder = stored.header.lock.as_ref().map(|lock| lock.id.clone());
     let verdict = rules::decide(stored.clone(), change)?;
     if let (TerraformChange::ForceUnlock, Some(id)) = (&*change, holder) {
         // A retry must not release a lock that another client has acquired since.
         *change = TerraformChange::Unlock(id);
     }
+
     let done = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
     let mut next = match verdict {
         TerraformDecision::Done => return Ok(done()),
@@ -218,6 +227,8 @@ async fn try_apply<S: NodeService>(
         TerraformDecision::Remove => None,
         TerraformDecision::Store(next) => Some(next),
     };
+
+    // The old state is saved first, so that it is durable in the history before it is replaced.
     let mut history = None;
     if rules::needs_version(&stored, next.as_ref()) {
         history = StateHistory::open(api, key, &stored.header).await;
@@ -230,10 +241,12 @@ async fn try_apply<S: NodeService>(
         }
         api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
     }
+
     let condition = stamp.map_or(CasCondition::Absent, |stamp| CasCondition::OneOf(vec![stamp]));
     if !write_if(api, key, condition, next, api.shared.limits.max_value_bytes, ticket).await? {
         return Ok(None);
     }
+
     if let Some(history) = history {
         history.prune(api).await;
     }

@@ -109,12 +109,14 @@ async fn run<S: NodeService>(
     let limits = api.shared.limits.clone();
     let opened_while_draining = api.node.is_draining();
     let generation = api.connection_generation();
+
     let deadline = clock::monotonic_now() + HANDSHAKE_TIMEOUT;
     // A shutdown does not interrupt the handshake, because every accepted client gets a response.
     let stream = tokio::select! {
         stream = clock::until(deadline, tls.accept(stream)) => stream.ok_or("the TLS handshake took too long")??,
         () = session.connection.evicted() => return Err(EVICTED.into()),
     };
+
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let handler = Arc::new(HttpConnectionHandler {
         api,
@@ -126,6 +128,7 @@ async fn run<S: NodeService>(
         is_h2,
     });
     let stream = ObservedStream::new(SlicedStream::new(stream), Arc::clone(&handler.activity), !is_h2);
+
     if is_h2 {
         let ending = Notify::new();
         let reply = |request| Arc::clone(&handler).respond(request, handler.begin_request());
@@ -162,6 +165,7 @@ where
     let mut stopping = pin!(tasks.stopping());
     let mut evicted = pin!(handler.session.connection.evicted());
     let mut monitor = IdleMonitor::default();
+
     loop {
         let check = pin!(clock::sleep(limits.watch_interval));
         tokio::select! {
@@ -184,6 +188,8 @@ where
             },
         }
     }
+
+    // The node is stopping.
     handler.activity.end_with_next();
     let deadline = clock::monotonic_now() + limits.drain_timeout;
     // HTTP/2 agrees on the last request through GOAWAY. HTTP/1.1 can announce the close only in a response.
@@ -193,6 +199,7 @@ where
             return ended.map_err(Into::into);
         }
     }
+
     finish(connection.as_mut());
     match clock::until(deadline, connection).await {
         Some(ended) => ended.map_err(Into::into),
@@ -237,6 +244,7 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         let sends_first = expects && headers::hangs_on_early_refusal(request.headers());
         let (parts, mut body) = request.into_parts();
         let mut reply = self.api.respond(Request::from_parts(parts, &mut body), &self.session).await;
+
         if let Some(events) = ResponseEvents::of(&reply) {
             events.bind(busy, self.tasks.clone(), Arc::clone(&self.session));
             if !self.is_h2 {
@@ -245,11 +253,13 @@ impl<S: NodeService> HttpConnectionHandler<S> {
             }
             return reply;
         }
+
         let refused = reply.status().is_client_error() || reply.status().is_server_error();
         if refused && sends_first {
             body::discard(&mut body).await;
         }
         let rest = (refused && !body.is_end_stream()).then_some(body);
+
         // A proxy may stop sending a refused body halfway and reuse the connection for another client's request, which
         // would be taken for the rest of the body.
         if !self.is_h2 && (self.should_close() || rest.is_some()) {
@@ -259,6 +269,7 @@ impl<S: NodeService> HttpConnectionHandler<S> {
         if let Some(rest) = rest.filter(|_| self.is_h2 || !expects) {
             self.discard(rest, busy);
         }
+
         reply
     }
 

@@ -56,6 +56,7 @@ where
         .initial_connection_window_size(CONNECTION_WINDOW)
         .handshake::<T, Bytes>(io)
         .await?;
+
     let mut ping_failure = pin!(ping_until_failure(connection.ping_pong().ok_or("the ping handle is already in use")?));
     let (mut ending, mut ends) = (pin!(ending.notified()), false);
     loop {
@@ -109,6 +110,8 @@ where
         if let Poll::Ready(response) = handling.as_mut().poll(cx) {
             return Poll::Ready(Ok(response));
         }
+
+        // The handler wants a body that the client holds back until it gets `100 Continue`.
         if waits.as_ref().is_some_and(|wants_body| wants_body.swap(false, Ordering::Relaxed)) {
             let mut continue_response = Response::new(());
             *continue_response.status_mut() = StatusCode::CONTINUE;
@@ -117,6 +120,7 @@ where
         reply.poll_reset(cx).map(|reason| Err(reason?.into()))
     });
     let response = completion.await?;
+
     let events = ResponseEvents::take(&response);
     let (mut head, body) = response.into_parts();
     let body = into_body_bytes(body);
@@ -125,6 +129,7 @@ where
         head.headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from(body.len()));
     }
     let mut stream = reply.send_response(Response::from_parts(head, ()), body.is_empty() && events.is_none())?;
+
     if let Some(events) = events {
         return send_events(events, stream).await;
     }

@@ -81,6 +81,7 @@ pub(super) async fn accept(
             },
         }
     }
+
     // Ask the kernel directly, because tokio may not have noticed the latest connections yet.
     let Ok(listener) = listener.into_std() else { return };
     loop {

@@ -164,6 +164,7 @@ impl Lane {
         if matches!(queue.state.phase, LanePhase::Down | LanePhase::Closed) {
             return Err(CallError::NotConnected);
         }
+
         let limits = &self.shared.limits;
         let queued = queue.outgoing.len();
         let is_full = queued >= class_limit(limits.queued_bytes, class);
@@ -172,23 +173,28 @@ impl Lane {
         if queue.state.pending.len() >= class_limit(limits.in_flight, class) || (is_full && !takes_small) {
             return Err(CallError::QueueFull);
         }
+
         let remaining = call.as_ref().map(|call| call.deadline.saturating_duration_since(now)).unwrap_or_default();
         if remaining.is_zero() {
             return Err(CallError::TimedOut);
         }
+
         // The ping shares the call's packet. A health report always comes with a current reading of the clock.
         let is_report = matches!(request, PeerRequest::Report | PeerRequest::ReportChanged);
         let is_ping_due = is_report || queue.state.last_ping.is_none_or(|last| now >= last + CLOCK_PING_INTERVAL);
         if is_ping_due && self.pings_periodically() {
             ping(queue, &self.shared, now);
         }
+
         queue.state.last_call = now;
         let (id, queued) = (queue.state.pending.next_id(), queue.outgoing.len());
         codec::put_request(&mut queue.outgoing, id, remaining, class, request).map_err(|_| CallError::TooLarge)?;
+        // The size of a call is known only once it is encoded, so a large one is taken out again.
         if is_full && queue.outgoing.len() - queued > SMALL_CALL_BYTES {
             queue.outgoing.truncate(queued);
             return Err(CallError::QueueFull);
         }
+
         if let Some(call) = call.take() {
             queue.state.pending.insert(call);
         }
@@ -225,6 +231,7 @@ impl Lane {
     async fn run(self: &Arc<Self>) {
         let mut pause = INITIAL_BACKOFF;
         let mut last_error = String::new();
+
         loop {
             while self.phase() == LanePhase::Dormant {
                 self.wake.notified().await;
@@ -232,6 +239,7 @@ impl Lane {
             if self.phase() == LanePhase::Closed {
                 return;
             }
+
             match self.connect().await {
                 Ok(dialed) => {
                     last_error.clear();
@@ -249,9 +257,11 @@ impl Lane {
                     self.log_dial_error(&error, &mut last_error);
                 }
             }
+
             if self.phase() == LanePhase::Closed {
                 return;
             }
+
             // Jitter keeps nodes that lost a peer together from reconnecting together.
             let jittered = pause.mul_f64(0.5 + rand::random::<f64>() / 2.0);
             pause = (pause * 2).min(MAX_BACKOFF);
@@ -259,6 +269,8 @@ impl Lane {
                 () = clock::sleep(jittered) => {}
                 () = self.wake.notified() => pause = INITIAL_BACKOFF,
             }
+
+            // A bulk lane does not reconnect by itself: it waits for its next call.
             if self.purpose == ConnectionPurpose::Bulk {
                 self.end_calls(LanePhase::Dormant, CallError::NotConnected);
             }
@@ -305,14 +317,17 @@ impl Lane {
         if closed {
             return CloseReason::Stopped;
         }
+
         let up = UpGuard::new(self);
         increment_counter(&self.facts.counters.connects);
         tracing::info!(peer = %self.facts.address.name, purpose = ?self.purpose, "connected");
+
         let end = self.drive(dialed).await;
         if let CloseReason::Malformed(_) = end {
             increment_counter(&self.facts.counters.malformed);
         }
         tracing::info!(peer = %self.facts.address.name, purpose = ?self.purpose, reason = %end, "disconnected");
+
         // An unused lane is dormant already, and may have queued calls for its next connection.
         if !matches!(end, CloseReason::Unused) {
             // Refuse new calls before failing the old ones, so that a retry after `Broken` cannot queue here again.

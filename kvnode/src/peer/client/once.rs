@@ -73,17 +73,20 @@ pub(super) async fn request(
         let name = ServerName::try_from(NODE_DOMAIN).expect("invariant: the domain is a DNS name");
         let (identity, _, mut stream) =
             dial::dial(address, listening, tls.dial_unnamed(), name, local, ConnectionPurpose::Once).await?;
+
         let mut out = BytesMut::new();
         let remaining = deadline.saturating_duration_since(clock::monotonic_now());
         codec::put_request(&mut out, 0, remaining, TrafficClass::Sync, request)?;
         stream.write_all(&out).await?;
         stream.flush().await?;
+
         let (reply, bytes) = read_reply(&mut stream).await?;
         local.traffic.record(identity.id, 1, bytes);
         // The reply has arrived, so a failed TLS shutdown does not matter.
         drop(stream.shutdown().await);
         Ok((identity, reply))
     };
+
     clock::until(deadline, exchange).await.unwrap_or(Err(RequestAddressError::TimedOut))
 }
 

@@ -159,10 +159,12 @@ fn put_register(out: &mut BytesMut, epoch: EpochNumber, request: &ReplicaRequest
         ReplicaRequest::Accept { key, .. } => (ACCEPT, key),
         ReplicaRequest::Decide { key, .. } => (DECIDE, key),
     };
+
     out.put_u8(tag);
     out.put_u64(epoch.0);
     out.put_u16(request.partition().0);
     put_key(out, key)?;
+
     match request {
         ReplicaRequest::Write { record, .. } => put_record(out, record)?,
         ReplicaRequest::Prepare { ballot, .. } => put_ballot(out, *ballot),
@@ -179,6 +181,7 @@ fn decode_register(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, Replica
     let epoch = decode_epoch(reader)?;
     let partition = decode_partition(reader)?;
     let key = decode_key(reader)?;
+
     let request = match tag {
         READ => ReplicaRequest::Read { partition, key },
         READ_VERSION => ReplicaRequest::ReadVersion { partition, key },

@@ -103,6 +103,7 @@ impl UpdateMessage {
     pub fn encode(&self) -> Result<Bytes, TooLarge> {
         let mut bytes = BytesMut::with_capacity(128);
         let out = &mut bytes;
+
         match self {
             Self::Run(run) => {
                 out.put_u8(if run.work.issued().is_some() { TIMED_RUN } else { RUN });
@@ -146,6 +147,7 @@ impl UpdateMessage {
                 }
             }
         }
+
         Ok(bytes.freeze())
     }
 
@@ -200,6 +202,7 @@ fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLar
             return put_change(out, change);
         }
     };
+
     match &update.effect {
         UpdateEffect::Increment(by) => {
             out.put_u8(INCREMENT);
@@ -215,6 +218,8 @@ fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLar
             put_content(out, content)?;
         }
     }
+
+    // Zero stands for no expiry.
     out.put_u64(update.expires_at.unwrap_or(0));
     put_request_name(out, update.name);
     out.put_u8(u8::from(update.condition.is_some()));

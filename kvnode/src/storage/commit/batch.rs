@@ -224,9 +224,11 @@ impl<'a> BatchBuilder<'a> {
         if before.is_some_and(|stored| stored.version.stamp >= hint.version.stamp) {
             return Ok(MutationOutcome::Durable);
         }
+
         if !self.allowance.takes_hints || !self.allowance.spend(hint.size()) {
             return Ok(self.mark_dirty(target, partition));
         }
+
         let (limits, now, size) = (self.limits, self.now_micros, hint.size() as u64);
         let count = self.target(target);
         let mut after = count.clone();
@@ -234,10 +236,13 @@ impl<'a> BatchBuilder<'a> {
         if count.would_exceed(limits, 0, now) || after.would_exceed(limits, size, now) {
             return Ok(self.mark_dirty(target, partition));
         }
+
+        // Replacing a target's only hint would restart the age of its hints, so the old start time is kept.
         after.add(size, now);
         if before.is_some() {
             after.since_micros = count.since_micros;
         }
+
         *count = after;
         self.replace(before, hint);
         Ok(MutationOutcome::InBatch)

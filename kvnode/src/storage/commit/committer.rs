@@ -147,16 +147,19 @@ impl Committer {
             let failed = WriteError::Failed { reason: Arc::clone(reason) };
             return self.refuse(operations, &failed);
         }
+
         let operations = self.refuse_client_data_if_files_are_lost(operations);
         self.reopen_if_down();
         if self.down_since.is_some() || self.shared.disk.as_ref().is_some_and(|disk| disk.wal.retry_if_due()) {
             return self.refuse(operations, &WriteError::DiskFull);
         }
+
         let shared = Arc::clone(&self.shared);
         let (mut batch, published, mut completions) = self.build_batch(&shared, operations);
         if batch.is_empty() {
             return self.finish_without_changes(completions);
         }
+
         if let Some(disk) = &shared.disk {
             // A log entry is atomic anyway, and a joined batch spares the tally its list of changes.
             batch.join();
@@ -169,6 +172,7 @@ impl Committer {
                 Err(error) => return self.abort_batch(&error, completions),
             }
         }
+
         let tally = shared.applied.lock().tally.seal(&mut batch, &published.changes);
         let bytes = batch.bytes();
         #[cfg(test)]
@@ -177,6 +181,7 @@ impl Committer {
             self.complete(completions);
             return drop(shared.store.sync());
         }
+
         match self.make_visible(batch, tally, &published) {
             Ok(()) => {
                 if !Safeguard::SyncBeforeAck.is_on() {
@@ -259,6 +264,7 @@ impl Committer {
             self.marks,
         );
         builder.reserve(operations.iter().map(|it| it.mutation.operations()).sum());
+
         let (mut completions, mut durable) =
             (PendingCompletions::with_capacity(operations.len()), PendingCompletions::new());
         for operation in operations {
@@ -268,16 +274,19 @@ impl Committer {
                 Err(error) => completions.push((operation, Err(error))),
             }
         }
+
         for (target, partition) in std::mem::take(&mut *shared.pending_dirty_marks.lock()) {
             // Marking reads nothing, so it cannot fail.
             let _marked = builder.add(&Mutation::MarkDirty { target, partition });
             self.marking.insert((target, partition));
         }
+
         let (mut batch, mut published) = builder.finish();
         self.marks = published.marks;
         // This count triggers a scrub. Otherwise a job that retries such a change would fail until the daily scrub.
         shared.counters.corrupt_reads.fetch_add(published.corrupt, Ordering::Relaxed);
         shared.counters.refused_disk_full.fetch_add(published.refused, Ordering::Relaxed);
+
         self.complete(durable);
         shared.applied.lock().save_totals(&mut batch, &mut published);
         (batch, published, completions)
@@ -382,6 +391,7 @@ impl Committer {
                 // The hint was not stored, so mark its partition dirty instead.
                 self.shared.pending_dirty_marks.lock().insert((*target, *partition));
             }
+
             let mut waiters = Vec::new();
             for write in operation.mutation.writes() {
                 self.shared.in_flight.finish(&write.row, write.version.stamp, &mut waiters);
@@ -389,6 +399,7 @@ impl Committer {
             let reported = |error: &WriteError| Arc::from(error.to_string());
             woken.extend(waiters.into_iter().map(|waiter| (waiter, outcome.as_ref().map(|_| ()).map_err(reported))));
         }
+
         self.shared.queue.release(writes, bytes);
         for (operation, outcome) in completions {
             if let Some(done) = operation.done {

@@ -76,6 +76,7 @@ impl CommitQueue {
     ) -> Result<(), Box<RejectedOperation>> {
         let (writes, bytes) = operation.mutation.weight();
         let factor = if kind == QueueClass::Internal { INTERNAL_FACTOR } else { 1 };
+
         let mut state = self.state.lock();
         if let Some(reason) = &state.ended {
             let error = reason.clone();
@@ -84,9 +85,11 @@ impl CommitQueue {
         if state.writes + writes > self.max_writes * factor || state.bytes + bytes > self.max_bytes * factor {
             return Err(Box::new(RejectedOperation { operation, error: WriteError::Overloaded }));
         }
+
         state.writes += writes;
         state.bytes += bytes;
         state.waiting.push_back(operation);
+
         if state.committer_idle {
             state.committer_idle = false;
             drop(state);

@@ -124,6 +124,8 @@ impl ReclaimJob {
         if guard.files.is_lost() {
             return Err(Error::Failed { reason: WriteError::FilesLost.to_string().into() });
         }
+
+        // The first step only prepares: it empties the log, and then derives the threshold from the free space.
         let Some(limit) = self.limit else {
             self.wal.revive_engine()?;
             self.empty_log(shared)?;
@@ -134,9 +136,12 @@ impl ReclaimJob {
             );
             return Ok(RewriteStep::More(0));
         };
+
         self.loan = matches!(limit, AbortThreshold::Spendable(_)).then(|| guard.reserve.borrow(STEP_LOAN_BYTES));
         let copied = self.engine.rewrite_step(&|row| self.wal.latest_change(row))?;
+        // The copied rows may include unsynced changes of the log, which must be durable before the copy can take over.
         self.wal.sync()?;
+
         let is_at_limit = || match limit {
             AbortThreshold::Free(bytes) => guard.measure().is_some_and(|space| space.free_bytes < bytes),
             AbortThreshold::Spendable(bytes) => guard.reserve.spendable_bytes() < bytes,
@@ -146,6 +151,7 @@ impl ReclaimJob {
             RewriteStep::More(0) | RewriteStep::Done => shared.readers.expect_misses(shared.store.size_on_disk()),
             RewriteStep::More(_) => {}
         }
+
         if copied == RewriteStep::Done && self.loan.take().is_some() {
             guard.refill_reserve(shared.store.size_on_disk());
             self.empty_log(shared)?;
@@ -180,9 +186,11 @@ impl Worker for ReclaimJob {
             }
             Err(error) => Err(error.to_string()),
         };
+
         self.engine.abandon_rewrite();
         self.loan = None;
         shared.guard.measure();
+
         match &outcome {
             Ok(store_bytes) => tracing::info!(store_bytes, "reclaimed disk space"),
             Err(reason) => tracing::warn!(%reason, "could not reclaim disk space"),

@@ -70,10 +70,13 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
     if found.is_empty() {
         return Ok(());
     }
+
     // A killed process may have left a marker that is not durable yet.
     sync_dir(&mark)?;
     let markers = found.into_iter().filter(|(_, path)| path.extension().is_some());
     let Some((number, marker)) = markers.max() else { return remove_unused(engine, 0) };
+
+    // Once the marker says `moving`, the engine's directory may hold files of the copy, so it is not cleared again.
     let copy = path(engine, number);
     let moving = copy.with_extension(MOVING);
     if marker != moving {
@@ -81,12 +84,14 @@ pub(in crate::storage) fn finish_switch(engine: &Path) -> io::Result<()> {
         fs::rename(marker, &moving)?;
         sync_dir(&mark)?;
     }
+
     if copy.try_exists()? {
         for file in list_dir(&copy)? {
             fs::rename(&file, engine.join(file.file_name().unwrap_or_default()))?;
         }
         sync_dir(engine)?;
     }
+
     remove_unused(engine, 0)
 }
 

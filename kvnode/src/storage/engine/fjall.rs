@@ -102,10 +102,12 @@ impl Fjall {
             // A store keeps the limit that it was created with, which fjall does not disclose. It is at most this.
             memtable.limit = memtable.limit.min(memtable.bytes);
         }
+
         if active.size() <= memtable.limit || self.is_paused {
             return Ok(());
         }
         drop(active);
+
         let began = clock::monotonic_now();
         while self.rows.sealed_memtable_count() >= MAX_SEALED {
             // Fails if the worker has given up.
@@ -116,6 +118,8 @@ impl Fjall {
             }
             clock::pause_thread(STALL_CHECK_EVERY);
         }
+
+        // fjall's worker may have sealed the memtable during the wait.
         if self.rows.tree.active_memtable().size() > memtable.limit {
             self.rows.rotate_memtable().map_err(|error| self.write_error(&error))?;
         }

@@ -124,6 +124,7 @@ pub(crate) fn decode_without_checksum(stored: &[u8]) -> Result<RecordHead, Corru
     if format != FORMAT || flags & !KNOWN_FLAGS != 0 {
         return Err(Corruption::Format);
     }
+
     let stamp = Stamp { time: reader.u64("stamp")?, writer: reader.u64("stamp")?, rmw: reader.u32("stamp")? };
     let expires_at = if flags & EXPIRES != 0 { Some(reader.u64("expiry")?) } else { None };
     let content_type = if flags & CONTENT_TYPE != 0 {
@@ -135,12 +136,14 @@ pub(crate) fn decode_without_checksum(stored: &[u8]) -> Result<RecordHead, Corru
     };
     let chunked_bytes = if flags & CHUNKED != 0 { reader.u32("length")? } else { 0 };
     let chunked_bytes = usize::try_from(chunked_bytes).unwrap_or(usize::MAX);
+
     let value = stored.len() - reader.remaining()..stored.len();
     let is_value = flags & TOMBSTONE == 0;
     let bodiless = !is_value || flags & CHUNKED != 0;
     if chunked_bytes > crate::storage::MAX_VALUE_BYTES || (bodiless && !value.is_empty()) {
         return Err(Corruption::Format);
     }
+
     Ok(RecordHead { version: Version { stamp, is_value, expires_at }, chunked_bytes, content_type, value })
 }
 

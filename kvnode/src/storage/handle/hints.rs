@@ -46,11 +46,13 @@ impl Storage {
         if let Some((partition, key)) = after {
             start = [&keyspace::hint_row(target, *partition, key)[..], &[0]].concat();
         }
+
         let (mut page, mut bytes) = (HintPage::default(), 0);
         for row in shared.store.scan(&start, &end) {
             if page.hints.len() >= limit || bytes >= scan::MAX_PAGE_BYTES {
                 break;
             }
+
             let (row, _) = row.map_err(|error| shared.read_error(ChunkReadError::Engine(error)))?;
             let parsed = keyspace::parse_hint(&row);
             let (partition, key) = parsed.ok_or_else(|| shared.read_error(ChunkReadError::Corrupt))?;
@@ -71,6 +73,7 @@ impl Storage {
             }
             page.last = Some((partition, key));
         }
+
         shared.check_not_failed()?;
         Ok(page)
     }

@@ -130,6 +130,7 @@ impl Storage {
         if votes.is_empty() {
             return done(Ok(()));
         }
+
         let joined = JoinedCompletion::new(votes.len(), Box::new(done));
         for vote in votes {
             let joined = Arc::clone(&joined);

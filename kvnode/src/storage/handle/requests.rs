@@ -66,6 +66,7 @@ impl Storage {
             keyspace::KEY_OFFSET + key.as_bytes().len() + head
         };
         let (mut buffer, is_full) = (BytesMut::with_capacity(changes.iter().map(buffered).sum()), self.disk_full());
+
         let (mut parts, mut refused) = (Vec::with_capacity(changes.len()), Vec::new());
         for (index, (partition, key, change)) in changes.into_iter().enumerate() {
             let row = keyspace::record_row_in(&mut buffer, partition, &key);
@@ -93,13 +94,16 @@ impl Storage {
                 Err(error) => refused.push((index, error)),
             }
         }
+
         let (count, replies) = (parts.len(), Replies::default());
         let left = Arc::clone(&replies);
         let done = move |outcome: Result<(), WriteError>| {
             let mut all = outcome.map_or_else(|error| vec![Err(error); count], |()| std::mem::take(&mut *left.lock()));
+            // The indexes ascend, so each refusal lands at the position of its change.
             refused.into_iter().for_each(|(index, error)| all.insert(index, Err(error)));
             done(all);
         };
+
         if parts.is_empty() {
             return done(Ok(()));
         }

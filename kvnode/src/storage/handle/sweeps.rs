@@ -158,6 +158,7 @@ impl Storage {
             let votes = self.votes_of(partition, key);
             votes.is_some_and(|votes| votes == Acceptor::NEW || votes.may_be_forgotten_with(stamp, epoch, micros))
         };
+
         match sweep {
             Sweep::ExpiredValues { expired_by } => {
                 head.expires_at?;
@@ -192,6 +193,7 @@ impl Storage {
     ) -> Result<SweptPage, WriteError> {
         // The scan ends before the lookups begin, because it may hold a lock that they need.
         let rows: Result<Vec<(Bytes, Bytes)>, _> = self.shared().store.scan(start, end).take(limit).collect();
+
         let mut page = SweptPage::default();
         let mut selected_bytes = 0;
         for (row, stored) in rows.map_err(|error| self.scan_error(error))? {
@@ -199,6 +201,7 @@ impl Storage {
             let Some(key) = keyspace::key_of_row(&row) else { continue };
             let head = record::decode(&row, &stored);
             page.corrupt += u64::from(head.is_err());
+
             if let Ok(head) = head
                 && let Some(Candidate { stamp, is_due }) = examine(&key, head.version)
             {
@@ -211,11 +214,13 @@ impl Storage {
                     page.postponed += 1;
                 }
             }
+
             if page.scanned == limit || selected_bytes >= MAX_SELECTED_BYTES {
                 page.last = Some(key);
                 break;
             }
         }
+
         Ok(page)
     }
 

@@ -94,10 +94,14 @@ impl Tally {
                 (Self { sums: empty.then(HeadSums::default), ..Self::default() }, Vec::new())
             }
         };
+
         if let Some(acknowledged) = acknowledged.filter(|acknowledged| *acknowledged > tally.batch) {
             let found = tally.batch;
             return Err(corruption_error(&format!("it acknowledged batch {acknowledged} and ends with batch {found}")));
         }
+
+        // A different `writer` document means that release 0.1.0 has written since, unless a crash cut off this
+        // batch before it replaced that document.
         let stored = |row: &[u8]| Ok(store.get(row)?.map_or(0, |stored| record::fingerprint(&stored)));
         let writer_row = keyspace::document_row(WRITER_DOCUMENT);
         let writer = stored(&writer_row)?;
@@ -105,7 +109,9 @@ impl Tally {
         if writer != tally.writer && !cut_off {
             return Ok(Self { sums: None, writer, ..tally });
         }
+
         tally.writer = writer;
+        // The stored sums are those from before the listed changes, so each head counts as it is found now.
         for change in changes {
             // A head that fails its checksum is not missing. The scrub reports it, and only its key is affected.
             let is_corrupt = |stored: &Bytes| record::decode(&change.row, stored).is_err();
@@ -113,6 +119,7 @@ impl Tally {
                 Some(stored) if change.after != 0 && is_corrupt(&stored) => change.after,
                 stored => stored.map_or(0, |stored| record::fingerprint(&stored)),
             };
+
             if acknowledged == Some(tally.batch) && now != change.after {
                 return Err(corruption_error(&format!(
                     "a record of the acknowledged batch {} is missing",
@@ -123,6 +130,7 @@ impl Tally {
                 sums.change(change.before, now);
             }
         }
+
         Ok(tally)
     }
 }

@@ -155,11 +155,13 @@ impl SharedStore {
         if !self.may_miss(&row) {
             return then(self, &row, readers.detect_miss(|| read(self, &row)));
         }
+
         let mut queue = readers.queue.lock();
         if !queue.is_closed && queue.waiting.len() >= queue.idle && queue.threads < MAX_THREADS {
             queue.threads +=
                 usize::from(worker::spawn("storage-read", ReadWorker(FailOnPanic(Arc::clone(self)))).is_ok());
         }
+
         let refusal = match &*queue {
             ReadQueue { is_closed: true, .. } => ReadError::Closed,
             ReadQueue { threads: 1.., waiting, .. } if waiting.len() < MAX_WAITING => {
@@ -172,6 +174,7 @@ impl SharedStore {
             }
             _ => ReadError::Failed { reason: "too many reads are waiting for the disk".into() },
         };
+
         drop(queue);
         then(self, &row, Err(refusal));
     }

@@ -140,6 +140,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
             page.more = true;
             break;
         }
+
         let with_values = query.page.with_values;
         let record = match stored
             .map_or_else(|| Ok(unreadable_block_marker()), |it| read_record(shared, &row, &it, with_values))
@@ -153,6 +154,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
             }
             record => record?,
         };
+
         bytes += key.as_bytes().len() + record.value_bytes();
         if !page.items.is_empty() && bytes > query.page.max_bytes.min(MAX_PAGE_BYTES) {
             page.more = true;
@@ -161,6 +163,7 @@ fn merge_partition_scans(shared: &SharedStore, query: &ScanQuery<'_>) -> Result<
         page.items.push((key, record));
         rows.push(row);
     }
+
     Ok(PageWithRows { page, rows })
 }
 

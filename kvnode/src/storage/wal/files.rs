@@ -53,11 +53,13 @@ pub(super) fn replay(
             entry::consecutive_entries(&bytes).into_iter().filter(|entry| entry.number > mark).collect();
         runs.extend(run.first().map(|first| first.number).map(|first| (first, half, run)));
     }
+
     runs.sort_by_key(|(first, ..)| *first);
     // A write that failed may be complete in the older half, and its number reused in the newer one.
     if let [(_, _, older), (first, ..)] = &mut runs[..] {
         older.retain(|entry| entry.number < *first);
     }
+
     let (mut half, mut position, mut number) = (0, 0, mark);
     let mut tables = <[WalTable; 2]>::default();
     for (first, in_half, run) in runs {
@@ -70,9 +72,12 @@ pub(super) fn replay(
             tables[0].insert(number, entry.changes);
         }
     }
+
+    // A page of the very next entry may be a torn write. Any later one proves that a synced entry is lost.
     if highest > number + 1 {
         return Err(missing_batch_error(number + 1, highest));
     }
+
     let files = WalFiles {
         directory: directory.to_owned(),
         store_files,

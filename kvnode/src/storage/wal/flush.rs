@@ -104,6 +104,7 @@ impl Wal {
         self.check_open()?;
         let Some(table) = self.tables.read().frozen.clone() else { return Ok(()) };
         let FlushStatus { stalled_at: None, is_down } = *self.signal.lock() else { return Err(Error::Full) };
+
         let has_unsynced_rows = progress.unsynced_bytes > 0;
         let mut outcome = if self.guard.files.is_lost() {
             Err(Error::Full)
@@ -121,13 +122,17 @@ impl Wal {
         } else {
             Err(Error::Full)
         };
+
+        // The engine may have failed only because files are lost, so the error waits until they are back.
         if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.check() {
             progress.deferred_error = std::mem::replace(&mut outcome, Err(Error::Full)).err();
         }
+
         if outcome == Err(Error::Full) {
             (progress.loan, progress.has_reopened) = (None, false);
             self.signal.lock().stalled_at = Some(clock::monotonic_now());
         }
+
         self.flushed_bytes.store(progress.passed_bytes, Ordering::Relaxed);
         self.record_fatal_error(outcome)
     }
@@ -173,6 +178,8 @@ impl Wal {
             progress.unsynced_bytes += batch.bytes();
             return if batch.is_empty() { Ok(()) } else { self.engine.apply(batch) };
         }
+
+        // The mark says that the log need not be replayed, so it is written only in a step after all rows are synced.
         let (is_last, mark_row) = (std::mem::take(&mut progress.unsynced_bytes) == 0, keyspace::tally_row());
         if is_last && let Some(Some(mark)) = table.get(&mark_row) {
             let mut batch = Batch::default();
@@ -182,6 +189,7 @@ impl Wal {
         if Safeguard::SyncBeforeReuse.is_on() {
             self.engine.sync()?;
         }
+
         if is_last {
             *progress = FlushProgress::new(tally::last_batch(&*self.engine)?);
             let mut tables = self.tables.write();
@@ -220,12 +228,15 @@ impl Wal {
         if self.is_engine_down() && self.guard.reserve.spendable_bytes() < SYNC_BYTES as u64 {
             return Err(Error::Full);
         }
+
         let (mark, _loan) = (progress.mark, self.guard.reserve.borrow(self.guard.reserve.target()));
         *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
         self.guard.measure();
+
         // Requests wait for the engine meanwhile, and are refused only if it stays down.
         let reopened = self.engine.reopen().and_then(|()| tally::last_batch(&*self.engine));
         self.signal.lock().is_down = !reopened.as_ref().is_ok_and(|found| *found >= mark);
+
         match reopened {
             Ok(found) if found < mark => Err(Error::Damaged {
                 reason: format!("the engine had batch {mark} and ends with batch {found}").into(),

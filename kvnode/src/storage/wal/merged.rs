@@ -45,18 +45,21 @@ impl Iterator for MergedRows<'_> {
                     }
                 }
             }
+
             // Among equal rows, `min_by_key` returns the first, which is the newest.
             let change = self.tables.iter().filter_map(|(_, next)| next.as_ref()).min_by_key(|change| &change.0);
             let is_next = |row: &Bytes| row[..] < self.end[..] && self.stored.as_ref().is_none_or(|it| *row <= it.0);
             let Some((row, value)) = change.filter(|(row, _)| is_next(row)).cloned() else {
                 return self.stored.take().map(Ok);
             };
+
             self.stored.take_if(|stored| stored.0 == row);
             for (table, next) in &mut self.tables {
                 if next.as_ref().is_some_and(|next| next.0 == row) {
                     *next = table.first(Bound::Excluded(&row[..]));
                 }
             }
+
             if let Some(value) = value {
                 return Some(Ok((row, value)));
             }

@@ -120,6 +120,7 @@ impl Wal {
         let mark = tally::last_batch(&*engine)?;
         let (files, [newer, older]) = files::replay(directory, mark, Arc::clone(&guard.files))?;
         let frozen = (older.bytes() > 0).then(|| Arc::new(older));
+
         Ok(Self {
             engine,
             limits,

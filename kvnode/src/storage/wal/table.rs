@@ -91,6 +91,7 @@ impl Values {
             *kept = Bytes::new();
             slot.abandoned = slot.abandoned.saturating_add(length_u32(size_of::<Bytes>()));
         }
+
         slot.value = match value {
             None => SlotValue::Removed,
             Some(long) if long.len() > MAX_COPIED_BYTES => {

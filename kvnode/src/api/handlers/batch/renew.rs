@@ -60,19 +60,23 @@ async fn read_and_rewrite<S: NodeService>(
     options: OperationOptions,
 ) -> Result<WriteReceipt, ApiError> {
     while clock::monotonic_now() < options.deadline {
+        // The TTL may be a timestamp, so each attempt computes the remaining time again.
         let ttl = kvnode_api::put::parse_ttl(ttl, clock::wall_micros())?;
+
         let got = api.node.get(key.clone(), options).await;
         let got = got.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?;
         let Some((stamp, value)) = got.value else {
             let refused = ApiError::new(KEY_ABSENT, "it was never written, was deleted or has expired");
             return Err(refused.with_epoch(got.epoch.0));
         };
+
         let etag = outcome::format_etag(stamp);
         if !list_matches_etag(desired, &etag) {
             let refused = outcome::if_match_error("the key has a different value", outcome::has_weak_etag(desired))
                 .with_epoch(got.epoch.0);
             return Err(refused.with_header(header::ETAG, header_value(etag)));
         }
+
         let value = PutValue { bytes: value.bytes, content_type: value.content_type, ttl: Some(ttl) };
         let write = ConditionalWrite {
             condition: CasCondition::OneOf(vec![stamp]),
@@ -88,6 +92,7 @@ async fn read_and_rewrite<S: NodeService>(
             return Ok(wrote);
         }
     }
+
     Err(ApiError::new(DEADLINE, "concurrent writes kept changing the key")
         .with_hint("the key keeps the TTL that those writes set"))
 }

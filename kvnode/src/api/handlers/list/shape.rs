@@ -44,6 +44,7 @@ impl ListingShape {
         let value_of = |wanted: &str| query.split('&').map(split).find(|(name, _)| *name == wanted).map(|it| it.1);
         let (own, others): (Vec<&str>, Vec<&str>) =
             query.split('&').partition(|pair| PARAMETERS.contains(&split(pair).0));
+
         let mut shape = Self::Keys;
         for_each_parameter(&own.join("&"), PARAMETERS, |name, value| {
             if name == "delimiter" {
@@ -61,6 +62,7 @@ impl ListingShape {
             }
             Ok(())
         })?;
+
         Ok((shape, others.join("&")))
     }
 }

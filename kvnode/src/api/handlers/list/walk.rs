@@ -85,6 +85,7 @@ where
     let mut found = pages.next(query.clone(), false).await?.map(WalkResult::from).unwrap_or_default();
     let mut value_bytes: usize = found.items.iter().map(|(_, record)| record.value_bytes()).sum();
     let mut detached = 0;
+
     // The memory that is reserved for values has room for a further page only beside a few of them.
     while found.items.len() < query.limit
         && value_bytes < MAX_VALUE_BYTES_BEFORE_PAGE
@@ -92,15 +93,18 @@ where
     {
         found.items[detached..].iter_mut().for_each(detach_from_message);
         detached = found.items.len();
+
         let room = query.limit - found.items.len();
         let limit = if query.with_values { query.limit } else { query.limit.max(2 * KEYS_PER_ENTRY) };
         let Some(mut page) = pages.next(ListQuery { start, limit, ..query.clone() }, true).await? else { break };
+
         found.next = page.items.get(room).map(|(key, _)| key.to_bytes()).or(page.next);
         found.epoch = page.epoch.0;
         page.items.truncate(room);
         value_bytes += page.items.iter().map(|(_, record)| record.value_bytes()).sum::<usize>();
         found.items.append(&mut page.items);
     }
+
     Ok(found)
 }
 
@@ -186,18 +190,22 @@ impl<'a> DelimiterWalk<'a> {
         let lacks_values = self.query.with_values && run_end.is_none();
         let mut next = page.next.or(run_end);
         let mut items = page.items.into_iter().peekable();
+
         while let Some((key, record)) = items.next() {
             if self.room() == 0 {
                 next = Some(key.to_bytes());
                 break;
             }
+
             if let Some(prefix) = self.delimiter.common_prefix(&key) {
+                // One entry stands for all keys under the prefix, so the walk skips them here and in later pages.
                 while items.next_if(|(other, _)| other.as_bytes().starts_with(prefix)).is_some() {}
                 if next.as_ref().is_some_and(|next| next.starts_with(prefix)) {
                     next = key_after_prefix(prefix).map(Bytes::from);
                 }
                 self.found.prefixes.push(prefix.to_vec());
             } else if lacks_values {
+                // This page has no values, so the next query reads this run of plain keys again, with them.
                 let run = items.map(|(other, _)| other).take_while(|it| self.delimiter.common_prefix(it).is_none());
                 self.run_end = Some([run.last().as_ref().unwrap_or(&key).as_bytes(), &[0]].concat().into());
                 next = Some(key.to_bytes());
@@ -209,6 +217,7 @@ impl<'a> DelimiterWalk<'a> {
                 self.found.items.push(item);
             }
         }
+
         self.batch = (room - self.room()).max(2) * KEYS_PER_ENTRY;
         self.found.next = next.filter(|next| self.query.end.is_empty() || *next < self.query.end);
         self.found.epoch = page.epoch.0;

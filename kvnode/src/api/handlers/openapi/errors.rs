@@ -59,6 +59,7 @@ impl Modify for AddErrorResponses {
 fn complete_operation(operation: &mut Operation, is_relayable: bool) {
     let name = operation.operation_id.clone().unwrap_or_default();
     let open = operation.security.as_ref().is_some_and(|needed| needed.iter().any(|one| *one == Default::default()));
+
     let mut statuses = [COMMON_STATUSES, specific_statuses(&name)].concat();
     if !open {
         statuses.extend(TOKEN_STATUSES);
@@ -73,6 +74,7 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
     if name == "readyz" {
         operation.parameters.get_or_insert_default().push(exclude_parameter());
     }
+
     let responses = &mut operation.responses.responses;
     for status in statuses {
         let described = || match status {
@@ -91,6 +93,7 @@ fn complete_operation(operation: &mut Operation, is_relayable: bool) {
         };
         responses.entry(status.to_string()).or_insert_with(described);
     }
+
     for (status, response) in responses {
         if let RefOr::T(response) = response
             && name.ends_with("Key")

@@ -77,16 +77,19 @@ impl<'a> StateHistory<'a> {
         if self.newest > 0 && has_content(api, &self.key_of(self.newest)?, &version).await {
             return Ok(Some(self.newest));
         }
+
         let mut failures = Vec::new();
         for number in self.newest + 1..=self.newest + MAX_NUMBERS {
             // A request that stalled with an outdated state must not save it after the versions that followed it.
             if load(api, self.state_key).await?.is_none_or(|(current, _)| current != stamp) {
                 return Ok(None);
             }
+
             let key = self.key_of(number)?;
             api.shared.reserve(ticket, working_memory(api), default_deadline()).await?;
             // Not the configured limit, which may have been lowered since the state was written.
             match write_if(api, &key, CasCondition::Absent, Some(version.clone()), MAX_VALUE_BYTES, ticket).await {
+                // If the number is taken, an earlier attempt may have saved this same state under it.
                 Ok(is_written) if is_written || has_content(api, &key, &version).await => {
                     self.listed.push(number);
                     return Ok(Some(number));
@@ -94,10 +97,12 @@ impl<'a> StateHistory<'a> {
                 Ok(_) => {}
                 Err(failed) => failures.push(failed),
             }
+
             if failures.len() == MAX_FAILED_NUMBERS {
                 break;
             }
         }
+
         Err(failures.pop().unwrap_or_else(no_free_number))
     }
 

@@ -47,6 +47,7 @@ pub(super) enum TerraformDecision {
 }
 
 pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Result<TerraformDecision, ApiError> {
+    // The lock is taken out of the header here, so an arm that stores the state and keeps the lock puts it back.
     match (change, stored.header.lock.take()) {
         // An attempt that was stuck in a paused node can arrive after its run has ended. Nobody would release its lock.
         (TerraformChange::Lock(lock), None) if has_ended(&stored.header, lock) => {
@@ -77,6 +78,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
                 let detail = format!("the state has serial {sent}, but {last} was already written under this lock");
                 return Err(ApiError::new(STALE_STATE, detail).with_hint("to go back, unlock and lock the state again"));
             }
+
             let who = held.info["Who"].as_str().map(|who| who.chars().take(MAX_WHO_CHARS).collect());
             stored.header.written = Some(WriteInfo { who, ..state.written });
             stored.header.lock = Some(Lock { serial: state.serial.or(held.serial), ..held });
@@ -91,6 +93,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
             return Err(lock_not_held_error(id.is_some(), held));
         }
     }
+
     Ok(TerraformDecision::Store(stored))
 }
 

@@ -54,6 +54,7 @@ async fn compress(
     if body.size_hint().lower() > MAX_STATE_BYTES as u64 {
         return Err(too_large_error(MAX_STATE_BYTES, "before"));
     }
+
     let (mut encoder, mut digest) = (GzEncoder::new(Vec::new(), Compression::default()), Md5::new());
     let (mut beginning, mut length) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {
@@ -61,12 +62,14 @@ async fn compress(
         let data = frame.into_data().unwrap_or_default();
         beginning.extend(data.iter().take(SERIAL_WITHIN - beginning.len()));
         for slice in data.chunks(SLICE_BYTES) {
+            // Frames may be much smaller than a slice, so the total length decides when to yield.
             if length / SLICE_BYTES < (length + slice.len()) / SLICE_BYTES {
                 yield_to_other_requests().await;
             }
             length += slice.len();
             digest.update(slice);
             encoder.write_all(slice).expect("invariant: a vector takes any write");
+
             if length > MAX_STATE_BYTES {
                 return Err(too_large_error(MAX_STATE_BYTES, "before"));
             }
@@ -75,6 +78,7 @@ async fn compress(
             }
         }
     }
+
     if length == 0 {
         return Err(ApiError::new(INVALID_BODY, "the state is empty").with_hint("to remove a state, use DELETE"));
     }
@@ -82,11 +86,14 @@ async fn compress(
     if headers.get_all("content-md5").iter().any(|claimed| claimed.as_bytes() != digest.as_bytes()) {
         return Err(ApiError::new(INVALID_BODY, "the state does not match its content-md5").with_hint("send it again"));
     }
+
+    // The encoder buffers its output, so only now is the compressed size final.
     let file = Bytes::from(encoder.finish().expect("invariant: a vector takes any write"));
     let compressed = file.slice(FIXED_HEADER.len()..);
     if compressed.len() > max_compressed_bytes {
         return Err(too_large_error(max_compressed_bytes, "after"));
     }
+
     let written = WriteInfo { at_micros: clock::wall_micros(), who: None, limit_bytes: max_compressed_bytes };
     Ok(UploadedState { compressed, serial: serial_of(&beginning), written })
 }

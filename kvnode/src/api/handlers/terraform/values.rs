@@ -41,8 +41,10 @@ pub(super) async fn write_if<S: NodeService>(
     if bytes.as_ref().is_some_and(|bytes| bytes.len() > max) {
         return Err(ApiError::new(TOO_LARGE, format!("the state and its lock exceed the {max} bytes of a value")));
     }
+
     let bytes = bytes.map(|bytes| body::attach_reservation(bytes, ticket, &api.shared.bodies));
     let value = bytes.map(|bytes| PutValue { bytes, content_type: Some("application/gzip".into()), ttl: None });
+
     let changed = api
         .node
         .write_if(

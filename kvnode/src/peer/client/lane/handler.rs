@@ -136,9 +136,11 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         // All connections of a node sweep at the same moments, so that more peers do not mean more wake-ups.
         let sweep = self.shared.clock_reference.until_multiple_of(TIMEOUT_SWEEP_INTERVAL, now);
         let busy = self.end_expired(port, now) || blocked_since.is_some();
+
         if self.closes_when_unused && port.with(|queue| make_dormant_if_unused(queue, now)) {
             return Err(CloseReason::Unused);
         }
+
         let (ping_at, awaits_pong) = port.with(|queue| {
             let ping_at = self.next_ping_at(queue.state.last_ping, progress);
             if now >= ping_at {
@@ -146,15 +148,19 @@ impl ConnectionHandler<LaneState> for ClientHandler {
             }
             (ping_at, !queue.state.pings.is_empty())
         });
+
         if !busy && !awaits_pong {
             self.waiting_since = None;
             return Ok(ping_at - now);
         }
+
         let since = *self.waiting_since.get_or_insert(now);
         let quiet = now - since.max(received);
         if quiet >= self.silence {
             return Err(CloseReason::Silent(quiet));
         }
+
+        // A slow call is no sign of a dead peer, so a ping gives the peer a chance to respond before the timeout.
         if quiet >= self.silence / 2 && !awaits_pong {
             port.with(|queue| ping(queue, &self.shared, now));
         }

@@ -80,6 +80,7 @@ impl BatchBuilder<'_> {
         let (before, row) = (self.stored(&record.row)?, keyspace::proposal_row(&record.row));
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
         let was_orphaned = before.is_none() && acceptor != Acceptor::NEW;
+
         if !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;
         }
@@ -88,10 +89,13 @@ impl BatchBuilder<'_> {
                 if Safeguard::OutbidStoresNothing.is_on() { MutationOutcome::Durable } else { self.merge(record)? };
             return Ok((ReplicaReply::Outbid { promised }, outcome));
         }
+
+        // The space is charged before anything is stored, so that a refusal leaves neither the vote nor the record.
         let is_newer = before.is_none_or(|stored| stored.version.stamp < record.version.stamp);
         if is_newer && record.version.is_value {
             self.spend(record.size())?;
         }
+
         self.store_acceptor(row, acceptor)?;
         if is_newer {
             self.batch.join();
@@ -107,6 +111,7 @@ impl BatchBuilder<'_> {
         let newest = stored.map_or(Version::NONE, |stored| stored.version);
         let row = keyspace::proposal_row(&vote.record_row);
         let mut acceptor = self.acceptor(&row)?.unwrap_or(Acceptor::NEW);
+
         // The zero ballot only asks whether the key has votes. If it has, the ballot is outbid below.
         if matches!(vote.request, VoteRequest::Prepare(Ballot::ZERO)) && acceptor == Acceptor::NEW {
             let outcome = if stored.is_some() && self.changed_rows.contains_key(&vote.record_row) {
@@ -116,11 +121,13 @@ impl BatchBuilder<'_> {
             };
             return Ok((ReplicaReply::Promised { newest, accepted: None }, outcome));
         }
+
         // A conditional delete needs votes too, but only on a key that exists.
         let is_new_key = stored.is_none() && acceptor == Acceptor::NEW;
         if vote.record().map_or(is_new_key, |record| record.version().is_value) {
             self.spend(vote.size())?;
         }
+
         if matches!(vote.request, VoteRequest::Accept(..)) && !Safeguard::PromiseCheck.is_on() {
             acceptor.promised = Ballot::ZERO;
         }
@@ -138,6 +145,7 @@ impl BatchBuilder<'_> {
                 Ok(ReplicaReply::Accepted)
             }
         };
+
         self.published.orphaned_votes += i64::from(is_new_key);
         match voted {
             Ok(reply) => self.store_acceptor(row, acceptor).map(|()| (reply, MutationOutcome::InBatch)),
@@ -157,6 +165,7 @@ impl BatchBuilder<'_> {
             if version.stamp != *stamp || version.is_value {
                 continue;
             }
+
             let votes = keyspace::proposal_row(row);
             match self.acceptor(&votes)? {
                 Some(acceptor) if !acceptor.may_be_forgotten_with(*stamp, epoch, micros) => continue,
@@ -169,11 +178,13 @@ impl BatchBuilder<'_> {
                 }
                 None => {}
             }
+
             if let Some(stored) = stored {
                 self.published.collected += 1;
                 self.remove(row, stored);
             }
         }
+
         Ok(MutationOutcome::InBatch)
     }
 

@@ -123,6 +123,7 @@ impl<D: Database> DiskEngine<D> {
                     drop(stage);
                     return self.switch(self.reopen_copy(copy)?, &last);
                 }
+
                 let bytes = batch.bytes() as u64;
                 copy.apply(batch).and_then(|()| copy.sync())?;
                 *stage = Some(RewriteStage::Copying { copy, last });
@@ -139,6 +140,7 @@ impl<D: Database> DiskEngine<D> {
             Some(RewriteStage::Failed(error)) => return Err(error),
             Some(RewriteStage::Reopening { .. }) => return Err(Error::Busy),
         }
+
         Ok(RewriteStep::More(0))
     }
 
@@ -171,6 +173,7 @@ impl<D: Database> DiskEngine<D> {
 
     fn switch(&self, copy: D, last: &[u8]) -> Result<RewriteStep, Error> {
         let (number, path) = self.next_copy();
+        // Writes need this lock, so neither engine changes between the comparison and the switch.
         let mut stage = self.rewrite.lock();
         match stage.take() {
             Some(RewriteStage::Reopening { backlog, .. }) => {
@@ -180,14 +183,17 @@ impl<D: Database> DiskEngine<D> {
             _ => return Err(Error::Busy),
         }
         copy.sync()?;
+
         for row in [&keyspace::tally_row()[..], last].into_iter().filter(|row| !row.is_empty()) {
             if copy.get(row)? != self.get(row)? {
                 return Err(Error::Failed { reason: "the copy differs from the store".into() });
             }
         }
+
         if copy.size_on_disk().map_err(|error| from_io(&error))? >= self.size_on_disk() {
             return Ok(RewriteStep::Done);
         }
+
         let marked = engine_copies::mark_complete(&self.dir, number).map_err(|error| from_io(&error));
         if let Err(error) = marked {
             if engine_copies::unmark(&self.dir, number).is_err() {
@@ -198,6 +204,7 @@ impl<D: Database> DiskEngine<D> {
             }
             return Err(error);
         }
+
         self.guard.files.watch(StoreFile::Engine, path.join(DATA_ENTRY));
         let mut database = self.database.write();
         self.copy_number.store(number, Ordering::Relaxed);

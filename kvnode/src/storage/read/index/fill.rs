@@ -123,12 +123,15 @@ impl<'a> Fill<'a> {
         page: PageOptions,
     ) -> Self {
         let keys = Bytes::copy_from_slice(start)..Bytes::copy_from_slice(exclusive_end(end));
+
+        // The existing ranges lack the keys of a new partition, so they are all dropped.
         let index = &storage.shared().index;
         let mut state = index.state.lock();
         let _freed_without_the_lock = (!state.fills.covers(wanted)).then(|| {
             state.fills.partitions.extend(wanted);
             state.take_ranges()
         });
+
         let partitions: Vec<PartitionId> = state.fills.partitions.iter().copied().collect();
         let needed = page.limit.min(MAX_RECORDS) * partitions.len() / wanted.len().max(1) + SPARE_RECORDS;
         let is_walking = state.ranges.is_continued_at(Contents::of(page), start);
@@ -138,10 +141,12 @@ impl<'a> Fill<'a> {
             state.cold_listings += 1;
             needed
         };
+
         state.fills.started += 1;
         let number = state.fills.started;
         state.fills.running.insert(number, CollectedChanges { keys: keys.clone(), changes: Vec::new(), bytes: 0 });
         drop(state);
+
         let options = PageOptions {
             // Long keys must not make one range take the whole index.
             max_bytes: index.max_bytes / 8,
@@ -172,6 +177,7 @@ impl<'a> Fill<'a> {
             Some((last, _)) if page.more => Bytes::copy_from_slice(last.as_bytes()),
             _ => self.keys.end.clone(),
         };
+
         let index = &self.storage.shared().index;
         let mut state = index.state.lock();
         let Some(collected) = state.fills.running.remove(&self.number) else { return };
@@ -179,6 +185,7 @@ impl<'a> Fill<'a> {
         if keys.is_empty() {
             return;
         }
+
         let scanned = |is_value: bool| {
             let records = rows.iter().zip(&page.items).filter(|(_, (_, record))| record.version().is_value == is_value);
             PackedMap::from_sorted(records.filter_map(|(row, (_, record))| {
@@ -189,9 +196,11 @@ impl<'a> Fill<'a> {
         let dead = if contents == Contents::All { scanned(false) } else { PackedMap::default() };
         let dead_from = self.options.live_at.unwrap_or(0);
         let mut tables = IndexTables { contents, values: scanned(true), dead, dead_from };
+
         for Change { key, partition, version } in collected.changes.iter().filter(|it| keys.contains(&it.key)) {
             tables.set((key, *partition), *version);
         }
+
         // A short scan is not worth the risk that the listing ends before it.
         let starts_read_ahead = self.is_walking && page.more && page.items.len() > MIN_READ_AHEAD_RECORDS;
         state.ranges.insert(keys, tables, starts_read_ahead);

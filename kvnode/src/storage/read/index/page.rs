@@ -173,11 +173,13 @@ impl<'a> PageCollector<'a> {
             };
             let entry = cursor.entry().filter(|((key, _), _)| *key < self.end);
             let Some(((key, partition), version)) = entry else { return Some(true) };
+
             if self.visits >= VISITS_PER_HOLD {
                 self.position = (key.to_vec(), partition);
                 return Some(false);
             }
             self.visits += 1;
+
             let is_wanted = self.is_wanted.get(usize::from(partition.0)) == Some(&true);
             if let Some(now) = live_at.filter(|now| self.passed < MAX_SKIPPED_EXPIRED && version.ended_by(*now)) {
                 self.passed += 1;
@@ -189,6 +191,7 @@ impl<'a> PageCollector<'a> {
                 self.more = true;
                 return Some(true);
             }
+
             cursor.advance();
         }
     }
@@ -229,6 +232,7 @@ impl<'a> PageCollector<'a> {
             } else {
                 record_without_value(version)
             };
+
             bytes += key.as_bytes().len() + record.value_bytes();
             if !page.items.is_empty() && bytes > self.options.max_bytes {
                 page.more = true;
@@ -236,6 +240,7 @@ impl<'a> PageCollector<'a> {
             }
             page.items.push((key, record));
         }
+
         if !in_flight.is_empty() {
             (!self.is_short).then_some(())?;
             scan::await_durable(shared, in_flight.iter().map(|(row, stamp)| (&row[..], *stamp))).ok()?;

@@ -82,10 +82,12 @@ impl PackedMap {
             }
             return false;
         };
+
         let Some((rewritten, existed)) = rewrite_block(block, index_key, version) else { return false };
         self.entries = self.entries + u64::from(version.is_some()) - u64::from(existed);
         self.block_bytes = self.block_bytes + rewritten.len() - block.len();
         *block = rewritten;
+
         if block.is_empty() {
             let bound = bound.clone();
             self.bound_bytes -= bound.len();
@@ -97,6 +99,7 @@ impl PackedMap {
             *block = left;
             self.add_block(bound, right);
         }
+
         existed
     }
 
@@ -210,20 +213,25 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
         shared += common_prefix_len(&reader.key[shared..], &index_key.0[shared..]);
         reader.advance();
     }
+
     let existed = reader.entry().is_some_and(|(found, _)| found == index_key);
     if existed {
         reader.advance();
     }
+
     let mut middle = Vec::with_capacity(128);
     match version {
         Some(version) => put_entry(&mut middle, shared, index_key, version),
         None if existed => {}
         None => return None,
     }
+
+    // The next entry is stored relative to its predecessor, which has changed, so it is encoded again.
     if let Some((next, next_version)) = reader.entry() {
         let with_place = common_prefix_len(index_key.0, next.0);
         put_entry(&mut middle, if version.is_some() { with_place } else { with_place.min(shared) }, next, next_version);
     }
+
     Some(([&block[..kept], &middle[..], reader.rest].concat().into(), existed))
 }
 

@@ -65,6 +65,7 @@ impl<'a> PartitionScan<'a> {
         skipping: Option<&mut DeadRowSkipper>,
     ) -> Result<Option<(Bytes, Bytes)>, engine::Error> {
         let Some(skipping) = skipping else { return self.read() };
+
         let mut run = 0;
         if self.rows.is_none()
             && let Some(end) = self.shared.dead_ranges.lock().end_of(&self.position, skipping.now)
@@ -72,11 +73,13 @@ impl<'a> PartitionScan<'a> {
             // A known range is extended by every dead row behind it.
             (self.position, run) = (end, MIN_RUN - 1);
         }
+
         while let Some((row, stored)) = self.read()? {
             if skipping.pass(self.shared, &row, &stored).is_none() {
                 self.move_past(&row);
                 return Ok(Some((row, stored)));
             }
+
             run += 1;
             if run == MIN_RUN {
                 self.rows = None;
@@ -96,11 +99,13 @@ impl<'a> PartitionScan<'a> {
             (self.rows, self.position) = (None, unreadable::first_row_from(&self.position));
             read = self.read();
         }
+
         if !is_unreadable(&read) {
             let next = read?;
             next.iter().for_each(|(row, _)| self.move_past(row));
             return Ok(next.map(|(row, stored)| (row, Some(stored))));
         }
+
         self.rows = None;
         if self.block_end < self.position {
             self.block_end = unreadable::last_row(&self.position, |start| {
@@ -109,6 +114,7 @@ impl<'a> PartitionScan<'a> {
                 if is_unreadable(&first) { Ok(true) } else { first.map(|_| false) }
             })?;
         }
+
         let logged = self.shared.disk.as_ref().and_then(|disk| disk.wal.first_logged(&self.position, &self.end));
         let last = match logged.filter(|(row, _)| row[..] <= self.block_end[..]) {
             Some((row, stored)) if row == self.position => {
@@ -118,6 +124,7 @@ impl<'a> PartitionScan<'a> {
             Some((row, _)) => unreadable::row_before(&row),
             None => self.block_end.clone(),
         };
+
         self.move_past(&last);
         // No key is empty, so nothing was skipped.
         if last.len() == KEY_OFFSET { self.next_past_unreadable() } else { Ok(Some((last.into(), None))) }

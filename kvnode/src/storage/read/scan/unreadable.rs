@@ -32,6 +32,7 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
     while row.len() > KEY_OFFSET && fails_from(&keyspace::prefix_end(&row))? {
         row.pop();
     }
+
     while row.len() < MAX_ROW_BYTES {
         let mut fails_with = |byte: u8| fails_from(&[&row[..], &[byte]].concat());
         let mut failing = match first.strip_prefix(&row[..]) {
@@ -39,6 +40,7 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
             _ if fails_with(0)? => 0,
             _ => break,
         };
+
         // A block that ends right before a boundary ends with a long run of this byte.
         let mut readable = u8::MAX;
         if fails_with(readable)? {
@@ -48,8 +50,10 @@ pub(super) fn last_row<E>(first: &[u8], mut fails_from: impl FnMut(&[u8]) -> Res
             let middle = failing.midpoint(readable);
             *(if fails_with(middle)? { &mut failing } else { &mut readable }) = middle;
         }
+
         row.push(failing);
     }
+
     Ok(row)
 }
 
