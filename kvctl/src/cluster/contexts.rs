@@ -72,6 +72,7 @@ pub(crate) async fn add(session: &Session, contexts: &Contexts, add: &NewContext
         )
         .hint("nothing was changed; choose another name"));
     }
+
     // Options that were not given must not be inherited from another cluster's context.
     let (_, given) = session.settings.reach.apply_to(None)?;
     let context = ClusterContext { provider: REMOTE.to_owned(), cluster: name.clone(), ..given };
@@ -83,9 +84,11 @@ pub(crate) async fn add(session: &Session, contexts: &Contexts, add: &NewContext
         let shown = crate::advice::quote_path(&context.token_file);
         session.ui.warn(format!("other users of this machine can read the token; restrict it: chmod 600 {shown}"));
     }
+
     if add.dry_run {
         return session.ui.line(format!("would add {name} at {}", context.endpoints.join(" ")));
     }
+
     let mut session = session.clone();
     session.settings.keep_context = add.keep_context;
     save_context::save(&session, name, context)?;

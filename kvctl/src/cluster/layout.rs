@@ -128,6 +128,7 @@ impl LayoutOptions {
         for zone in &mut draft.zones {
             zone.nodes = self.nodes_per_zone.unwrap_or(zone.nodes);
         }
+
         draft.replicas = self.replicas.unwrap_or(draft.replicas);
         draft.partitions = self.partitions.unwrap_or(draft.partitions);
         draft.ports.api = self.api_port.unwrap_or(draft.ports.api);

@@ -35,6 +35,7 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
     if regions.is_empty() {
         regions.insert(None);
     }
+
     let mut rows = Vec::new();
     for region in regions {
         let network = connection::network_in_region(region, None).await?;
@@ -42,11 +43,13 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
         let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
         let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
         let account = clients.caller().await.map_err(failed)?.account;
+
         let mut found = aws::discover_clusters(&clients).await.map_err(failed)?;
         // Anybody in the account can write tags, so only a valid name counts.
         found.retain(|name, _| name.parse::<ClusterName>().is_ok());
         let region = network.region();
         session.ui.note(format!("found {} in {account}/{region}", pluralize(found.len(), "cluster")));
+
         for (name, resources) in found {
             if homes
                 .known()
@@ -60,6 +63,7 @@ pub(crate) async fn discover(session: &Session, regions: &[String]) -> Result<Ve
             rows.push(ListedCluster::new(&name, "aws", state, None));
         }
     }
+
     if !rows.is_empty() {
         session.ui.note(
             "to use one that is not known here, write its provider, project, environment and region to a file, then \

@@ -35,6 +35,7 @@ async fn renew(
     if !only.is_empty() {
         plan = plan.only(|node| only.contains(&node.to_string()));
     }
+
     let _lock = dir.lock()?;
     if dry_run {
         return plan
@@ -42,10 +43,12 @@ async fn renew(
             .iter()
             .try_for_each(|owner| session.ui.line(format!("would renew the certificate of {owner}")));
     }
+
     let change = cluster.begin_change(session, &AffectedCredentials::of_plan(&plan, &[])).await?;
     secrets::renew_planned(dir, &plan)?;
     plan.owners().iter().for_each(|owner| session.ui.note(format!("renewed {owner}")));
     let notified = confirmation::deliver(session, cluster, &change, &[CERTIFICATE]).await?;
+
     session.ui.note(match notified.as_slice() {
         [] => "no node is running".to_owned(),
         notified => format!("reloading certificates on {}", notified.join(", ")),

@@ -66,22 +66,26 @@ async fn rotate(
     let Some((role, terms)) = current else {
         return Err(CommandError::usage(format!("{name} has no token")).hint("see: kvctl token list"));
     };
+
     let token = secrets::new_token(role)?;
     let terms = new_terms(name, terms, rotation, clock::wall_micros() / 1_000_000)?;
     replace_token(&mut entries, name, token.hash(), own)?;
     for entry in entries.iter_mut().filter(|entry| entry.owner() == name) {
         *entry = entry.clone().with_terms(terms);
     }
+
     if let Some(at) = terms.expiry_text().filter(|_| rotation.expires_at.is_none()) {
         session.ui.note(format!("the new token expires when the old one does, at {at}; --expires sets another time"));
     }
     if rotation.dry_run {
         return session.ui.line(format!("would create a new token with role {role} for {name}"));
     }
+
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(dir, &entries)?;
     if name == ADMIN_TOKEN {
         let reload_note = describe_reload(&change.reload_nodes(session).await?, "tokens");
+        // kvctl switches only once the nodes accept the new token, or it would lock itself out.
         await_token_loaded(cluster, &token).await?;
         secrets::write_admin_token(dir, &token)?;
         session.ui.note(format!(
@@ -95,11 +99,13 @@ async fn rotate(
         let running = change.reload_nodes(session).await.map_err(|error| error.hint(still_valid))?;
         session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
     }
+
     let old = format!("{name}{PREVIOUS_SUFFIX}");
     if !rotation.revoke_old {
         session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {old}"));
         return Ok(());
     }
+
     await_token_loaded(cluster, &token).await?;
     let ended = find_generations(&entries, &old);
     entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !ended.contains(entry));
@@ -133,6 +139,7 @@ fn replace_token(
     let old = format!("{name}{PREVIOUS_SUFFIX}");
     let known = |entries: &[Entry], name: &str| entries.iter().find(|entry| entry.owner() == name).cloned();
     let Some(current) = known(entries, name) else { return Ok(()) };
+
     match known(entries, &old) {
         // An interrupted rotation created a token that kvctl never saved, or kvctl has lost its token. Replace
         // it, and keep the old one.
@@ -163,6 +170,7 @@ fn replace_token(
             entries.push(Entry { name: current.name.replacen(name, &old, 1), ..current.clone() });
         }
     }
+
     entries.push(Entry { hash: new, ..current });
     Ok(())
 }
@@ -173,6 +181,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token) -> Result<()
     let Some(topology) = cluster.reachable_topology() else { return Ok(()) };
     let dir = cluster.dir();
     let (ca_pem, _) = observe::read_credentials(dir)?;
+
     let with_new = |endpoint: &String| {
         let mut config =
             kvclient::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
@@ -185,6 +194,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token) -> Result<()
             clients.push((name.to_string(), with_new(endpoint)?));
         }
     }
+
     let deadline = clock::monotonic_now() + RELOAD_TIMEOUT;
     loop {
         let results =
@@ -193,6 +203,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token) -> Result<()
         if unaware.is_empty() {
             return Ok(());
         }
+
         if clock::monotonic_now() >= deadline {
             let message = format!("{} did not load the new token", unaware.join(", "));
             return Err(CommandError::new(Exit::TimedOut, message)

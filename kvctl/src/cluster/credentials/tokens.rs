@@ -69,6 +69,7 @@ async fn add(
     if !role.takes_prefix() && create.prefix.is_some() {
         return Err(CommandError::usage(format!("--prefix works only with the roles read and write, not with {role}")));
     }
+
     let _lock = dir.lock()?;
     let mut entries = secrets::read_tokens(dir)?;
     if entries.iter().any(|entry| entry.owner() == name) {
@@ -83,6 +84,7 @@ async fn add(
             .ui
             .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
     }
+
     let prefix = create.prefix.as_deref().unwrap_or_default();
     if create.dry_run {
         let keys =
@@ -91,10 +93,13 @@ async fn add(
             .ui
             .line(format!("would create a token with role {role} for {name}{keys}{}", describe_terms(create.terms)));
     }
+
     let token = secrets::new_token(role)?;
     entries.push(Entry::limited(role, name, prefix.as_bytes(), token.hash()).with_terms(create.terms));
     let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
     secrets::write_tokens(dir, &entries)?;
+
+    // Only the hash is stored, so the token is shown before the delivery, which can fail.
     reveal(name, role, &token)?;
     let running = change.reload_nodes(session).await?;
     session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
@@ -106,6 +111,7 @@ async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_
     let _lock = dir.lock()?;
     let mut entries = secrets::read_tokens(dir)?;
     let ended = find_generations(&entries, name);
+
     // After an interrupted rotation, kvctl may still be using the previous token.
     let own = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
     if name == ADMIN_TOKEN || ended.iter().any(|entry| Some(entry.hash) == own) {
@@ -118,10 +124,12 @@ async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_
             .hint("see: kvctl token list")
             .hint("if an earlier revocation did not reach every node: kvctl certs sync"));
     }
+
     let names = ended.iter().map(Entry::owner).collect::<Vec<_>>().join(" and ");
     if dry_run {
         return session.ui.line(format!("would revoke the token of {names}"));
     }
+
     entries.retain(|entry| !ended.contains(entry));
     let running = deliver_revocation(session, cluster, &entries).await?;
     session.ui.note(format!("revoked {names}; {}", describe_reload(&running, "tokens")));

@@ -108,6 +108,7 @@ impl Rotation<'_> {
                 CommandError::usage("no CA rotation is in progress").hint("to begin one: kvctl certs rotate-ca")
             );
         }
+
         let is_first_half = matches!(phase, CaPhase::Idle | CaPhase::Trusting);
         // No client can connect under an expired CA, so there is nothing to wait for.
         let pauses = is_first_half && !finish && !is_expired;
@@ -117,6 +118,7 @@ impl Rotation<'_> {
                 false => "would issue all certificates from the new CA, and remove the old CA",
             });
         }
+
         if is_expired {
             self.session.ui.note("the CA has expired, so it is replaced without a pause");
             // This takes the lock in AWS. The next step delivers the bundle.
@@ -127,6 +129,7 @@ impl Rotation<'_> {
             self.step("adding the new CA to the bundle", &AffectedCredentials::Trust, &|| rotation::trust_new_ca(dir))
                 .await?;
         }
+
         if !pauses {
             self.switch_ca(phase).await?;
         }

@@ -22,6 +22,7 @@ use crate::state::ClusterDir;
 pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError> {
     let state_dir = &session.settings.state_dir;
     let contexts = Contexts::load(state_dir)?;
+
     let mut rows = Vec::new();
     for dir in ClusterDir::all(state_dir)? {
         let (running, nodes) = local::count_nodes(&dir)?;
@@ -42,6 +43,7 @@ pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError
     for (name, context) in contexts.contexts.iter().filter(|(_, context)| context.provider == REMOTE) {
         rows.push(ListedCluster::new(name, REMOTE, format!("at {}", context.endpoints.join(" ")), None));
     }
+
     for row in &mut rows {
         row.current = contexts.current.as_ref() == Some(&row.name);
     }
@@ -74,6 +76,7 @@ pub(crate) async fn run_doctor_checks(
     let (dirs, on_hosts, remotes) =
         (ClusterDir::all(state)?, cluster_state::list_clusters(state)?, remote_contexts(session)?);
     let in_aws = aws::clusters(session)?;
+
     let usage = if !dirs.is_empty() {
         let has_own_binary = |dir: &ClusterDir| {
             dir.load().ok().flatten().and_then(|saved| saved.program).is_some_and(|program| program.is_file())
@@ -85,6 +88,7 @@ pub(crate) async fn run_doctor_checks(
         MachineUse::Operator
     };
     let mut checks = machine_checks::check_machine(session, usage);
+
     let mut add = |cluster: &str, found: Vec<DoctorCheck>| {
         checks.extend(found.into_iter().map(|one| one.for_cluster(caller, cluster)));
     };
@@ -101,6 +105,7 @@ pub(crate) async fn run_doctor_checks(
     for (name, context) in remotes {
         add(&name, remote::doctor_checks(session, &context, check_data).await);
     }
+
     Ok(checks)
 }
 

@@ -79,6 +79,7 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
     if let Err(error) = cluster.dir.check_unlocked() {
         return holder_in(error.into());
     }
+
     let refusal = match &cluster.desired {
         Specification::Aws(_) => {
             let checked = Box::pin(aws::check_unlocked(&session.detached(), &target.request)).await;
@@ -94,6 +95,7 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
             held @ LeaseRefused::Held { .. } => held,
         },
     };
+
     let LeaseRefused::Held { holder, .. } = refusal else { return None };
     Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
 }

@@ -57,12 +57,14 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     session.settings.keep_context = options.keep_context;
     session.accepts_risk = options.accept_risk;
     session.starts_empty = options.start_empty;
+
     let provider = target.provider()?;
     warn_of_unused_settings(&session, target);
     if !options.dry_run {
         // Start nothing that could not be recorded.
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
     }
+
     let aws_only = [
         (options.plan.is_some(), "--plan", NO_SAVED_PLANS_HINT),
         (!options.replacements.instances.is_empty(), "--replace-instance", "leave it out"),
@@ -73,6 +75,7 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     require_admin_token(&session, target)?;
+
     match provider {
         Provider::Local => local::up(&session, &target.request, options).await,
         Provider::Hosts => hosts::up(&session, &target.request, options).await,

@@ -31,6 +31,7 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         let checks = [failed].into_iter().chain(unknown).map(|check| check.with_fix(fix.to_owned()));
         return checks.filter(|_| verdict != StatusVerdict::Stopped).collect();
     };
+
     let topic = |check: &str, grade: CheckGrade, belongs: fn(&Condition) -> bool| {
         let conditions: Vec<&Condition> = health.conditions.iter().filter(|condition| belongs(condition)).collect();
         let found: Vec<String> = conditions.iter().map(|it| format!("{}: {}", it.summary, it.cause)).collect();
@@ -38,6 +39,7 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         steps.dedup();
         (!found.is_empty()).then(|| DoctorCheck::new(check, grade, found.join("; ")).with_fix(steps.join("; ")))
     };
+
     let overall = match topic("health", CheckGrade::Fail, |it| it.severity == Severity::Warning) {
         _ if verdict == StatusVerdict::Healthy => {
             DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
@@ -45,6 +47,7 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         Some(check) => DoctorCheck { found: format!("{}: {reasons}", verdict.label()), ..check },
         None => DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label())),
     };
+
     let stores = topic("stores", CheckGrade::Fail, |it| {
         matches!(it.kind, ConditionKind::DataLost | ConditionKind::Rebuilding | ConditionKind::StoreFailing)
     });
@@ -58,6 +61,7 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         it.severity == Severity::Notice
             && CredentialTopic::of(it).is_some_and(|topic| topic != CredentialTopic::TOKEN_EXPIRY)
     });
+
     let checks = [
         overall,
         stores.unwrap_or_else(|| DoctorCheck::new("stores", CheckGrade::Ok, "no store is lost or corrupt")),

@@ -162,6 +162,7 @@ fn check_daemon(session: &Session) -> DoctorCheck {
             return DoctorCheck::new("daemon", CheckGrade::Fail, error.to_string()).with_fix("build it: make build");
         }
     };
+
     let version = Program::new(&binary).arg("--version").output();
     let text = version.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
     match text {
@@ -186,6 +187,7 @@ fn check_default_ports() -> DoctorCheck {
     let Ok(topology) = Topology::parse(LocalSpec::default()) else {
         return DoctorCheck::new("ports", CheckGrade::Unknown, "the default cluster layout is not valid");
     };
+
     let conflicts = ports::find_conflicts(topology.nodes().iter().flat_map(ports::node_addresses));
     match conflicts.first() {
         None => DoctorCheck::new(

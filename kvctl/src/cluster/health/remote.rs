@@ -54,6 +54,7 @@ pub(crate) async fn doctor_checks(
             return vec![DoctorCheck::new("API", CheckGrade::Fail, error.render()).with_fix(fix)];
         }
     };
+
     let (count, all) = (assessment.views.len(), context.endpoints.len());
     let mut checks = vec![DoctorCheck::new(
         "API",
@@ -61,6 +62,7 @@ pub(crate) async fn doctor_checks(
         format!("{} responded at {}", pluralize(count, "node"), pluralize(all, "endpoint")),
     )];
     checks.extend(health_checks::doctor_checks(&assessment, check_data).await);
+
     let nodes = assessment.health().into_iter().flat_map(|health| &health.nodes);
     let expiries = nodes.filter_map(|node| Some((node.name.as_str(), node.report.as_ref()?.certificate_end_seconds?)));
     let first = expiries.min_by_key(|(_, end)| *end);
@@ -70,6 +72,7 @@ pub(crate) async fn doctor_checks(
     let is_on_time = conditions.all(|it| CredentialTopic::of(it) != Some(CredentialTopic::NODE_EXPIRY));
     checks
         .extend(first.map(|(node, end)| check_certificate(node, (end - now).div_euclid(SECONDS_PER_DAY), is_on_time)));
+
     checks
 }
 

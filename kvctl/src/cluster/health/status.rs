@@ -131,10 +131,13 @@ impl ClusterAssessment {
         let processes = processes.iter().filter(|(name, _)| topology.node(name).is_some());
         let processes: BTreeMap<NodeName, ObservedProcess> =
             processes.map(|(name, it)| (name.clone(), it.clone())).collect();
+
         let survey = health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await;
         let (health, views) =
             check_against_layout(survey, &topology.nodes().iter().map(|node| node.zone.as_str()).collect());
         let mut assessment = Self::new(cluster, verdict::evaluate(health, &processes), views).await;
+
+        // The rows follow the layout's order. Nodes that only the cluster knows come last.
         let mut others = std::mem::take(&mut assessment.rows);
         for node in topology.nodes() {
             let known = others.iter().position(|row| row.name == node.name.as_str()).map(|at| others.remove(at));
@@ -149,6 +152,7 @@ impl ClusterAssessment {
             assessment.rows.push(with_process(row, processes.get(&node.name)));
         }
         assessment.rows.append(&mut others);
+
         Self { replicas: usize::from(topology.draft().replicas), is_managed: true, ..assessment }
     }
 
@@ -231,6 +235,7 @@ impl ClusterAssessment {
             let at_risk = health.next_failure.node_stops_reads;
             PartitionAvailability { total: partitions, without_quorum: unreadable, at_risk, unwritable }
         };
+
         session.ui.json(&StatusReport {
             cluster: &self.cluster,
             verdict: self.evaluation.verdict,

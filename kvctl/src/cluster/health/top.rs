@@ -68,11 +68,14 @@ async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -
     let (_, context) = session.context()?;
     let (cluster, interval) = (context.cluster.clone(), options.interval.max(MIN_INTERVAL));
     let endpoints = EndpointTracker::new(session, context, REQUEST_TIMEOUT)?;
+
+    // A rate needs two samples, so one is taken before the first frame.
     let mut before = sample(&survey(&endpoints.client()).await?.views).await;
     let mut next = before.at + interval.min(FIRST_FRAME_DELAY);
     for _ in 0..options.count.unwrap_or(u64::MAX) {
         clock::sleep_until(next).await;
         next = clock::monotonic_now() + interval;
+
         let survey = match survey(&endpoints.client()).await {
             Ok(survey) => survey,
             Err(error) => {
@@ -81,16 +84,19 @@ async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -
             }
         };
         endpoints.follow(&survey.health);
+
         let after = sample(&survey.views).await;
         let assessment = ClusterAssessment::from_api(&cluster, survey).await;
         let ring = match assessment.views.first() {
             Some(best) if !session.is_machine_readable() => fetch_ring_overview(&best.client).await,
             _ => None,
         };
+
         let node_rates = assessment.rows.iter().map(|row| after.node_rates(&row.name, &before)).collect();
         sink(Ok(TopFrame { assessment, rates: after.total_rates(&before), node_rates, ring }))?;
         before = after;
     }
+
     Ok(())
 }
 

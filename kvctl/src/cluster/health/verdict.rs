@@ -105,6 +105,7 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
     let Some(summary) = process_problem(name, observed) else { return };
     let action = if is_gone(observed) { format!("start {name}") } else { format!("bring {name} back under control") };
     let advice = Advice { action, commands: vec!["kvctl cluster up".to_owned()] };
+
     let is_about_it = |condition: &&mut Condition| {
         condition.node.as_deref() == Some(name)
             && matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable)
@@ -116,6 +117,8 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
         }
         return;
     }
+
+    // A warning degrades the verdict, which a node outside a formed ring must not do.
     let counts = health.epoch == 0 || health.nodes.iter().any(|node| node.name == name && node.in_ring);
     let (severity, cause) = if counts {
         (Severity::Warning, "seen from this machine")

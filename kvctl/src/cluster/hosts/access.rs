@@ -138,6 +138,7 @@ pub(super) async fn require_peers(
     {
         return Ok(());
     }
+
     let probes = hosts.hosts().iter().map(|host| {
         let listen = inspections.get(&host.node.name).and_then(|inspection| inspection.listen);
         unreachable_peers(ssh, hosts, host, listen.unwrap_or(*host.node.peer.ip()))
@@ -151,6 +152,7 @@ pub(super) async fn require_peers(
             failures.push(format!("{from} cannot connect to {} at {} ({reason}){cause}", to.name, to.peer));
         }
     }
+
     let ports = hosts.draft().ports;
     let remedy = format!("allow TCP port {} and UDP port {} between all hosts", ports.peer, ports.gossip);
     if failures.is_empty() {

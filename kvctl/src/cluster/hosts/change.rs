@@ -67,6 +67,7 @@ impl HostChange {
         let stays = |one: &HostObservation<'_>| target.desired.host(&one.host.node.name).is_some();
         let (mut staying, leaving): (Vec<_>, Vec<_>) = seen.into_iter().partition(stays);
         let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
+
         let own = observation::ca_digests(&target.dir)?;
         let (mut reached, mut nodes, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         for one in &leaving {
@@ -79,6 +80,7 @@ impl HostChange {
                 }
             }
         }
+
         let change = Self {
             dir: target.dir.clone(),
             desired: target.desired.clone(),
@@ -136,6 +138,7 @@ impl HostChange {
                 stop_node(ssh, host).await.map_err(|error| failure::from_ssh(error, RESUME_HINT))?;
             }
         }
+
         let only: Vec<String> = self.reached.iter().map(|host| host.node.name.to_string()).collect();
         if !only.is_empty() {
             let screen = AnsibleDisplay::new(session, &self.reached);
@@ -146,6 +149,7 @@ impl HostChange {
             screen.end(done.as_ref().ok());
             done.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
         }
+
         for node in &self.leaving {
             self.dir.remove_node(&node.name)?;
             secrets::remove_node_certificate(&self.dir, &node.name)?;
@@ -156,6 +160,7 @@ impl HostChange {
                 host.node.name
             ));
         }
+
         Ok(())
     }
 }

@@ -42,14 +42,17 @@ pub(crate) async fn doctor_checks(
     let ssh = observation::ssh_client(session, target)?;
     let hosts = &target.hosts;
     let blocked = tunnel::open(&ssh, hosts.hosts(), false).await;
+
     let clients = NodeClients::new(&target.dir, target.hosts.topology())?;
     let views = clients.all().map(|(name, client)| async move { (name.clone(), client.cluster().await.ok()) });
     let views = join_all(views);
     let (views, assessed) = join(views, assess(&ssh, target)).await;
     let (assessment, seen) = assessed?;
+
     let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or(i64::MAX);
     let mut checks = health_checks::doctor_checks(&assessment, check_data).await;
     checks.extend(seen.iter().flat_map(|one| check_host(one, now)));
+
     let reached = seen.iter().filter(|one| one.facts.is_ok()).map(|one| one.host);
     let inspected = join_all(reached.clone().map(|host| inspect(&ssh, hosts, host))).await;
     for (host, inspection) in reached.zip(&inspected) {
@@ -57,6 +60,7 @@ pub(crate) async fn doctor_checks(
         checks.push(check_libraries(host, inspection));
         checks.extend(blocked.iter().find(|one| one.host == host).and_then(|one| check_api(hosts, one, inspection)));
     }
+
     let nodes = views.into_iter().map(|(name, view)| (name, view.map(|view| view.nodes)));
     checks.push(check_peer_connectivity(&nodes.collect::<Vec<_>>()));
     checks.push(check_binaries(&seen));
@@ -181,6 +185,7 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
             }
         }
     }
+
     let (grade, found) = if problems.is_empty() {
         (CheckGrade::Ok, "each sees all others, and is connected to them".to_owned())
     } else {

@@ -31,18 +31,21 @@ pub(crate) async fn rolling_restart(
     let dir = target.dir.clone();
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
+
     if let Some(binary) = change.program.as_deref().filter(|_| unfinished.is_none()) {
         check_upgrade_compatible(session, &target, binary).await?;
     }
     if let Some(config) = &change.config {
         warn_of_ignored_settings(session, config);
     }
+
     // A dry run uploads nothing.
     let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
     if unfinished.is_none() && !options.dry_run {
         // Delete the files that finished rolls have left.
         artifacts::remove_unused(&dir, &change.program.iter().chain(&change.config).cloned().collect());
     }
+
     access::open(session, &target).await?;
     let driver = build_driver(session, target, &uploaded)?;
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await

@@ -34,11 +34,13 @@ pub(crate) async fn run(
         return Err(CommandError::usage("--follow works only for local clusters")
             .hint("on the host itself: journalctl --follow --unit kvnode"));
     }
+
     let target = resolve(session, request)?;
     let topology = target.hosts.topology();
     let nodes = selected_nodes(logs, topology.nodes().iter().map(|node| &node.name), topology.cluster())?;
     let ssh = Ssh::find(&session.settings.search_path, &target.hosts, &target.dir);
     let ssh = &ssh.map_err(|error| from_ssh(error, "nothing was changed"))?;
+
     let count = logs.tail.to_string();
     let arguments = [count.as_str()];
     let remote_command = &RemoteCommand {
@@ -48,6 +50,7 @@ pub(crate) async fn run(
         input: None,
         limit: JOURNAL_TIMEOUT,
     };
+
     let hosts = target.hosts.hosts().iter().filter(|host| nodes.contains(&host.node.name));
     let requests = hosts.map(|host| async move { (host.node.name.as_str(), ssh.run(host, remote_command).await) });
     let mut lines = Vec::new();
@@ -55,5 +58,6 @@ pub(crate) async fn run(
         let text = text.map_err(|error| from_ssh(error, "for a single node: --node NODE"))?;
         lines.extend(parse_journal(node, &text));
     }
+
     send_tail(lines, logs, sink)
 }

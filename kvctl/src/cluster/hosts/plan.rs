@@ -211,15 +211,18 @@ fn show(
     let count = rows.iter().filter(|row| row.action != "keep").count();
     let changes = count > 0 || forms_ring || !ring.is_empty();
     let exit = if changes { Exit::Findings } else { Exit::Ok };
+
     if session.is_machine_readable() {
         let ring = (!ring.is_empty()).then_some(ring);
         session.ui.json(&HostsPlanReport { cluster, changes, forms_ring, hosts: rows, ring })?;
         return Ok(exit);
     }
+
     let then = if forms_ring { "; then the ring is formed" } else { "" };
     let (tone, word) = if changes { (Tone::Warning, "CHANGES") } else { (Tone::Good, "NOTHING TO DO") };
     let total = rows.len();
     session.ui.line(format!("{}  {cluster}: {count} of {total} hosts{then}", session.ui.paint(tone, word)))?;
+
     let installs = render_installs(&rows);
     let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
     let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
@@ -227,6 +230,7 @@ fn show(
     for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
         session.ui.line(format!("  {line}"))?;
     }
+
     Ok(exit)
 }
 

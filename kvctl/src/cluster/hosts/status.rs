@@ -122,6 +122,7 @@ fn row(seen: &HostObservation<'_>, now: i64) -> HostStatusRow {
         }
         Ok(HostFacts { service: Some(service), .. }) => service.state.clone(),
     };
+
     let of_service = facts.and_then(|facts| facts.service.as_ref());
     let clock = facts.and_then(|facts| facts.clock);
     let disk = facts.and_then(|facts| facts.disk);

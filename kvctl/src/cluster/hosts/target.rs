@@ -108,6 +108,7 @@ pub(super) fn read(path: &Path) -> Result<Hosts, CommandError> {
 fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), CommandError> {
     let cluster = formed.cluster();
     let refused = |message: String, hint: &str| Err(CommandError::new(Exit::Refused, message).hint(hint));
+
     let (before, after) = (formed.topology().draft(), desired.topology().draft());
     for (what, before, after) in [
         ("replicas", u32::from(before.replicas), u32::from(after.replicas)),
@@ -119,6 +120,7 @@ fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), Comma
             return refused(message, "nothing was changed");
         }
     }
+
     for Host { node, .. } in desired.hosts() {
         let address = node.api.ip();
         if let Some(Host { node: known, .. }) = formed.host(&node.name) {
@@ -142,6 +144,7 @@ fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), Comma
             );
         }
     }
+
     Ok(())
 }
 

@@ -56,6 +56,7 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     certificates::check_api_certificate(target.desired.topology())?;
     partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, &target)?;
+
     let lock = target.dir.lock()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     let mut target = resolve(session, options.request)?;
@@ -67,8 +68,11 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     if target.state.formed {
         credentials::warn_of_other_tokens(session, &target).await;
     }
+
     let reshape = change.preview_resize(target.state.formed).await;
     reshape.show_and_confirm(session, target.name().as_str())?;
+
+    // `make_secrets` overwrites the saved specification, so the comparison must come first.
     let saved = read(&cluster_state::specification_file(&target.dir)).ok().filter(|_| target.state.formed);
     if saved.is_some_and(|saved| {
         saved.draft().api_certificate.is_some() != target.desired.draft().api_certificate.is_some()
@@ -77,18 +81,22 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
             "adding or removing api_certificate takes effect at a restart; afterwards run: kvctl rolling-restart",
         );
     }
+
     store_binary(session, &mut target, options.binary)?;
     make_secrets(&target)?;
     certificates::renew_due(session, &target.dir, target.hosts.topology())?;
+
     let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
     let run =
         HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, deadline, timeout: options.timeout };
     if !change.absent.is_empty() {
         return Err(run.start_reachable_nodes(&target).await?);
     }
+
     let formed = target.state.formed;
     let changed = run.apply(&mut target).await? || !formed || !reshape.is_empty();
     drop(lock);
+
     let stale = nodes_needing_restart(&ssh, &target).await;
     print_report(session, &target, changed, &stale, began)
 }

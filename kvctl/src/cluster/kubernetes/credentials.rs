@@ -56,24 +56,28 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
     let unusable = |error: certificates::Error| {
         CommandError::usage(format!("cannot issue a certificate from the Secret {ca_secret}")).because(&error)
     };
+
     if api.find_secret(ca_secret).await?.is_none() {
         refuse_replacement(api.release, ca_secret, formed)?;
         let ca = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY).map_err(unusable)?;
         let data = json!({"tls.crt": ca.issued().certificate_pem, "tls.key": ca.issued().key_pem});
         api.create("secrets", ca_secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await?;
     }
+
     let ca = api.secret(ca_secret).await?;
     let (bundle, key) = (ca.text("tls.crt")?, ca.text("tls.key")?);
     let inputs = fingerprint(&format!("{bundle}{key}{}", hosts.join(",")));
     if api.find_secret(&tls.secret).await?.is_some_and(|secret| is_current(&secret, &inputs)) {
         return Ok(());
     }
+
     let issuer = CertificateAuthority::from_pem(bundle, key).map_err(unusable)?;
     if issuer.facts().matches_key(key) != Some(true) {
         return Err(CommandError::usage(format!(
             "in the Secret {ca_secret}, tls.key matches no certificate of tls.crt"
         )));
     }
+
     let request = NodeCertificateRequest::new("kvnode".parse().expect("invariant: a valid name"), hosts.clone());
     let issued = issuer.issue(&request).map_err(unusable)?;
     let data =

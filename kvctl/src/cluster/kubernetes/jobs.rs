@@ -43,11 +43,13 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
         record::save_desired(&api).await.map(|()| Outcome::Done)
     })
     .await?;
+
     if cancels_growth {
         // The old Job checks the record before each ring change, but may just have passed that check.
         session.ui.note("waiting: the previous revision may still be adding nodes");
         clock::sleep(RING_CHANGE_TIMEOUT).await;
     }
+
     let mut executor = StepExecutor::new(&api);
     repeat(session, release, async || {
         let outcome = shrink(&mut executor).await?;
@@ -114,14 +116,17 @@ async fn repeat(
                 line
             }
             Ok(Outcome::Waiting(reason)) => format!("waiting: {reason}"),
+            // A plain error may pass, so it is retried until the deadline. A refusal or a usage error ends the Job.
             Err(error) if error.exit() == Exit::Error => describe_failure(&error),
             Err(error) => return Err(error),
         };
+
         let limit = release.progress_deadline_seconds;
         if advanced_at.elapsed().as_secs() >= limit {
             return Err(CommandError::new(Exit::TimedOut, format!("no progress for {limit} s; still {line}"))
                 .hint("correct the cause and repeat helm upgrade, or run helm rollback"));
         }
+
         if line != logged {
             session.ui.note(&line);
             logged = line;
@@ -154,6 +159,7 @@ impl<'a> StepExecutor<'a> {
     ) -> Result<Outcome, CommandError> {
         let release = self.api.release;
         self.safe_since = self.safe_since.filter(|_| matches!(step, Step::Evict(_)));
+
         let line = match step {
             Step::Done => return Ok(Outcome::Done),
             Step::Wait(reason) => return Ok(Outcome::Waiting(reason)),
@@ -184,6 +190,7 @@ impl<'a> StepExecutor<'a> {
                 format!("deleted {}, which served no replica", pod.name)
             }
         };
+
         Ok(Outcome::Advanced(line))
     }
 
@@ -210,10 +217,12 @@ impl<'a> StepExecutor<'a> {
         observed: &ObservedRelease,
     ) -> Result<String, CommandError> {
         let (pod, ring) = observed.newest_ring().ok_or_else(|| CommandError::failed("no node reports the ring"))?;
+        // `steps` waits while a rebalance runs, so an unfinished change after this Job's own was aborted.
         if self.has_changed_ring && ring.change.is_some() {
             return Err(CommandError::new(Exit::Refused, "an operator aborted the rebalance")
                 .hint("repeat helm upgrade to resume it, or run helm rollback"));
         }
+
         let client = nodes.client(pod, RING_CHANGE_TIMEOUT)?;
         let request = RingChangeRequest { epoch: Some(ring.epoch), ..request };
         let preview = client.change_ring(&RingChangeRequest { dry_run: true, ..request.clone() }).await;
@@ -222,10 +231,12 @@ impl<'a> StepExecutor<'a> {
         if !obstacles.is_empty() {
             return Err(CommandError::failed(receivers::describe(&obstacles)));
         }
+
         // The requests above may have been slow, and a rollback may have started meanwhile.
         if record::load(self.api).await?.desired.as_ref() != Some(&self.api.release.nodes) {
             return Err(CommandError::failed("a later revision has other nodes"));
         }
+
         let begun = client.change_ring(&request).await.map_err(|error| retryable(&error))?;
         self.has_changed_ring = true;
         Ok(describe_change(&begun, &[]))

@@ -170,6 +170,7 @@ pub(super) async fn find_stale_credentials(
         (KEYRING, fingerprint(api.secret(&release.gossip.secret).await?.text("keyring")?)),
         (TOKENS, token_fingerprint(tokens.entries())),
     ];
+
     for pod in pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
         let metrics = nodes.client(pod, QUERY_TIMEOUT)?.metrics().await.unwrap_or_default();
         let stale = expected.iter().find(|(file, it)| loaded_fingerprint(&metrics, file) != Some(it.as_str()));
@@ -180,5 +181,6 @@ pub(super) async fn find_stale_credentials(
             return Ok(Some(format!("{} is replacing its peer connections", pod.name)));
         }
     }
+
     Ok(None)
 }

@@ -31,12 +31,14 @@ pub(super) async fn check(
             collision::check(session, api).await?;
         }
     }
+
     check_volumes(release, &api.list("statefulsets").await?)?;
     for (resource, objects) in &release.objects {
         for object in objects {
             api.validate(resource, object).await?;
         }
     }
+
     Ok(())
 }
 

@@ -87,15 +87,18 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
             (false, false) => Ok(Step::Wait(format!("no node responds, so {} cannot be removed", remove.join(", ")))),
         };
     };
+
     if let Some(step) = record_step(observed, ring) {
         return Ok(step);
     }
+
     let current = RecordedRing::from(ring);
     check_values(release, &current)?;
     let remove = difference(&current.nodes, &release.nodes);
     if !remove.is_empty() {
         return Ok(transfer_step(observed, ring).unwrap_or(Step::ChangeRing { add: Vec::new(), remove }));
     }
+
     // A removed pod that is still ready would count towards the smaller budget.
     let lags = |pod: &&ObservedPod| {
         let mut members = pod.ring.iter().flat_map(|ring| &ring.nodes).map(|node| &node.name).chain([&pod.name]);
@@ -117,9 +120,12 @@ pub(super) fn next_rollout_step<'a>(
         return Ok(Step::Wait("Kubernetes has not processed the StatefulSets".to_owned()));
     }
     check_single_cluster(release, observed)?;
+
+    // Deletion precedes the ring's steps, which could wait for ever for a pod that only the new template fixes.
     if let Some(pod) = outdated_pods(release, observed).find(|pod| serves_no_replica(pod, observed)) {
         return Ok(Step::Delete(pod));
     }
+
     let Some((_, ring)) = observed.newest_ring() else { return bootstrap_step(release, observed) };
     if let Some(step) = record_step(observed, ring) {
         return Ok(step);
@@ -128,15 +134,19 @@ pub(super) fn next_rollout_step<'a>(
     if !members.is_subset(&release.nodes) {
         return Err(omitted_nodes_error(&difference(&members, &release.nodes)));
     }
+
     if let Some(step) = transfer_step(observed, ring) {
         return Ok(step);
     }
+
+    // A node that an aborted rebalance was removing is added again, because this revision keeps it.
     let mut add = difference(&release.nodes, &members);
     add.extend(ring.change.iter().flat_map(|change| change.leaving.clone()));
     if !add.is_empty() || ring.change.is_some() {
         let silent = add.iter().find_map(|name| responding_pod(observed, name).err());
         return Ok(silent.map_or(Step::ChangeRing { add, remove: Vec::new() }, Step::Wait));
     }
+
     Ok(eviction_step(release, observed))
 }
 

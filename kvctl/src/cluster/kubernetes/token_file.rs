@@ -106,11 +106,14 @@ pub(super) fn next_entries(
             let terms = Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true));
             Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
         };
+
         let own = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
         let mut earlier = own.filter(|old| !is_in_a_secret(old)).peekable();
         let last_known = || earlier.next_if(|old| old.owner() == name).map(|old| old.hash);
         let current = secrets.hashes.get(name).copied().or_else(last_known);
         entries.extend(current.map(|hash| entry(name, hash, expiry)));
+
+        // An old token keeps its stored end if that is earlier, so a rewrite never extends its grace period.
         let grace_end = now.saturating_add(spec.grace_seconds);
         let mut owner = name.clone();
         for old in earlier {
@@ -121,6 +124,7 @@ pub(super) fn next_entries(
             }
         }
     }
+
     Tokens::parse(&tokens::text(&entries))
         .map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
     Ok(entries)

@@ -55,6 +55,7 @@ fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     let Ok(topology) = Topology::parse(saved.draft) else {
         return vec![DoctorCheck::new("state", CheckGrade::Fail, "cluster.json describes an invalid cluster")];
     };
+
     let rows = certificates::read_expiries(dir, topology.nodes().iter().map(|node| &node.name));
     let first = rows.iter().min_by_key(|row| row.days_left.unwrap_or(i64::MIN));
     let certificates = match first.map(|row| (row, row.days_left)) {
@@ -76,6 +77,8 @@ fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
         }
         None => DoctorCheck::new("certificates", CheckGrade::Unknown, "no certificates were found"),
     };
+
+    // `read_expiries` lists the CA first.
     let is_ca_expiring = rows.first().and_then(|ca| ca.days_left).is_some_and(|days| days < certificates::WARN_DAYS);
     let fix = if is_ca_expiring { "kvctl certs rotate-ca" } else { "kvctl certs renew" };
     vec![certificates.with_fix(fix), check_binaries(dir, &topology)]

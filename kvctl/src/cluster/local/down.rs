@@ -40,10 +40,12 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
         let what = format!("This deletes all data of {}", dir.cluster());
         session.ui.confirm(&what, dir.cluster().as_str())?;
     }
+
     let lock = dir.lock()?;
     // Another kvctl may have added or restarted nodes until now, especially during the prompt.
     let (_, _, topology) = target::load_existing(session, request)?;
     let running = running_nodes(&dir, &topology);
+
     let progress = session.ui.progress();
     let stops = running.iter().map(|(node, record)| stop(&dir, node, record, down.grace, &progress));
     let mut document = DownReport {
@@ -61,9 +63,11 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
             Err(error) => failure = Some(error),
         }
     }
+
     if let Some(failure) = failure {
         return Err(failure);
     }
+
     delete_process_records(&dir, &topology);
     if down.delete_data {
         dir.remove(&lock)?;
@@ -72,6 +76,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, down: &Down
         contexts.save(&session.settings.state_dir)?;
     }
     drop(lock);
+
     print_report(session, &document)
 }
 
@@ -89,6 +94,7 @@ pub(super) async fn stop(
     if !matches!(record.presence(), ProcessStatus::Runs { .. }) {
         return Ok(StopOutcome::WasNotRunning);
     }
+
     let task = progress.task(format!("zone {}  {}", node.zone, node.name));
     let name = node.name.as_str();
     let outcome = match launch::stop(name, record, grace, |what| task.waiting(what)).await {
@@ -106,6 +112,7 @@ pub(super) async fn stop(
         }
         Err(error) => return Err(error.into()),
     };
+
     // Delete the process record, or the node would be reported as crashed.
     drop(std::fs::remove_file(dir.process_file(&node.name)));
     Ok(outcome)

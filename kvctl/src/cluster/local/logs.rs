@@ -50,9 +50,11 @@ pub(crate) async fn run(
     // Audit lines are rare, so both files of a log are searched in full.
     let window = if logs.audit { 2 * log_file::MAX_LOG_BYTES + TAIL_BYTES } else { TAIL_BYTES };
     let mut sources: Vec<LogTail> = nodes.iter().map(|name| LogTail::new(name, dir.log_file(name), window)).collect();
+
     let mut read = || read_all(&mut sources).into_iter().filter(|line| logs.matches(line)).collect::<Vec<LogLine>>();
     let mut lines = read();
     lines.drain(..lines.len().saturating_sub(logs.tail));
+
     if logs.follow {
         session.interruption.end_quietly();
     }

@@ -28,11 +28,14 @@ pub(super) async fn find(
     if !saved.is_some_and(|saved| saved.formed) || stores.any(|store| store.try_exists().unwrap_or(true)) {
         return Ok(None);
     }
+
     let clients = NodeClients::new(dir, topology)?;
     let responses = join_all(clients.all().map(|(_, client)| client.health())).await;
     let Some(health) = responses.into_iter().flatten().find(|health| health.epoch > 0) else {
         return Ok(Some(LostData::new(dir, &format!("no node has a store in {}", dir.root().display()))));
     };
+
+    // The memory engine keeps no store on disk, so none is missing.
     if health
         .nodes
         .iter()
@@ -41,6 +44,7 @@ pub(super) async fn find(
     {
         return Ok(None);
     }
+
     let message =
         format!("the stores of {} were deleted, and only its running nodes still have the data", dir.cluster());
     Err(CommandError::new(Exit::Refused, message)

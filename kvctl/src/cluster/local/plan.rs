@@ -87,6 +87,7 @@ fn show(
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(&target.topology));
     let unchanged = process_plan.is_empty() && reshape.is_empty();
     let taken: Vec<String> = port_conflicts(target, process_plan).iter().map(ToString::to_string).collect();
+
     if session.is_machine_readable() {
         session.ui.json(&LocalPlanReport {
             cluster: target.dir.cluster().as_str(),
@@ -106,6 +107,7 @@ fn show(
             (true, false) => ("CHANGES", removal.as_str()),
             (false, _) => (verdict, rest),
         };
+
         let tone = match (unchanged, process_plan.blockers.is_empty()) {
             (true, _) => Tone::Good,
             (false, true) => Tone::Warning,
@@ -116,6 +118,7 @@ fn show(
             session.ui.line(format!("  {line}"))?;
         }
     }
+
     Ok(if unchanged { Exit::Ok } else { Exit::Findings })
 }
 

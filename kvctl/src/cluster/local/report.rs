@@ -55,6 +55,7 @@ fn render_report(
         pluralize(nodes, "node"),
         pluralize(zones, "zone")
     );
+
     let endpoint = context.endpoints.first().cloned().unwrap_or_default();
     text.push_str(&format!(
         "  use it    curl --cacert {} -H \"Authorization: Bearer $(cat {})\" -X PUT -d world {endpoint}/v1/kv/hello\n            kvctl kv get hello\n",

@@ -56,6 +56,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     if up.dry_run {
         return plan::preview(session, &target).await;
     }
+
     save_context::check_writable(session, target.dir.cluster().as_str())?;
     let lock = target.dir.prepare()?;
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
@@ -63,12 +64,14 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
         lost.require_consent(session)?;
     }
+
     let is_renewed = renew_certificates(session, &target).await?;
     let process_plan = plan::make_plan(&target).await;
     refuse_blocked(&process_plan)?;
     let reshape = target.preview_resize().await;
     let name = target.dir.cluster().to_string();
     reshape.show_and_confirm(session, &name)?;
+
     if process_plan.is_empty() && reshape.is_empty() {
         // A different storage engine or certificate lifetime affects no running node.
         let desired = (target.desired.draft().engine, target.desired.draft().certificate_days);
@@ -81,14 +84,17 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
         save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
         return report::print_up_report(session, &target, is_renewed, began);
     }
+
     let binary = find_binary(session, &target, request, up)?;
     refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
+
     let restarts =
         process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
     let default_timeout = DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX);
     let deadline = UpDeadline::new(began, up.timeout, default_timeout);
     let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
     run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
+
     target.topology = target.desired.clone();
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
     report::print_up_report(session, &target, true, began)
@@ -185,18 +191,22 @@ impl LocalUpRun<'_> {
         if given_binary.is_some() {
             saved.set_program(binary.to_owned());
         }
+
         // Save first, so that a non-empty cluster directory always has a cluster.json.
         dir.save(&saved)?;
         secrets::ensure(dir, topology, saved.formed)?;
         if remembered.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());
         }
+
         let mut clients = NodeClients::new(dir, topology)?;
         let work: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
         // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
         for (_, node) in work.iter().filter(|(action, _)| starts_process(action)) {
             launch::prepare_node_files(node, dir)?;
         }
+
+        // The other nodes start first, because a serving node restarts only while all others serve.
         let settings = LaunchSettings { binary, saved: &saved };
         let (restarts, others): (Vec<_>, Vec<_>) =
             work.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
@@ -204,6 +214,7 @@ impl LocalUpRun<'_> {
         let mut started: Vec<StartedNode> = try_join_all(others).await?.into_iter().flatten().collect();
         let restarts = restarts.into_iter().map(|(_, node)| node).collect();
         self.restart(restarts, &settings, &mut clients, &mut started).await?;
+
         if !saved.formed {
             return self.bring_into_service(&mut saved, &clients, &mut started).await;
         }
@@ -221,20 +232,26 @@ impl LocalUpRun<'_> {
         let task = self.progress.task("members");
         self.deadline.wait(started, &task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
         drop(task);
+
         let staying = NodeClients::new(dir, desired)?;
         self.startup(&staying).replace_lost_ring(self.session, dir, clients).await?;
+
         let leaving = self.target.leaving();
         let shapes = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
         let reshaping = RingResizer { desired_ring: shapes, progress: &self.progress, deadline: self.deadline.fixed() };
         reshaping.converge().await?;
+
+        // The time that was spent on copying data does not count against the default timeout.
         self.deadline.renew(clock::monotonic_now());
         self.bring_into_service(saved, &staying, started).await?;
+
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, dir.cluster().as_str(), save_context::local_context(dir, desired))?;
         for node in &leaving {
             reshaping.await_safe_to_stop(&node.name).await?;
             self.remove_node(node, saved).await?;
         }
+
         saved.reshape(desired.draft(), desired.draft());
         Ok(dir.save(saved)?)
     }
@@ -291,6 +308,7 @@ impl LocalUpRun<'_> {
             }
             ProcessAction::Start => {}
         }
+
         let task = self.task(node);
         let begun = clock::monotonic_now();
         let mut started = Vec::new();
@@ -303,6 +321,7 @@ impl LocalUpRun<'_> {
                 () = await_exit(record) => {}
             }
         }
+
         if starts_process(action) || awaited.is_some() {
             started.push(self.start(node, settings)?);
         }

@@ -69,6 +69,7 @@ pub(super) fn grafana_json() -> Value {
             "options": { "colorMode": "background", "graphMode": "none" },
         })
     });
+
     let charts = CHARTS.iter().enumerate().map(|(at, (title, unit, label, query))| {
         let (width, row) = (GRID_COLUMNS / CHARTS_IN_A_ROW, at / CHARTS_IN_A_ROW);
         let (x, y) = (at % CHARTS_IN_A_ROW * width, STAT_HEIGHT + row * CHART_HEIGHT);
@@ -80,6 +81,7 @@ pub(super) fn grafana_json() -> Value {
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 } },
         })
     });
+
     let finished = |(mut panel, id): (Value, u32)| {
         panel["id"] = json!(id);
         panel["datasource"] = json!({ "type": "prometheus", "uid": "${source}" });

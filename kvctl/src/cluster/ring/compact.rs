@@ -50,13 +50,17 @@ pub(crate) async fn run(
         return Err(CommandError::new(Exit::Findings, reason).hint("when all nodes are up, run: kvctl compact"));
     }
     if reclaims {
+        // The result is unused: the call refuses a node that cannot reclaim, before any work starts.
         reclaim::running_reclaims(&clients).await?;
     }
+
     let before = try_join_all(clients.iter().map(|(_, client)| fetch_tombstone_status(client))).await?;
     let Some((_, first)) = clients.first() else {
         return Err(CommandError::new(Exit::Findings, "no node is in the ring yet").hint("kvctl cluster status"));
     };
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
+
+    // GC needs every node to store the writes that it missed, so a node with a full disk reclaims space first.
     let (mut early, mut failures) = (vec![None; clients.len()], Vec::new());
     for (node, store) in clients.iter().zip(&mut early).filter(|_| reclaims) {
         if is_full(&node.1.cluster().await?.this_node) {
@@ -64,8 +68,10 @@ pub(crate) async fn run(
             *store = reclaim::run(session, &clients, node, deadline).await?.inspect_err(|it| session.ui.note(it)).ok();
         }
     }
+
     let up_to = first.compact().await?.up_to_micros;
     let after = await_gc(&clients, up_to, deadline, &session.ui.progress().task("tombstone GC")).await?;
+
     let mut nodes = Vec::new();
     for (index, node) in clients.iter().enumerate() {
         let mut store = early[index];
@@ -78,6 +84,7 @@ pub(crate) async fn run(
         let (tombstones_before, tombstones) = (before[index].tombstones, after[index].tombstones);
         nodes.push(NodeCompaction { name: node.0.clone(), tombstones_before, tombstones, store });
     }
+
     if failures.is_empty() {
         Ok(nodes)
     } else {
@@ -119,9 +126,11 @@ async fn await_gc(
                 blocking.push(name.clone());
             }
         }
+
         let Some(late) = known.iter().position(|it| it.is_none_or(|it| it.forgotten_up_to_micros < up_to)) else {
             return Ok(known.into_iter().flatten().collect());
         };
+
         if !blocking.is_empty() {
             let reason = format!("tombstone GC cannot finish while the disk is full on {}", blocking.join(", "));
             let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
@@ -132,6 +141,7 @@ async fn await_gc(
             let reason = format!("{name} is still removing tombstones and continues in the background");
             return Err(CommandError::new(Exit::TimedOut, reason).hint("to keep waiting: kvctl compact"));
         }
+
         task.waiting(&format!("{name} to drop its tombstones"));
         clock::sleep(POLL_INTERVAL).await;
     }

@@ -58,6 +58,7 @@ pub(crate) async fn request_ring_change(
     if matches!(change, NodeOperation::Undrain) && !options.dry_run {
         members::stop_draining(session, &client, node).await?;
     }
+
     let mut request = RingChangeRequest { accept_risk, ..RingChangeRequest::default() };
     let done = match change {
         NodeOperation::Drain => {
@@ -82,6 +83,7 @@ pub(crate) async fn request_ring_change(
             format!("{by} replaced {node}, which has left the ring and can be stopped")
         }
     };
+
     let (response, stage) = rebalance::run(session, &client, request, options).await?;
     Ok((response, stage, done))
 }

@@ -52,6 +52,7 @@ pub(crate) async fn run(
     let is_moving = ring.change.as_ref().is_some_and(|change| !change.held);
     let obstacles = fetch_receiver_obstacles(client, &preview).await?;
     let text = describe_change(&preview, &obstacles);
+
     if options.dry_run {
         let pending = preview.moves > 0 || is_moving;
         return Ok((preview, RebalanceStage::Previewed { pending, text }));
@@ -59,15 +60,18 @@ pub(crate) async fn run(
     if !obstacles.is_empty() && !request.accept_risk {
         return Err(obstacles_error(&obstacles, &ring));
     }
+
     // Repeating the command is no general advice: `node replace` would look for another spare node.
     session.interruption.set_abort_hint("the nodes finish a ring change by themselves; to follow it: kvctl ring show");
     session.ui.note(text);
+
     let progress = session.ui.progress();
     let deadline = options.timeout.map(|timeout| clock::monotonic_now() + timeout);
     let watch = RingChangeMonitor { client, progress: &progress, deadline };
     // The preview holds only for its epoch. If the same change is already in progress, nothing new starts.
     let epoch = (!is_moving).then_some(preview.epoch);
     let begun = watch.begin(&RingChangeRequest { epoch, ..request }).await?;
+
     if options.no_wait {
         let done = begun.moves == 0 && !is_moving;
         return Ok((begun, RebalanceStage::Started { done }));

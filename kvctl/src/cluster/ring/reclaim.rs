@@ -84,6 +84,7 @@ async fn await_reclaim(
             Err(error) if last_response.elapsed() >= MAX_SILENCE => return Err(error.into()),
             Err(_) => {}
         }
+
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
             let reason = format!("{name} is still rewriting its store and continues in the background");
             return Err(CommandError::new(Exit::TimedOut, reason).hint(RESUME_HINT));

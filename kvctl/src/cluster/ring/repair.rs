@@ -74,6 +74,7 @@ async fn repair_node(
         }
         result => result?,
     };
+
     let mut last_response = clock::monotonic_now();
     loop {
         let Ok(cluster) = client.cluster().await else {
@@ -84,15 +85,19 @@ async fn repair_node(
             continue;
         };
         last_response = clock::monotonic_now();
+
         // In a container the process id is always 1, and old releases report no start time.
         if cluster.this_node.started != before.started || cluster.this_node.pid != before.pid {
             // The node restarted and lost the repair request.
             return Ok(None);
         }
+
+        // A lower number belongs to a repair that began before this request.
         let now = cluster.this_node.repair.unwrap_or_default();
         if now.number >= requested && !now.running {
             return Ok(Some(NodeRepair { name: name.to_owned(), repair: now }));
         }
+
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
             let done = format!(
                 "{name} has compared {} of {} partitions and continues in the background",

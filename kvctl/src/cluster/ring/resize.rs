@@ -188,6 +188,7 @@ impl ResizePlan {
             add: add.map(|(name, zone)| (name.to_string(), zone.to_string())).collect(),
             remove: remove.cloned().collect(),
         };
+
         let under_way = ring.change.as_ref().is_some_and(|change| change.held || !change.moving.is_empty());
         let foreseen = (options != ForecastOptions::default())
             .then(|| predict_ring_change(ring, partitions, &options))
@@ -196,6 +197,7 @@ impl ResizePlan {
             Ok(change) => (change, None),
             Err(reason) => (None, Some(reason)),
         };
+
         Self {
             add: options.add.into_iter().map(|(name, _)| name).collect(),
             remove: options.remove,
@@ -332,20 +334,25 @@ impl RingResizer<'_> {
             };
             let client = self.live_member_client(&clients, &ring)?;
             let watch = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
+
             // First wait for a running rebuild, or for a change that another command started.
             if ring.change.as_ref().is_some_and(|change| !change.held) {
                 watch.await_stable(None).await?;
                 continue;
             }
+
             let leaving = self.desired_ring.leaving_names();
             let ResizePlan { add, remove, under_way, change, .. } =
                 ResizePlan::between(desired, leaving, &ring, &partitions);
             if add.is_empty() && remove.is_empty() && !under_way {
                 return Ok(());
             }
+
             if let Some(change) = change.as_ref().filter(|_| !accept_risk) {
                 refuse_unfit_receivers(change, &clients).await?;
             }
+
+            // To the nodes, `accept_risk` means a ring that cannot survive the loss of a zone.
             let accept_risk = accept_risk || accept_zone_outage;
             let request = RingChangeRequest { add, remove, accept_risk, ..RingChangeRequest::default() };
             let begun = watch.begin(&request).await?;

@@ -82,12 +82,15 @@ impl AcceptanceRules {
         subject: &VerifySubject,
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
+        // `waive::apply` makes an expired waiver a finding. In a check of a plan's changes it is only a note.
         let (now, mut waivers) = (files::now_rfc3339(), subject.waivers().to_vec());
         let is_expired =
             |waiver: &mut Waiver| self.only_changes && Day::parse(&now).is_some_and(|day| day > waiver.until);
         for Waiver { check, resource, until, .. } in waivers.extract_if(.., is_expired) {
             notes.push(format!("the waiver of {check} for {} expired on {until}", resource.as_deref().unwrap_or("*")));
         }
+
+        // Most waivers and baseline entries match none of a plan's changes, so the notes on unused ones are dropped.
         let notes = if self.only_changes { &mut Vec::new() } else { notes };
         if !waivers.is_empty() {
             let waived = waive::apply(report, &waivers, &now).map_err(|error| {
@@ -106,11 +109,13 @@ impl AcceptanceRules {
             note_unused(notes, what, unused.collect());
             report = waived.report;
         }
+
         if let Some(baseline) = &self.baseline {
             let compared = baseline::compare(report, baseline);
             note_unused(notes, "the baseline's findings", compared.stale);
             report = compared.report;
         }
+
         Ok(report)
     }
 }

@@ -65,6 +65,7 @@ impl AllGroupsScope {
             return Err(CommandError::usage("a snapshot or a local cluster does not hold all security groups")
                 .hint("use --from live, --from terraform-plan FILE or --from terraform-state FILE"));
         }
+
         let mut account = Self {
             policy: GroupPolicy::default(),
             warnings: Vec::new(),
@@ -74,6 +75,7 @@ impl AllGroupsScope {
             region: verify.region.clone(),
             profile: None,
         };
+
         if let Some(path) = &verify.file {
             let text = if is_stdin(path) { read_stdin()? } else { read(path, spec::MAX_BYTES)? };
             let parsed = spec::parse_policy(&text);
@@ -88,6 +90,7 @@ impl AllGroupsScope {
                 account.profile.clone_from(&network.draft().profile);
             }
         }
+
         Ok(account)
     }
 
@@ -129,6 +132,7 @@ impl AllGroupsScope {
             let noun = if *expected == SnapshotSource::TerraformPlan { "plan" } else { "state" };
             input_notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
         }
+
         for unit in units {
             let dirs: Vec<SourceDir> = unit.dirs.iter().filter_map(|dir| SourceDir::open(dir)).collect();
             let candidates: Vec<&dyn SourceFiles> = dirs.iter().map(|dir| dir as &dyn SourceFiles).collect();
@@ -141,10 +145,12 @@ impl AllGroupsScope {
                 None => groups,
             });
         }
+
         let AllGroups { mut inventory, taken, has_source_files, mut notes, unparsed, .. } =
             merged.expect("invariant: an input has at least one unit");
         notes.splice(..0, input_notes);
         inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
+
         if let Some(place) = unparsed.first()
             && self.source_dir.is_some()
             && !has_any_source
@@ -163,6 +169,7 @@ impl AllGroupsScope {
             ))
             .hint("give --source-dir the directory in which Terraform ran"));
         }
+
         if !has_source_files
             && unparsed.is_empty()
             && inventory.groups.iter().any(|one| one.is_unidentified || !one.possible_rules.is_empty())
@@ -172,6 +179,7 @@ impl AllGroupsScope {
         if inventory.groups.is_empty() {
             notes.push(format!("{} has no security groups or rules", input::name(path)));
         }
+
         Ok(GroupsObservation { inventory, scope: String::new(), taken, calls: 0, notes })
     }
 }

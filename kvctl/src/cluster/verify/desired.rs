@@ -26,8 +26,10 @@ pub(super) fn resources_for_snapshot(
     let binary = snapshot.artifact_sha256();
     let (is_reported, has_binary) = (account != NO_ACCOUNT, binary.is_some());
     let inputs = DesiredInputs { account, artifact_sha256: binary.unwrap_or_default() };
+
     let mut desired = desired::resources(network, &inputs);
     desired::accept_earlier_alarms(&mut desired, snapshot.observed.found.iter().map(|found| &found.spec));
+
     // Another release of kvctl may have deployed the cluster, with another boot script and thus other user data.
     let boot_script = scripts::BOOT.sha256();
     let has_script = snapshot
@@ -42,6 +44,7 @@ pub(super) fn resources_for_snapshot(
     if !is_reported || !has_binary || !has_script {
         ignore_user_data(&mut desired, &snapshot.observed);
     }
+
     desired
 }
 

@@ -83,6 +83,7 @@ async fn fix_findings(
     let mut run = FixRun { session, target, subject, rules, repairer: DriftRepairer::begin(command).await? };
     let first = run.evaluate().await?;
     show(session, &first);
+
     refuse_foreign(&first.repair.plan)?;
     if first.other_ports {
         let message = "the nodes run with different ports than cluster.yaml specifies; security groups and network ACLs for the \
@@ -92,13 +93,16 @@ async fn fix_findings(
              --accept-outage",
         ));
     }
+
     if verify.dry_run || first.repair.plan.steps.is_empty() {
         output::print_report(session, &first.document)?;
         return Ok(acceptance::findings_exit_code(&first.document, verify.fail_on));
     }
+
     target.confirm_change(session)?;
     let file = verify.undo_file.clone().unwrap_or_else(|| default_undo_file(target, &first.snapshot.taken));
     let last = run.repair(first, &file).await?;
+
     session.ui.note(format!("to undo: kvctl verify --undo {}", file.display()));
     output::print_report(session, &last.document)?;
     Ok(acceptance::findings_exit_code(&last.document, verify.fail_on))
@@ -218,7 +222,9 @@ impl FixRun<'_> {
         let mut undo = UndoLog::new(first.document.cluster.clone(), self.repairer.account().to_owned());
         let mut last = first;
         let mut denied: BTreeMap<String, CommandError> = BTreeMap::new();
+
         for _ in 0..shown.len() + SPARE_STEPS {
+            // Each step is followed by a new plan, which may contain steps that the operator has not confirmed.
             let next = last
                 .repair
                 .plan
@@ -229,6 +235,7 @@ impl FixRun<'_> {
             if self.session.interruption.is_requested() {
                 return Err(stopped_error("interrupted; the step in progress was finished", file));
             }
+
             undo.records.extend(next.steps.iter().filter_map(|step| UndoRecord::of(step, &last.snapshot.observed)));
             // Make the undo record durable before the step changes anything.
             files::write(file, &undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?)?;
@@ -240,6 +247,7 @@ impl FixRun<'_> {
             }
             last = self.evaluate_after_step(&last, file).await?;
         }
+
         if !denied.is_empty() {
             let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
             let left = last.repair.plan.listing();
@@ -250,6 +258,7 @@ impl FixRun<'_> {
             .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
             .hint(format!("to undo: kvctl verify --undo {}", file.display())));
         }
+
         if last.repair.plan.steps.is_empty() {
             return Ok(last);
         }

@@ -75,14 +75,17 @@ pub(super) async fn read_units(
         }
         return Ok(units);
     }
+
     let cached = if is_stdin(path) || path.exists() { None } else { terragrunt::cached_plan(path) };
     let path = cached.as_deref().unwrap_or(path);
     let dirs = configuration_dirs(path, source_dir);
     let text = read_terraform(session, path, &dirs).await?;
+
     let documents = split_documents(&text);
     if documents.len() < 2 {
         return Ok(vec![UnitInput { name: String::new(), path: path.to_owned(), text, dirs }]);
     }
+
     // `run --all -- show -json` does not say which unit each document is from.
     let dirs: Vec<PathBuf> =
         terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(dirs).collect();

@@ -264,6 +264,7 @@ impl VerifySubject {
                         load_terraform_file(session, path, &target.network, &SnapshotSource::TerraformState).await?
                     }
                 };
+
                 let pinned = target.pinned.as_ref().map(|place| place.account.as_str());
                 let desired = desired::resources_for_snapshot(&target.network, pinned, &snapshot);
                 let (taken, calls) = (snapshot.taken.clone(), snapshot.calls);

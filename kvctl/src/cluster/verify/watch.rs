@@ -55,10 +55,12 @@ pub(super) async fn run(
     if !subject.is_live() || verify.interval < MIN_INTERVAL {
         return Err(CommandError::usage("--watch needs a live or local cluster and an interval of at least 1s"));
     }
+
     session.interruption.end_orderly();
     let mut last = rules.evaluate(subject, &subject.observe(session).await?)?.document;
     let mut exit = acceptance::findings_exit_code(&last, verify.fail_on);
     print_initial(session, &last)?;
+
     while !session.ui.is_output_closed() && !is_interrupted_within(session, verify.interval).await {
         let observation = tokio::select! {
             observation = subject.observe(session) => observation,
@@ -76,6 +78,7 @@ pub(super) async fn run(
             }
         }
     }
+
     if session.settings.form == OutputFormat::Jsonl {
         last.exit_code = exit as u8;
         output::print_end_event(session, &last)?;

@@ -204,6 +204,7 @@ impl AwsTarget {
         ClusterDir::ensure_dir(self.dir.root())?;
         let place = self.location(caller, engine);
         state_dir::save_location(&self.state_entry, &place)?;
+
         // Save every derived address, so that adding zones later changes none of them.
         let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
             .unwrap_or_else(|_| self.network.clone());
@@ -211,6 +212,7 @@ impl AwsTarget {
         let path = saved_spec_file(&self.dir);
         write_private(&path, text.as_bytes())
             .map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
+
         let context = ClusterContext {
             provider: "aws".to_owned(),
             cluster: self.state_entry.label.clone(),

@@ -74,13 +74,16 @@ pub(crate) async fn place_in_vpc(
     let Some(id) = requested.vpc_id().filter(|_| purpose != PlacementPurpose::Inspect || !requested.is_placed()) else {
         return Ok(target);
     };
+
     let connected = target.connect_without_binary(session).await?;
     let mut vpc = fetch_vpc_layout(&connected, requested, id).await?;
     if purpose == PlacementPurpose::Inspect {
+        // An inspection launches nothing, so a taken address or a full subnet must not fail the placement.
         vpc.taken.clear();
         vpc.subnets.iter_mut().for_each(|subnet| subnet.free = u32::MAX);
     }
     let mut network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
+
     let is_fixed = |address: std::net::Ipv4Addr| {
         vpc.nodes.values().any(|own| *own == address)
             || requested.existing().zones.values().any(|zone| zone.addresses.contains(&address.to_string()))
@@ -90,6 +93,7 @@ pub(crate) async fn place_in_vpc(
         Some((node.name.to_string(), network.subnet_ids(zone)?.0))
     });
     let (names, subnets): (Vec<String>, Vec<&str>) = new.unzip();
+
     match purpose {
         _ if names.is_empty() => {}
         PlacementPurpose::ApplySaved => {
@@ -105,6 +109,7 @@ pub(crate) async fn place_in_vpc(
             "{id} is shared, so the addresses of new nodes are provisional until `up` asks EC2 for free ones"
         )),
         PlacementPurpose::Apply if vpc.is_shared => {
+            // The interfaces of other accounts are invisible in a shared VPC, so only EC2 can pick a free address.
             session.ui.confirm(
                 &format!("To find free addresses, this creates and deletes network interfaces in {id}"),
                 target.name.as_str(),
@@ -120,6 +125,7 @@ pub(crate) async fn place_in_vpc(
         }
         PlacementPurpose::Inspect | PlacementPurpose::Plan | PlacementPurpose::Apply => {}
     }
+
     Ok(AwsTarget { network, ..target })
 }
 

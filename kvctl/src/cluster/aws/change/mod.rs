@@ -81,19 +81,25 @@ impl<'a> NodeChange<'a> {
         let existing = target.network.existing().clone().with_leaving(&existing);
         let maintenance =
             &Box::pin(MaintenanceReport::read(connected.cloud.clients(), &target.network, observed)).await;
+
+        // The planner adds the instances of `--refresh-image` to `origin`. `unrefreshed` tells them from earlier ones.
         let unrefreshed = NodeTransition::between(&origin, &target.network, observed).origin.images;
         let discarded =
             Box::pin(RepairPlanner { session, target, connected, observed, maintenance, request }.plan(&mut origin))
                 .await?;
+
+        // A discarded instance is still observed, but it is terminated before the other stages run.
         let mut transition = NodeTransition::between(&origin, &target.network, observed);
         for nodes in [&mut transition.absent, &mut transition.outdated] {
             nodes.retain(|node| !discarded.instances.contains(node));
             nodes.extend_from_slice(&discarded.instances);
         }
+
         let handled = [&transition.outdated[..], &transition.leaving].concat();
         for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&handled)) {
             session.ui.note(notice.to_string());
         }
+
         let mut preview = NodeChangePreview::new((&origin, &existing), &transition, target, connected);
         preview.abandon =
             transition.abandoned(&origin, |node| !observed.can_serve(node) || maintenance.is_broken(node));
@@ -101,6 +107,7 @@ impl<'a> NodeChange<'a> {
         let rolls = !preview.replace.is_empty() || replace::nodes_in_progress(&target.dir)?.is_some();
         let refreshed = transition.origin.images.keys().filter(|id| !unrefreshed.contains_key(*id)).cloned().collect();
         let mut change = Self { session, target, transition, existing, rolls, refreshed, preview };
+
         let healthy =
             observed.of(Kind::TargetRegistration).filter(|one| one.condition == ResourceStatus::Ready).count();
         // A running but unhealthy node may be outside the ring: it was decommissioned, or never joined.
@@ -114,10 +121,12 @@ impl<'a> NodeChange<'a> {
             }
             change.transition.origin.ring_unsettled |= change.preview.ring.is_some();
         }
+
         if change.is_pending() {
             change.preview.obstacle =
                 staging_obstacle(&change.transition, &change.existing, connected, observed).or(change.preview.obstacle);
         }
+
         Ok(change)
     }
 
@@ -163,10 +172,12 @@ impl<'a> NodeChange<'a> {
         if let Some(ring) = &self.preview.ring {
             ring.check_allowed(self.session)?;
         }
+
         if saved && self.is_pending() {
             self.preview.obstacle = Some("a saved plan cannot be applied in stages; omit --plan".to_owned());
         }
         self.check_repairs(accept_outage)?;
+
         // An outage that was accepted for a repair does not extend to the healthy instances of an unfinished roll.
         // That holds even if the repair needs none, as when its command is repeated after an interruption.
         let is_for_repair = self.is_staged() && !self.preview.discard.instances.is_empty();
@@ -175,6 +186,7 @@ impl<'a> NodeChange<'a> {
             self.preview.replace.clear();
             return Ok(());
         }
+
         if self.is_staged()
             && !self.changes_ring()
             && !self.preview.replace.is_empty()
@@ -183,6 +195,7 @@ impl<'a> NodeChange<'a> {
         {
             self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
         }
+
         let refusal = match (self.outage(plan), &self.preview.obstacle) {
             (Some(outage), _) => failure::from_outage(&outage),
             (None, Some(_)) if self.changes_ring() || transition_file(self.target).exists() => {

@@ -63,6 +63,7 @@ impl fmt::Display for NodeChangePreview {
         if let Some(why) = &self.obstacle {
             return line("at once", format!("the change is applied all at once, and the ring is not changed: {why}"));
         }
+
         let DiscardedResources { instances, volumes, outage, .. } = &self.discard;
         if !instances.is_empty() {
             line("repairs", format!("{} with new instances; the old ones are terminated first", names(instances)))?;
@@ -76,6 +77,7 @@ impl fmt::Display for NodeChangePreview {
         if let Some(why) = outage {
             line("outage", format!("{why}; requires --accept-outage"))?;
         }
+
         if !self.abandon.is_empty() {
             line("down", format!("{} will not be started; the other replicas supply the data", names(&self.abandon)))?;
         }
@@ -88,6 +90,7 @@ impl fmt::Display for NodeChangePreview {
                 format!("volumes and keys of {}, once the other nodes hold their data", names(&self.retire)),
             )?;
         }
+
         if !self.replace.is_empty() {
             line(
                 "replaces",
@@ -100,6 +103,7 @@ impl fmt::Display for NodeChangePreview {
                     .to_owned(),
             )?;
         }
+
         match self.monthly_difference.filter(|difference| difference.abs() >= 1.0) {
             Some(difference) => line("cost", format!("{difference:+.0} USD a month from this change")),
             None => Ok(()),

@@ -54,6 +54,8 @@ impl NodeChange<'_> {
         let abandoned = &self.preview.abandon;
         let discarded =
             self.discard(command, abandoned, abandoned, engine.timeout().min(ABANDONED_TIMEOUT), UP_COMMAND).await;
+
+        // The stage runs even if an abandoned node was not deleted, because that may take hours in a dead zone.
         let is_fatal = |error: &CommandError| {
             scope.retired.is_empty() || matches!(error.exit(), Exit::Interrupted | Exit::Credentials)
         };
@@ -61,10 +63,12 @@ impl NodeChange<'_> {
             Err(error) if is_fatal(&error) => return Err(error),
             discarded => Box::pin(engine.apply_stage(command, scope)).await.and(discarded),
         };
+
         let Err(error) = applied else { return Ok(StagesOutcome::Complete) };
         if is_fatal(&error) || !self.detach_retired_zones(command, engine.timeout()).await? {
             return Err(error);
         }
+
         self.session.ui.warn(format!(
             "warning: the ring no longer has {}, but not all resources could be deleted: {}\n\
              they cost money until they are; to try again: {UP_COMMAND}",

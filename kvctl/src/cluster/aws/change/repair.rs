@@ -69,6 +69,7 @@ impl RepairPlanner<'_> {
         if !observed.unseen.is_empty() {
             return Ok(discarded);
         }
+
         if request.refresh_image {
             origin.refresh_image(&self.latest_image().await?, observed);
         }
@@ -76,12 +77,14 @@ impl RepairPlanner<'_> {
         if named.is_empty() {
             return Ok(discarded);
         }
+
         let observation = observe_nodes(self.session, self.target).await?;
         let health = NodeHealthSets::of(&observation);
         for node in named {
             if request.volumes.contains(&node) {
                 discarded.volumes.push(node.clone());
             } else if !health.unwell.contains(&node) {
+                // A healthy node can be drained, so a roll replaces its instance.
                 origin.replaced.extend(observed.of_node(Kind::Instance, &node).map(|found| found.id.clone()));
                 continue;
             }
@@ -89,10 +92,12 @@ impl RepairPlanner<'_> {
                 discarded.instances.push(node);
             }
         }
+
         discarded.needs_quorum = self.needs_quorum(&observation, &discarded.volumes);
         if discarded.needs_quorum {
             refuse_data_loss(self.target, &observation, &discarded.volumes)?;
         }
+
         // EC2's status checks decide only if no peer can report on the node.
         let may_serve = |node: &NodeName| {
             observed.can_serve(node)
@@ -102,6 +107,7 @@ impl RepairPlanner<'_> {
         if discarded.instances.iter().any(may_serve) {
             discarded.outage = describe_missing_quorum(&observation, &discarded.instances);
         }
+
         Ok(discarded)
     }
 

@@ -44,6 +44,8 @@ pub(super) async fn preview(
     if running.is_empty() {
         return Ok(None);
     }
+
+    // Only a release that cannot change its ring answers the history request with 404.
     let clients = tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?;
     let histories = join_all(clients.all().map(|(_, client)| client.ring_history())).await;
     let mut problems = histories.iter().filter_map(|history| history.as_ref().err()?.problem());
@@ -51,6 +53,7 @@ pub(super) async fn preview(
         let message = "nodes run a release whose ring cannot be changed; first: kvctl rolling-restart --upgrade PATH";
         return Err(CommandError::failed(message));
     }
+
     let Some(reshape) = ResizePlan::try_observe(&desired_ring(target, &clients, &transition.leaving)).await else {
         return Err(match silent.is_empty() {
             true => CommandError::failed("no node reports the ring; see: kvctl logs"),
@@ -75,11 +78,13 @@ pub(super) async fn converge(
     nodes
         .extend(interim.network.nodes().iter().filter(|node| leaving.contains(&node.name)).take(sessions::MAX_TUNNELS));
     let (tunnels, mut silent) = sessions::tunnel_to_nodes(session, interim, &nodes).await?;
+
     // A leaving node may be dead. The remaining nodes must confirm that it has left the ring.
     silent.retain(|(node, _)| !leaving.contains(node));
     if !silent.is_empty() {
         return Err(failure::from_unresponsive(Exit::Partial, &silent).hint(DURING_UP.hint()));
     }
+
     let (clients, progress) = (tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?, session.ui.progress());
     let deadline = Some(clock::monotonic_now() + timeout);
     let reshaping = RingResizer {
@@ -88,6 +93,7 @@ pub(super) async fn converge(
         deadline,
     };
     reshaping.converge().await?;
+
     for node in leaving {
         reshaping.await_safe_to_stop(node).await?;
     }

@@ -116,6 +116,7 @@ impl NodeChange<'_> {
         let network =
             transition.interim_with(self.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;
         let interim = AwsTarget { network, ..AwsTarget::clone(target) };
+
         // Also apply if an interrupted run created the instances but not yet their load balancer resources.
         let joins = self.preview.ring.as_ref().is_some_and(|ring| !ring.add.is_empty());
         if joins || !transition.absent.is_empty() {
@@ -128,6 +129,7 @@ impl NodeChange<'_> {
             };
             Box::pin(engine.apply_stage(AwsCommand { target: &interim, ..command }, scope)).await?;
         }
+
         let instances = find_instances(session, target, &Default::default()).await?;
         let nodes = instances.nodes();
         self.await_nodes(&instances, &nodes, engine, boots).await?;
@@ -137,6 +139,7 @@ impl NodeChange<'_> {
                 CommandError::new(Exit::Partial, format!("{node}: {failed}")).hint(DURING_UP.hint())
             })?;
         }
+
         self.interruptible(ring::converge(session, target, &interim, &transition.leaving, engine.timeout())).await
     }
 
@@ -153,9 +156,11 @@ impl NodeChange<'_> {
             self.await_nodes(&find_instances(session, target, &Default::default()).await?, started, engine, boots)
                 .await?;
         }
+
         // The first Ctrl-C must not leave a node without an instance, so the current replacement ignores it.
         let mut uninterruptible = Session::clone(session);
         uninterruptible.interruption = Interruption::default();
+
         // The node whose new instance the roll is waiting for; none while an instance is being replaced.
         let in_progress = replace::nodes_in_progress(&target.dir)?;
         let outdated = self.observe().await?.outdated;
@@ -169,6 +174,7 @@ impl NodeChange<'_> {
             awaited.replace(Some(node.clone()));
             Ok(!outdated.is_empty() || absent.contains(node))
         };
+
         let timeout = engine.timeout().min(FIRST_BOOT_TIMEOUT);
         let rolling = async {
             // Finish the interrupted replacement separately. If the specification has changed since, that node is
@@ -179,6 +185,7 @@ impl NodeChange<'_> {
             replace::run(session, target, &self.observe().await?.outdated, timeout, &one).await
         };
         let rolled = boots.monitor_during(rolling, |node| awaited.borrow().as_ref() == Some(node)).await;
+
         // A failed boot cuts the roll short, before it has removed its temporary tokens from the other nodes.
         if rolled.is_err()
             && let Ok(instances) = find_instances(session, target, &Default::default()).await
@@ -203,6 +210,7 @@ impl NodeChange<'_> {
             done: &format!("{} responding", nodes.len()),
             timeout_prefix: "",
         };
+
         let waiting = wait.run(self.session, async || {
             Ok(Box::pin(instances.observe()).await.nodes.into_iter().find_map(|(node, (_, seen))| match seen {
                 NodeObservation::Silent { why } if nodes.contains(&node) => {
@@ -211,6 +219,7 @@ impl NodeChange<'_> {
                 _ => None,
             }))
         });
+
         let responded = self.interruptible(Box::pin(boots.monitor_during(waiting, |node| nodes.contains(node)))).await;
         instances.leave().await;
         responded

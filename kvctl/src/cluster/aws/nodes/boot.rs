@@ -159,12 +159,14 @@ impl<'a> BootMonitor<'a> {
                 if failed.keys().any(&only_waits) {
                     return boot_error(&failed);
                 }
+
                 failed.retain(|node, _| explained.insert(node.clone()));
                 if !failed.is_empty() {
                     self.session.ui.warn(boot_error(&failed).message());
                 }
             }
         };
+
         tokio::select! {
             biased;
             done = Box::pin(work) => done,
@@ -237,6 +239,7 @@ impl NodeWait<'_> {
                 let message = format!("{}{reason}", self.timeout_prefix);
                 return Err(CommandError::new(Exit::TimedOut, message).hint("see: kvctl logs").hint(DURING_UP.hint()));
             }
+
             task.waiting(&reason);
             tokio::select! {
                 biased;
@@ -246,6 +249,7 @@ impl NodeWait<'_> {
                 () = clock::sleep(self.poll.div_f64(session.settings.aws.haste)) => {}
             }
         }
+
         if let Some(task) = self.task {
             task.done(self.done);
         }

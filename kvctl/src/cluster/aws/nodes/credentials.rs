@@ -184,22 +184,26 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     let (network, mut pending) = (&target.network, PendingItems::load(&target.dir)?);
     pending.drop_retired_nodes(&target.dir, network);
     let failed = |failure: CloudFailure| failure::from_call(&failure, network, DURING_UP);
+
     for role in pending.parameters() {
         with_retries(session, async || connected.cloud.renew_parameter(&network.parameter(&role), &role).await)
             .await
             .map_err(failed)?;
     }
+
     // A failure of ACM is reported last, so that it never keeps a revocation from the nodes.
     let mut reimported = Ok(());
     if pending.0.contains(BALANCER_ENTRY) {
         let reimport = async || connected.cloud.reimport_certificate(&connected.desired).await;
         reimported = with_retries(session, reimport).await.map(drop);
     }
+
     let time_scale = session.settings.aws.haste;
     let instances =
         InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
     let (nodes, mut running, mut missed) = (pending.nodes(), BTreeSet::new(), Vec::new());
     let mut taken = Vec::new();
+    // A reload of the trust files includes every node's certificate.
     if pending.0.contains(TRUST_ENTRY) {
         taken.extend(instances.take_up_trust().await);
     } else if !nodes.is_empty() {
@@ -208,6 +212,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     if pending.0.contains(TOKENS_ENTRY) {
         taken.extend(instances.take_up_tokens().await);
     }
+
     for (node, done) in taken {
         match done {
             ReloadOutcome::Runs => running.extend([node.to_string()]),
@@ -215,7 +220,9 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
             ReloadOutcome::Missed(silent) => missed.push((node, silent)),
         }
     }
+
     if missed.is_empty() {
+        // A failed reimport stays pending, so that the next delivery repeats it.
         pending.0.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
         pending.save(&target.dir)?;
         reimported.map_err(failed)?;

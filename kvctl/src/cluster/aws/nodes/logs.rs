@@ -49,17 +49,20 @@ async fn fetch_journals(
     let instances = InstanceList::find(&connected.cloud, &target.network, &connected.desired, time_scale).await;
     let instances =
         instances.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
+
     let (mut reported, mut silent) = (Vec::new(), Vec::new());
     let containing = if logs.audit { audit::TARGET } else { "" };
     for (node, text) in instances.search_journals(nodes, logs.tail, containing).await {
         match text {
             Ok(text) => reported.push((node, text)),
             Err(why) => {
+                // Without a response from the agent, the console still has the boot log.
                 reported.push((node.clone(), instances.console_log(&node).await));
                 silent.push((node, why));
             }
         }
     }
+
     let error = (!silent.is_empty()).then(|| failure::from_unresponsive(Exit::Undetermined, &silent));
     Ok((reported, error))
 }

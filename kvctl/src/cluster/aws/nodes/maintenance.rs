@@ -74,6 +74,7 @@ impl MaintenanceReport {
                 report.add(NoticeKind::VolumeFailed, vec![node.clone()], message, advice);
             }
         }
+
         let mut nodes = BTreeMap::new();
         let mut images: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
         for found in observed.of(Kind::Instance) {
@@ -85,6 +86,8 @@ impl MaintenanceReport {
                 images.entry(&instance.image).or_default().push(node);
             }
         }
+
+        // `add_health` relies on the volume notices above: it omits the status checks of a node whose volume failed.
         match read_instance_health(clients, &nodes.keys().cloned().collect::<Vec<_>>()).await {
             Ok(all) => {
                 for (node, health) in nodes.iter().filter_map(|(id, node)| Some((node, all.get(id)?))) {
@@ -93,6 +96,7 @@ impl MaintenanceReport {
             }
             Err(failure) => report.unread.push(format!("status checks and scheduled events were not read: {failure}")),
         }
+
         for (image, nodes) in images {
             match describe_image(clients, image).await.map(|image| image?.age_days) {
                 Ok(Some(days)) if days > MAX_IMAGE_AGE_DAYS => report.add_old_image(network, image, days, nodes),
@@ -100,6 +104,7 @@ impl MaintenanceReport {
                 Err(failure) => report.unread.push(format!("the age of {image} was not read: {failure}")),
             }
         }
+
         report
     }
 

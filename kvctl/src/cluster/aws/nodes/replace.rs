@@ -81,19 +81,23 @@ pub(crate) async fn run(
             Vec::new(),
         ),
     };
+
     let instances = RefCell::new(Rc::new(roll_driver::find_instances(session, target, &RollChange::default()).await?));
     let driver = ReplacementDriver { session, target, instances, replace };
     let observation = driver.observe().await;
+
     // The specification may have changed since the journal was written.
     journal.batch.take_if(|batch| batch.names().iter().any(|node| !observation.nodes.contains_key(node)));
     let held = journal.batch.iter().flat_map(RestartBatch::names).filter(|node| !outdated.contains(node));
     journal.left = order::sort_by_zone(&observation, held.chain(outdated.iter().cloned()).collect());
+
     let defaults = RollLimits::default();
     let limits = RollLimits { back: timeout, soak: defaults.soak.div_f64(session.settings.aws.haste), ..defaults };
     let mut run =
         drive::RollRunner::new(session, &target.dir, &driver, RollMachine::new(journal, limits), &observation);
     let end = run.finish(RESUME_HINT).await;
     driver.instances().leave().await;
+
     match end? {
         RollOutcome::Done => discard_journal(&target.dir),
         end => Err(stopped_error(&end, run.journal())),

@@ -59,10 +59,12 @@ impl PlanProgress {
         let subject = event.subject.as_ref()?;
         let row = self.rows.get_mut(&subject.key.kind)?;
         row.begun = true;
+
         let step = subject.step;
         match &event.news {
             ApplyEventKind::Started | ApplyEventKind::Adopted { .. } => {}
             ApplyEventKind::Waiting { id, what, since_ms } => {
+                // Each description leaves its parenthesis open. `line` closes it after the elapsed time.
                 row.waits.insert(step, (format!("{id} ({what}"), *since_ms));
             }
             ApplyEventKind::Retrying { failure, .. } => {
@@ -93,6 +95,7 @@ impl PlanProgress {
             }
             ApplyEventKind::Summary { .. } => return None,
         }
+
         Some(subject.key.kind)
     }
 

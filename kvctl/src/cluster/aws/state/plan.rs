@@ -30,7 +30,9 @@ impl StatePlan {
     ) -> Result<Self, CommandError> {
         let (cached, wanted) = (CachedVersions::load(&target.dir)?, target.network.draft().share_secrets);
         let has_data = [Kind::Parameter, Kind::Volume].into_iter().any(|kind| observed.of(kind).next().is_some());
+        // Without `share_secrets`, only a new cluster starts to share. An existing one gets the advice below.
         let shares_secrets = !cached.is_shared && wanted.unwrap_or(!has_data && cached.config.is_none());
+
         let is_in_parameters = cache::is_in_parameter_store(&target.dir);
         match wanted {
             _ if shares_secrets => {}
@@ -48,12 +50,14 @@ impl StatePlan {
             ),
             _ => {}
         }
+
         if binaries::is_downloaded(target, &connected.binary.0) {
             session.ui.note(
                 "note: new instances get the cluster's kvnode, not this machine's; to change it: kvctl \
                  rolling-restart --upgrade PATH",
             );
         }
+
         let was_protected = cache::saved_target(session, target)?.is_some_and(|saved| saved.network.is_protected());
         let deletion_protection = Some(target.network.is_protected()).filter(|now| *now != was_protected);
         Ok(Self { shares_secrets, deletion_protection })

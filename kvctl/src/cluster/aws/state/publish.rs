@@ -107,9 +107,12 @@ impl RemoteState {
             let message = format!("the secrets cannot be shared without {}", self.store.url());
             return Err(CommandError::new(Exit::Credentials, message).hint(POLICY_HINT));
         }
+
         let kms_key = kms_key
             .or_else(|| self.record.secrets.as_ref()?.kms_key.clone())
             .or_else(|| self.parameters.as_ref()?.key.clone());
+
+        // The record lists the name before the secret exists, so that an interrupted run leaves no unknown secret.
         let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
         self.write(|record| record.key_names.push(key_name.clone())).await?;
         let key: [u8; 32] = rand::random();
@@ -117,15 +120,18 @@ impl RemoteState {
         tags.insert("Name".to_owned(), key_name.clone());
         let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key.as_deref(), &tags)).await;
         if let Err(failure) = created {
+            // After any failure but a denial the secret may exist, so its name stays listed for a later cleanup.
             if failure.class == FailureClass::Denied {
                 self.write(|record| record.key_names.retain(|name| *name != key_name)).await?;
             }
             return Ok(Err(failure));
         }
+
         let files = FileSet::Secret.read(&self.target.dir)?;
         let shared = EncryptedSecrets { key_name, kms_key, data: encrypt(&files, key, rand::random()) };
         self.write_state(self.local_config()?, Some(&files), Some(shared)).await?;
         (self.data_key, self.parameters) = (Some(key), None);
+
         self.delete_unused_keys().await?;
         // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.
         Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await.map(Ok)

@@ -102,10 +102,12 @@ impl RemoteState {
     pub(super) async fn pull(&mut self, secrets: SecretUse) -> Result<(), CommandError> {
         let cached = CachedVersions::load(&self.target.dir)?;
         Box::pin(self.pull_config(&cached)).await?;
+
         match (secrets, self.record.secrets.clone()) {
             (SecretUse::None, _) | (SecretUse::IfCached, None) => return Ok(()),
             (SecretUse::IfCached, _) if cached.secrets.is_none() => return Ok(()),
             (_, Some(encrypted)) => match self.pull_encrypted(&encrypted, &cached).await {
+                // The data key could not be read. This early return keeps the partial secrets from being published.
                 Err(error) if secrets == SecretUse::Required && self.data_key.is_none() => {
                     if self.read_tokens_parameter().await?.is_none() {
                         return Err(error);
@@ -124,6 +126,7 @@ impl RemoteState {
                 }
             }
         }
+
         self.has_current_secrets = true;
         if cached.secrets == self.record.secrets_digest { Ok(()) } else { self.mark_secrets_current() }
     }
@@ -203,6 +206,7 @@ impl RemoteState {
             Err(failure) if failure.class == FailureClass::Denied && seen.is_none() => None,
             text => text.map_err(|failure| self.call_error(&failure))?,
         };
+
         let Some(text) = text.filter(|text| text.expose() != MOVED_NOTICE) else {
             embedded::remove(&target.dir.root().join(REVISION_FILE))?;
             return Ok(None);
@@ -211,6 +215,7 @@ impl RemoteState {
             CommandError::failed(format!("{} cannot be read", target.network.shared_path()))
                 .hint("use the release of kvctl that shared it")
         })?;
+
         let current = ParameterRevision { revision: SharedStateStore::revision(&text), key };
         let is_seen = seen.is_some_and(|seen| seen.revision == current.revision);
         if !is_seen || !bundle::is_complete(&FileSet::Secret.read(&target.dir)?) {
@@ -222,6 +227,7 @@ impl RemoteState {
             self.replace_secrets(&secrets, cached)?;
             save_json(&target.dir, REVISION_FILE, &current)?;
         }
+
         Ok(Some(current))
     }
 
@@ -234,22 +240,27 @@ impl RemoteState {
         if is_ahead {
             return Ok(());
         }
+
         if self.is_current(&local, cached) && local.contains_key(CA_FILE) {
             return self.pull_tokens(local, cached).await;
         }
+
         let Some(fetched) = self.read_node_parameters().await? else {
             return if is_recorded && !local.is_empty() { Err(self.outdated_secrets_error()) } else { Ok(()) };
         };
+
         state_dir::copy_legacy_secrets(&target.state_entry)?;
         let mut files = FileSet::Secret.read(&target.dir)?;
         if files.get(CA_FILE).zip(fetched.get(CA_FILE)).is_some_and(|(own, other)| own.trim() != other.trim()) {
             return Err(self.outdated_secrets_error());
         }
+
         if target.pinned.is_none() && self.record.config.is_none() {
             // Claim the directory, so that a cluster of the same name in another region does not get these secrets.
             let (account, region) = (self.store.account.clone(), target.network.region().to_owned());
             state_dir::save_location(&target.state_entry, &AwsLocation { account, region, engine: AwsEngine::Sdk })?;
         }
+
         files.extend(fetched);
         self.take_over_delivery(&mut files, local.is_empty())?;
         self.replace_secrets(&files, cached)

@@ -196,19 +196,23 @@ impl RemoteState {
             LockStatus::Held | LockStatus::Lost => return self.write(|_| ()).await,
             LockStatus::NotHeld => {}
         }
+
         if self.etag.is_none() && !Box::pin(self.create_bucket()).await? {
             self.status = LockStatus::Unavailable;
             return Ok(());
         }
+
         if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
             save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
         }
         let (owner, holder) =
             (self.owner()?, format!("{} as {}", journal_file::process_name(), self.connected.caller.arn));
+        // Callers have already refused a live lock of another owner, so this one has expired.
         if let Some(expired) = self.record.lock.as_ref().filter(|lock| lock.owner != owner) {
             let holder = expired.holder.escape_debug();
             self.session.ui.warn(format!("warning: the lock of {holder} has expired; that change may be unfinished"));
         }
+
         let lock = StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 };
         self.write(|record| record.lock = Some(lock)).await?;
         self.status = LockStatus::Held;
@@ -246,6 +250,7 @@ impl RemoteState {
         if self.status == LockStatus::Lost {
             return Err(self.conflict_error());
         }
+
         let mut next = self.record.clone();
         change(&mut next);
         next.serial += 1;
@@ -253,6 +258,7 @@ impl RemoteState {
             lock.expires_at = now_seconds() + LOCK_LIFETIME.as_secs();
         }
         let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
+
         let mut is_missing = false;
         for _ in 0..WRITE_ATTEMPTS {
             let written = Box::pin(self.store.replace(self.clients(), self.etag.as_deref(), &bytes)).await;
@@ -261,12 +267,15 @@ impl RemoteState {
                 self.has_bucket = true;
                 return Ok(());
             }
+
             let (current, etag) = self.read().await?;
             is_missing = etag.is_none();
             if is_missing {
                 self.pause().await;
                 continue;
             }
+
+            // If the changed record has this directory's lock, the conflict was an own write whose response was lost.
             let owner = self.owner()?;
             if etag != self.etag && current.lock.as_ref().is_none_or(|lock| lock.owner != owner) {
                 if self.status == LockStatus::NotHeld {
@@ -276,6 +285,7 @@ impl RemoteState {
             }
             self.etag = etag;
         }
+
         if self.status == LockStatus::Held {
             self.status = LockStatus::Lost;
         }

@@ -24,6 +24,7 @@ pub(crate) async fn run(
     let mut remote = RemoteState::connect(session, &target).await?;
     let _locks = (cache::lock_cache(&target.dir)?, target.dir.lock()?);
     remote.load().await?;
+
     // These few calls finish even after a signal, so that the lock is released.
     let _cleanup = session.interruption.postpone_abort();
     let done = match options {
@@ -34,6 +35,7 @@ pub(crate) async fn run(
     if remote.status == LockStatus::Held {
         remote.unlock().await;
     }
+
     let (text, name) = (done?, target.name.as_str());
     let path = if remote.parameters.is_some() { target.network.shared_path() } else { remote.store.url() };
     match session.is_machine_readable() {

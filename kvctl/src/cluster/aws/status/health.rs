@@ -69,6 +69,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         Ok(target) => target,
         Err(error) => return vec![unknown_health(&error)],
     };
+
     let (mut checks, health) = match Box::pin(check_nodes(session, &target, check_data)).await {
         Ok(Some(asked)) => asked,
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
@@ -78,6 +79,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         },
     };
     checks.extend(token_expiry::doctor_checks(&target.dir));
+
     // Without a record, the nodes cannot know that a backup is due.
     if target.network.has_backups()
         && health.as_ref().and_then(HealthDocument::last_backup).is_none()
@@ -87,6 +89,7 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         checks.retain(|check| check.check != "backup");
         checks.push(backups::check(newest, health.as_ref().and_then(has_keys), clock::wall_micros() / 1_000_000));
     }
+
     checks
 }
 

@@ -341,6 +341,7 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPl
         let kept = crate::ui::pluralize(kept, "resource");
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
+
     let missing: usize = rows.iter().map(|row| row.desired - row.there).sum();
     // An extra resource may be of a kind that has no row.
     let changed = plan.steps.iter().filter(|step| changes_existing(&step.action)).count();
@@ -353,6 +354,7 @@ fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPl
             reasons.push(format!("{count} {what}"));
         }
     }
+
     reasons
 }
 

@@ -52,8 +52,10 @@ pub(crate) async fn run(
     let (address, listener) = bound.await.map_err(|error| {
         CommandError::failed(format!("cannot listen on {desired}")).because(&error).hint("choose another --port")
     })?;
+
     let (gate, began) = (DashboardAuth::new(address.port()), clock::monotonic_now());
     ready(cluster.name(), &gate.link())?;
+
     session.interruption.end_orderly();
     let mut connections = FuturesUnordered::new();
     loop {

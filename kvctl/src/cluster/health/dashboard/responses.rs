@@ -47,12 +47,14 @@ impl<'a> DashboardBackend<'a> {
     }
 
     pub(super) async fn respond(&self, route: DashboardRoute) -> DashboardResponse {
+        // A single endpoint may lead to a node outside the ring, so questions about the ring are relayed to a member.
         let mut any = self.endpoints.client();
         if any.endpoints().len() == 1
             && matches!(route, DashboardRoute::Ring | DashboardRoute::RingHistory | DashboardRoute::Partitions)
         {
             any = relay::prefer_ring_member(any.clone()).await.unwrap_or(any);
         }
+
         match route {
             DashboardRoute::SignIn { cookie } => sign_in_response(&cookie),
             DashboardRoute::File(path) => {

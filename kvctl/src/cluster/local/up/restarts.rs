@@ -87,12 +87,15 @@ impl LocalUpRun<'_> {
                 stopped => stopped?,
             }
         }
+
         let taken = taken_ports(node).await;
         if !taken.is_empty() {
             return Err(CommandError::new(Exit::Partial, taken.join("\n"))
                 .hint(format!("{name} is stopped; once its ports are free: kvctl cluster up")));
         }
+
         started.push(self.start(node, settings)?);
+        // The restart may have changed the node's API port.
         clients.renew(dir, node)?;
         self.await_response(node, clients, started, &task, begun).await
     }

@@ -202,6 +202,7 @@ async fn plan_destroy(
         let planned = driver.plan(PlanMode::Destroy).await?;
         known = destroyed_ids(&planned);
         changes = planned.changes;
+
         detached = changes.changes.iter().map(|one| one.address.clone()).collect();
         detached.retain(|address: &String| {
             validation_record::is_record(address)
@@ -210,6 +211,8 @@ async fn plan_destroy(
         });
         changes.changes.retain(|one| !detached.contains(&one.address));
     }
+
+    // kvctl deletes what Terraform does not know, and the volumes and buckets, which leave Terraform's state first.
     let tagged = |found: &ObservedResource| found.cluster() == Some(seen.observed.cluster.as_str());
     let is_left =
         |found: &ObservedResource| matches!(found.kind(), Kind::Volume | Kind::Bucket) || !known.contains(&found.id);
@@ -220,6 +223,7 @@ async fn plan_destroy(
         _ => None,
     });
     let rest = rest.collect();
+
     let volume = |found: &&ObservedResource| !delete_data && found.cluster() == Some(seen.observed.cluster.as_str());
     let kept = seen.observed.of(Kind::Volume).filter(volume).map(|found| found.name.clone()).collect();
     Ok(DestroyPlan { changes, detached, leftovers: rest, kept, kept_buckets, kept_topic })

@@ -64,6 +64,7 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
     let path = dir.join(PLACEHOLDER_FILE);
     ClusterDir::ensure_dir(dir)?;
     write_private(&path, PLACEHOLDER_TEXT.as_bytes()).map_err(crate::state::Error::from)?;
+
     let path = path.display().to_string();
     let sha256 = hex::encode(Sha256::digest(PLACEHOLDER_TEXT));
     let is_known = account.is_some();
@@ -75,6 +76,7 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
         certificate: CertificateFiles { certificate: path.clone(), key: path.clone(), chain: path },
         s3_path_style: false,
     };
+
     let mut given = build_variables(&target.network, &files);
     given["kvctl"] = given["artifact"].clone();
     if target.network.has_prometheus() {
@@ -83,6 +85,7 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
     if !is_known {
         given["account"] = Value::Null;
     }
+
     Ok(given)
 }
 

@@ -20,17 +20,21 @@ pub(crate) async fn run(command: AwsCommand<'_>, setup: TerraformSetup<'_>, id: 
         return Err(CommandError::new(Exit::Refused, format!("the state is locked by {}", lock.holder()))
             .hint(format!("nothing was changed; the current lock has the ID {}", lock.id)));
     }
+
     session.ui.note(format!("the state of cluster {} is locked by {}", target.name, lock.holder()));
     session.ui.confirm(
         "This releases the lock; a Terraform run that is still active could corrupt the state",
         target.name.as_str(),
     )?;
+
     transaction.lock().await?;
+    // Nothing is destroyed. These variables are used because they need no secrets.
     driver.write_variables_to_destroy()?;
     driver.init(true).await?;
     let unlocked =
         driver.with_progress("force-unlock", 0, async |watch| driver.workspace().force_unlock(id, watch).await);
     unlocked.await?;
+
     match driver.state_lock().await? {
         Some(lock) => Err(failure::state_locked_error(&lock)),
         None => {

@@ -78,6 +78,7 @@ pub(super) fn build(
         let now = i64::try_from(clock::wall_micros() / 1_000_000).unwrap_or_default();
         material::ensure_lasting_secrets(dir, network, exists, now)?;
     }
+
     let or_placeholder = |file: PathBuf| match missing {
         MissingSecrets::Placeholder(other) if !file.is_file() => other.to_owned(),
         _ => file,
@@ -89,6 +90,7 @@ pub(super) fn build(
         paths.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
     }
     let secrets_version = version_of_secrets(&paths)?;
+
     let balancer = secrets::balancer_files(dir);
     let (binary, sha256) = match (&connected.binary, missing) {
         ((path, _), MissingSecrets::Placeholder(other)) if !path.is_file() => {
@@ -109,6 +111,7 @@ pub(super) fn build(
         s3_path_style: session.settings.aws.endpoint.is_some(),
     };
     let mut variables = build_variables(network, &files);
+
     // A destroy plan has no programs for the jobs, and accepts any file.
     let program = |binary: &Option<HashedBinary>| {
         let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
@@ -120,6 +123,7 @@ pub(super) fn build(
     if network.has_prometheus() {
         variables["prometheus"] = prometheus::terraform_variable(program(&connected.prometheus), dir.root())?;
     }
+
     Ok(variables)
 }
 

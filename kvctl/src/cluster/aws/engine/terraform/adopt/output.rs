@@ -56,6 +56,7 @@ pub(super) fn takeover_text(
         driver.session.ui.paint(tone, word),
         driver.target.name,
     );
+
     match bucket_status {
         StateBucketStatus::Complete => {}
         StateBucketStatus::Absent => text.push_str(&format!("\n  create   state bucket  {}", driver.backend.bucket)),
@@ -67,6 +68,7 @@ pub(super) fn takeover_text(
             ));
         }
     }
+
     for address in &takeover.made {
         let why = NOT_IMPORTED.iter().find(|(kind, _)| address.contains(&format!(".{kind}.")));
         text.push_str(&format!(
@@ -74,6 +76,7 @@ pub(super) fn takeover_text(
             why.map_or("it is written again with the same content", |(_, why)| why)
         ));
     }
+
     text
 }
 

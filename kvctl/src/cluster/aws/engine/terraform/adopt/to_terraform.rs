@@ -51,6 +51,7 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         let idle = first.takeover.is_empty() && facts.bucket_status == StateBucketStatus::Complete;
         return Ok(if idle { Exit::Ok } else { Exit::Findings });
     }
+
     let Takeover { imported, changed, made, .. } = first.takeover.clone();
     let done = AdoptionCounts {
         imported,
@@ -58,14 +59,17 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         made: made.len(),
         ..AdoptionCounts::new(AwsEngine::Terraform)
     };
+
     if !first.takeover.is_empty() {
         driver.session.ui.note(output::takeover_text(driver, &first.takeover, &facts.bucket_status));
         driver.session.ui.confirm("This makes Terraform the manager of the cluster", driver.target.name.as_str())?;
+
         command.transaction.checkpoint().await?;
         let checked = match facts.bucket_status {
             StateBucketStatus::Complete => first,
             _ => create_bucket_and_replan(driver, &first).await?,
         };
+
         let total = checked.takeover.changed.len() + checked.takeover.made.len();
         driver.session.interruption.end_orderly();
         let apply = driver.with_progress("take over", total, async |watch| {
@@ -74,6 +78,7 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         apply.await?;
         verify_takeover(command, driver).await?;
     }
+
     save_engine(command.transaction, driver, AwsEngine::Terraform, AFTER_CHANGES).await?;
     output::print_report(driver, &done)?;
     Ok(Exit::Ok)
