@@ -154,6 +154,7 @@ impl Contexts {
                     --token-file FILE",
             )
         };
+
         let Some(name) = named.or(self.current.as_deref()) else {
             let error = CommandError::usage("no cluster is selected");
             return Err(match known[..] {
@@ -167,6 +168,7 @@ impl Contexts {
         if let Some((name, context)) = self.contexts.get_key_value(name) {
             return Ok((name, context));
         }
+
         let error = CommandError::usage(format!("there is no context {name}"));
         Err(match known[..] {
             [] => add_creation_hints(error),

@@ -165,6 +165,7 @@ impl From<kvclient::Error> for CommandError {
             };
             return Self::new(exit, error.to_string()).hint(hint);
         };
+
         let exit = match problem.status {
             401 | 403 => Exit::Credentials,
             400 | 404 | 405 | 413 => Exit::Usage,
@@ -177,6 +178,7 @@ impl From<kvclient::Error> for CommandError {
                 "the operation may or may not have been applied; read the current state before you retry"
             }
         };
+
         let command = Self::new(exit, error.to_string()).hint(outcome);
         match &problem.hint {
             Some(hint) => command.hint(hint.clone()),

@@ -240,6 +240,7 @@ impl Settings {
     pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
         let [stdin, stdout, stderr] = environment.terminals;
         let reach = ConnectionOverrides::resolve(global, &environment.reach)?;
+
         // A cron job or a container may have no home, and needs no state if it names everything about its cluster.
         let is_complete = !reach.endpoints.is_empty() && reach.ca_file.is_some() && reach.token_file.is_some();
         let stateless = is_complete.then(|| PathBuf::from("/nonexistent/kvctl"));
@@ -250,11 +251,13 @@ impl Settings {
                     .hint("use --state-dir DIR, or set KVCTL_STATE_DIR")
             })?,
         };
+
         let color = match global.color {
             Color::Always => true,
             Color::Never => false,
             Color::Auto => stdout && !environment.no_color && !environment.dumb,
         };
+
         let named = global.state_dir.as_ref().map(|dir| ("state-dir", quote_path(dir)));
         Ok(Self {
             // The path must be absolute, because daemons outlive this process and its working directory.
@@ -286,6 +289,7 @@ fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> 
     let wrong = |name: &str, value: &str, example: &str| {
         CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
     };
+
     let rate = environment.aws_rate.as_deref().map(|text| {
         let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
         rate.ok_or_else(|| wrong("KVCTL_AWS_RATE", text, "20"))
@@ -294,15 +298,18 @@ fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> 
         .aws_call_timeout
         .as_deref()
         .map(|text| units::parse_duration_arg(text).map_err(|_| wrong("KVCTL_AWS_CALL_TIMEOUT", text, "30s")));
+
     let time_scale = environment.aws_haste.as_deref().map(|text| {
         let time_scale = text.parse().ok().filter(|time_scale| (1.0..=1000.0).contains(time_scale));
         time_scale.ok_or_else(|| wrong("KVCTL_AWS_HASTE", text, "1"))
     });
     let time_scale = time_scale.transpose()?.filter(|_| environment.aws_loopback_only);
+
     let terraform_provider = environment.terraform_provider.as_deref().map(|text| {
         let is_version = text.split('.').map(|number| number.parse::<u16>().is_ok()).eq([true; 3]);
         is_version.then(|| text.to_owned()).ok_or_else(|| wrong("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0"))
     });
+
     Ok(AwsSettings {
         terraform_provider: terraform_provider.transpose()?,
         haste: time_scale.unwrap_or(1.0),

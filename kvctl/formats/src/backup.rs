@@ -208,6 +208,7 @@ impl BackupVerifier {
         if !raw.ends_with(b"\n") {
             return Err("it is truncated here".to_owned());
         }
+
         if !is_metadata_line(line) {
             let (read, skipped) = Line::read(line).map_err(|error| error.to_string())?;
             self.skipped.extend(skipped.into_iter().take(MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len())));
@@ -216,6 +217,7 @@ impl BackupVerifier {
             self.advance(raw, line);
             return Ok(Some(read));
         }
+
         match serde_json::from_slice::<MetadataLine>(line).map_err(|_| "this header or checksum is corrupt")? {
             MetadataLine::Backup(_) if self.head.is_some() => return Err("another backup begins here".to_owned()),
             MetadataLine::Backup(head) if head.version == VERSION => self.head = Some(head),
@@ -230,6 +232,7 @@ impl BackupVerifier {
             MetadataLine::SoFar(_) => {}
             MetadataLine::End(sum) => self.end = Some(sum),
         }
+
         self.advance(raw, line);
         self.verified = self.position.clone();
         Ok(None)

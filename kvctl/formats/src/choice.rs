@@ -105,6 +105,7 @@ pub fn find_restore_concerns<'a>(
     let is_predecessor = |entry: &BackupEntry| {
         wanted.cluster.is_none() && entry.series.cluster == chosen.series.cluster && entry.series.id != chosen.series.id
     };
+
     let mut concerns = Vec::new();
     if chosen.is_empty() {
         concerns.push(RestoreConcern::Empty { alternative: newest(&is_own).or_else(|| newest(&is_predecessor)) });
@@ -116,9 +117,11 @@ pub fn find_restore_concerns<'a>(
         let alternative = newest(&|entry| is_own(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry));
         concerns.push(RestoreConcern::FutureDated { alternative });
     }
+
     let lost = newest(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix);
     let lost = lost.filter(|before| drops::is_sharp(before, chosen)).map(|before| SharpDrop { before, after: chosen });
     concerns.extend(drops::find(entries, &chosen.series).pop().into_iter().chain(lost).map(RestoreConcern::AfterDrop));
+
     let backdated = newest(&|entry| is_own(entry) && is_later(entry.modified_micros, chosen.modified_micros));
     concerns.extend(backdated.map(RestoreConcern::Backdated));
     concerns
@@ -139,6 +142,7 @@ fn filter_by_cluster<'a>(
         |fits: &dyn Fn(&BackupSeries) -> bool| entries.iter().filter(|entry| fits(&entry.series)).collect::<Vec<_>>();
     let has_own =
         |target: &BackupSeries| target.id.is_some() && entries.iter().any(|entry| entry.series.id == target.id);
+
     let candidates = match (wanted.cluster, wanted.target) {
         (Some(cluster), _) => filter_series(&|series| matches_cluster(series, cluster)),
         (None, Some(target)) if has_own(target) => return Ok(filter_series(&|series| series.is_same_cluster(target))),
@@ -148,6 +152,8 @@ fn filter_by_cluster<'a>(
         }
         (None, _) => entries.iter().collect(),
     };
+
+    // A backup without an id matches any cluster of its name, so the reference needs an id to tell two apart.
     let with_id = candidates.iter().find(|entry| entry.series.id.is_some());
     let reference = &with_id.or(candidates.first()).ok_or(ChoiceError::NoSuchCluster)?.series;
     if candidates.iter().all(|entry| entry.series.is_same_cluster(reference)) {

@@ -151,12 +151,16 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
     // Tags are in lower case, so the last `Z` ends the time.
     let (start, tags) = stem.rsplit_once('Z')?;
     let (cluster, time) = start.rsplit_once('-')?;
+
     let part = |from, to| time.get(from..to);
     let (date, clock) = ([part(0, 4)?, part(4, 6)?, part(6, 11)?], [part(11, 13)?, time.get(13..)?]);
     let micros = times::parse_moment(&format!("{}:{}Z", date.join("-"), clock.join(":")))?;
+
+    // Only release 0.2.0 wrote whole seconds, and its names have no tags.
     if !time.contains('.') {
         return tags.is_empty().then_some(ParsedBackupName { micros, series: None, contents: None });
     }
+
     let counted = tags.rsplit_once('_').and_then(|(others, last)| Some((others, Some(BackupContents::parse(last)?))));
     let (tags, contents) = counted.unwrap_or((tags, None));
     let is_prefix = |tag: &str| tag.rsplit_once('-').is_some_and(|(_, hash)| is_id(hash));
@@ -167,6 +171,7 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
         ["", id, prefix] if is_id(id) && is_prefix(prefix) => (Some(id), Some(prefix)),
         _ => return None,
     };
+
     let series =
         BackupSeries { cluster: cluster.to_owned(), id: id.map(str::to_owned), prefix: prefix.map(str::to_owned) };
     Some(ParsedBackupName { micros, series: Some(series), contents })

@@ -61,11 +61,14 @@ pub fn plan<'a: 'new, 'new>(
     if exclusion_reason(new).is_some() {
         return plan;
     }
+
     let is_older = |entry: &&BackupEntry| entry.micros < new.micros && supersedes_series(&new.series, &entry.series);
     let mut older: Vec<&BackupEntry> = entries.iter().filter(is_older).collect();
     older.sort_by_key(|entry| Reverse(entry.micros));
     let found = drops::find(older.iter().copied().chain([new]), &new.series);
     plan.drops.extend(found.into_iter().rev().take(MAX_DROPS));
+
+    // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
     let (mut good, mut surplus) = (vec![new], Vec::new());
     for entry in older {
         if good.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry)) {
@@ -74,6 +77,7 @@ pub fn plan<'a: 'new, 'new>(
             surplus.push(entry);
         }
     }
+
     for entry in surplus {
         if !drops::is_comparable(entry) {
             plan.uncounted.push(entry);
@@ -85,6 +89,7 @@ pub fn plan<'a: 'new, 'new>(
             plan.expired.push(entry);
         }
     }
+
     plan.expired.reverse();
     plan
 }

@@ -105,9 +105,11 @@ impl LoadTarget {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let tls = TlsConnector::from(Arc::new(config));
+
         let authorization = HeaderValue::from_str(&format!("Bearer {token}"));
         let mut authorization = authorization.map_err(|error| LoadTargetError::new("the token", error))?;
         authorization.set_sensitive(true);
+
         let target = |endpoint: &String| {
             let unusable = || LoadTargetError { what: format!("endpoint {endpoint}"), source: None };
             let authority = endpoint.trim_start_matches("https://").trim_end_matches('/');
@@ -296,6 +298,7 @@ impl Connection {
         if self.closed {
             return Err(LoadFailure::Broken);
         }
+
         let (driver, closed) = (&mut self.driver, &mut self.closed);
         let driven = async {
             let mut exchange = pin!(exchange);
@@ -307,6 +310,7 @@ impl Connection {
             // The connection may close right after a response, which can still be read.
             exchange.await
         };
+
         clock::until(clock::monotonic_now() + self.target.timeout, driven).await.unwrap_or(Err(LoadFailure::Timeout))
     }
 }

@@ -187,6 +187,7 @@ impl<'a> StallRun<'a> {
             }
             RequestKind::Increment => self.timed(kind, is_hot, client.increment(&path)).await.map(|()| true),
         };
+
         let mut tallies = self.tallies.borrow_mut();
         let tally = tallies.entry(path).or_default();
         tally.acknowledged += u64::from(applied == Ok(true));

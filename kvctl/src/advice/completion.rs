@@ -24,6 +24,7 @@ pub enum CompletionKind {
 /// completion suffices.
 pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Option<(CompletionKind, Option<String>)> {
     let (last, before) = args.split_last()?;
+
     let (mut node, mut path, mut context) = (grammar, Vec::new(), None);
     let mut positionals: Vec<&Arg> = Vec::new();
     let mut before = before.iter();
@@ -44,6 +45,7 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
             positionals.remove(0);
         }
     }
+
     if last.starts_with('-') {
         return None;
     }

@@ -157,6 +157,7 @@ impl<'a> CommandScanner<'a> {
             self.consume_values(word);
             return true;
         }
+
         if self.node.has_subcommands() {
             let Some(subcommand) = self.node.find_subcommand(word.text) else { return false };
             self.add(word);
@@ -166,12 +167,14 @@ impl<'a> CommandScanner<'a> {
             self.found.subcommand_end = word.end;
             return true;
         }
+
         let Some(argument) = self.positionals.first().copied().filter(|argument| matches_argument(word, argument))
         else {
             return false;
         };
         self.add(word);
         self.found.names_cluster |= names_a_cluster(argument);
+        // An argument that takes several values also matches the following words.
         if argument.get_num_args().is_none_or(|count| count.max_values() <= 1) {
             self.positionals.remove(0);
         }

@@ -136,6 +136,7 @@ impl HintCompleter {
                 output.push_str(&format!(" --{option} {value}"));
             }
         }
+
         let missing_cluster = cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster));
         let is_known =
             |name: &&str| contexts.contexts.contains_key(*name) || contexts.others.iter().any(|one| one == name);
@@ -144,6 +145,7 @@ impl HintCompleter {
         });
         // A file names the cluster.
         let missing_cluster = missing_cluster.filter(|_| !matches!(described, Some(("file", _))));
+
         // If a context's name differs from its cluster's, only `--context` can select it.
         let same_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
         match missing_cluster {
@@ -158,6 +160,7 @@ impl HintCompleter {
             }
             None => output.push_str(&text[program.end..found.place.end]),
         }
+
         if let Some((option, value)) = described {
             output.push_str(&format!(" --{option} {value}"));
         }

@@ -94,6 +94,7 @@ impl BenchRun {
             let operations = measured.operations() as f64 * whole / seconds;
             if operations > 0.0 { time.as_secs_f64() * 1e6 / operations } else { 0.0 }
         };
+
         let nodes: Vec<NodeUsageReport> = usage
             .iter()
             .map(|one| NodeUsageReport {
@@ -104,6 +105,7 @@ impl BenchRun {
             .collect();
         let millis = |gap: Duration| gap.as_secs_f64() * 1e3;
         let without = endpoints.iter().cloned().zip(measured.gaps_without.iter().copied().map(millis));
+
         Self {
             connections: plan.connections,
             mix: plan.mix.to_string(),
@@ -152,9 +154,11 @@ pub fn render(runs: &[BenchRun]) -> String {
             ));
         }
     }
+
     let headings =
         ["connections", "op", "ops/s", "p50 ms", "p90", "p99", "p99.9", "max", "gap ms", "server µs/op", "errors"];
     let mut text = draw_table(headings, &rows);
+
     for run in runs {
         let kinds: Vec<String> = run.errors_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         if !kinds.is_empty() {
@@ -165,6 +169,7 @@ pub fn render(runs: &[BenchRun]) -> String {
             text.push_str(&format!("\nlongest stall of the clients not connected to: {}", gaps.join(", ")));
         }
     }
+
     if let Some(server) = runs.last().and_then(|run| run.server.as_ref()) {
         let nodes: Vec<String> = server
             .nodes

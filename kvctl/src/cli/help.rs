@@ -21,6 +21,7 @@ pub(super) fn group_commands(grammar: Command) -> Command {
         let position = order.iter().position(|name| *name == command.get_name());
         command.display_order(position.unwrap_or(order.len()))
     });
+
     let header = *grammar.get_styles().get_header();
     let mut text = format!("{header}Commands:{header:#}\n");
     let mut names = order.iter();
@@ -35,6 +36,8 @@ pub(super) fn group_commands(grammar: Command) -> Command {
         text.push_str(line);
         text.push('\n');
     }
+
+    // The template already lists the commands, so they are hidden to keep `{all-args}` from repeating them.
     let template = format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{text}\n{{all-args}}{{after-help}}");
     grammar
         .help_template(template)

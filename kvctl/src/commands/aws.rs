@@ -108,6 +108,7 @@ pub(crate) fn run_on(session: &Session, target: &Target, command: &Command) -> R
 fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &PolicyArgs) -> serde_json::Value {
     let part = args.part.map(PolicyPart::from);
     let policy = target.operator_policy(part, args.shared);
+
     if let Some(overlap) = target.network.name_overlap() {
         session.ui.warn(format!("{overlap}; `cluster up` refuses this name for a new cluster"));
     }
@@ -120,6 +121,7 @@ fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &Pol
              permissions_boundary in cluster.yaml",
         );
     }
+
     let length = policy.to_string().len();
     if length > MAX_POLICY_LENGTH {
         let alternative = if part.is_none() { ", or print smaller ones with --part" } else { "" };
@@ -128,6 +130,7 @@ fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &Pol
              inline policy{alternative}"
         ));
     }
+
     policy
 }
 

@@ -96,6 +96,7 @@ pub async fn run(session: &Session, bench: &BenchArgs) -> Result<Exit, CommandEr
         seed: bench.seed,
         dry_run: bench.dry_run,
     };
+
     match runner::run(session, &options, dispatch::local_node_processes).await? {
         BenchOutcome::DryRun => {
             let BenchArgs { keys, prefix, connections, .. } = bench;

@@ -27,6 +27,7 @@ fn show(session: &Session, checks: &[DoctorCheck]) -> Result<Exit, CommandError>
     let failed = checks.iter().filter(|check| check.grade == CheckGrade::Fail).count();
     let warnings =
         checks.iter().filter(|check| matches!(check.grade, CheckGrade::Warning | CheckGrade::Unknown)).count();
+
     if session.is_machine_readable() {
         session.ui.json(&checks)?;
     } else {
@@ -40,6 +41,7 @@ fn show(session: &Session, checks: &[DoctorCheck]) -> Result<Exit, CommandError>
             "{}  {total} checks: {failed} failed, {warnings} with warnings",
             session.ui.paint(tone, word)
         ))?;
+
         let width = checks.iter().map(|check| check.check.len()).max().unwrap_or(0);
         for check in checks {
             let mark = match check.grade {
@@ -54,6 +56,7 @@ fn show(session: &Session, checks: &[DoctorCheck]) -> Result<Exit, CommandError>
             }
         }
     }
+
     Ok(if failed > 0 { Exit::Findings } else { Exit::Ok })
 }
 

@@ -83,6 +83,7 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
         accept_outage,
         dry_run,
     };
+
     let report = match dispatch::drill(session, target, &options).await? {
         DrillOutcome::Safe { what } => {
             session.ui.line(format!("SAFE  the drill would simulate {what} for {} s", lasts.as_secs()))?;
@@ -90,6 +91,7 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
         }
         DrillOutcome::Done(report) => report,
     };
+
     show(session, &report, connections)?;
     Ok(match report.verdict {
         DrillVerdict::Survived => Exit::Ok,
@@ -129,15 +131,18 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
             pause: pause.as_ref(),
         });
     }
+
     let tone = if *verdict == DrillVerdict::Survived { Tone::Good } else { Tone::Bad };
     let why = match reasons.is_empty() {
         true => "clients of the other nodes were not affected".to_owned(),
         false => reasons.join("; "),
     };
     session.ui.line(format!("{}  {what}: {why}", session.ui.paint(tone, verdict.word())))?;
+
     let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(row);
     let headings = ["", "requests", "failed at affected nodes", "failed elsewhere", "p99 ms", "longest stall ms"];
     session.ui.line(pause.as_ref().map_or_else(|| draw_table(headings, &rows), pause_table))?;
+
     let in_sync =
         until_in_sync.map_or("not back in sync yet".to_owned(), |seconds| format!("back in sync after {seconds:.1} s"));
     session.ui.line(format!("{done}; {in_sync}"))

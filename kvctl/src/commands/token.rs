@@ -213,10 +213,13 @@ fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
             session.ui.note(format!("the token of {name} {verb} at {at}: kvctl token rotate {name} --expires 90d"));
         }
     }
+
     let rows: Vec<TokenRow> = entries.iter().map(TokenRow::from).collect();
     if session.is_machine_readable() {
         return session.ui.json(&rows);
     }
+
+    // The table omits its last columns if no token uses them.
     let keys = |prefix: Option<String>| prefix.map_or_else(|| "all".to_owned(), |prefix| format!("{prefix:?}…"));
     if rows.iter().any(|row| row.expires_at.is_some() || row.rate.is_some() || row.pacing.is_some()) {
         let cells = |row: TokenRow| {
@@ -227,6 +230,7 @@ fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
         let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
         return session.ui.line(draw_table(["name", "role", "keys", "expires", "rate"], &rows));
     }
+
     if rows.iter().all(|row| row.prefix.is_none()) {
         let rows: Vec<[String; 2]> = rows.into_iter().map(|row| [row.name, row.role]).collect();
         return session.ui.line(draw_table(["name", "role"], &rows));

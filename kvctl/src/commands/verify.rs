@@ -257,6 +257,7 @@ async fn observe_and_report(
         strict: verify.strict,
         region: verify.region.clone(),
     };
+
     dispatch::verify(session, target, &options, parse_source(&verify.from)?).await
 }
 

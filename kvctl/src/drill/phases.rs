@@ -103,9 +103,11 @@ fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) 
             }
         }
     }
+
     took.sort();
     let p99_index = (took.len() * 99).div_ceil(100).saturating_sub(1);
     phase.p99_millis = millis(took.get(p99_index).copied().unwrap_or_default());
+    // A stall may last until the end of the phase, where no success closes it.
     phase.silence_millis = millis(silence.max(to.saturating_sub(last)));
     phase
 }

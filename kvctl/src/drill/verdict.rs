@@ -54,6 +54,8 @@ pub fn evaluate(
     if timeline.in_sync.is_none() {
         found.push((DrillVerdict::Behind, "the cluster is not back in sync yet".to_owned()));
     }
+
+    // Each client may have had one forwarded write in flight when the fault began. None is excused afterwards.
     for (when, phase, in_flight) in
         [("during the fault", &phases.during, clients), ("after the fault", &phases.after, 0)]
     {
@@ -71,6 +73,7 @@ pub fn evaluate(
             ));
         }
     }
+
     let verdict = found.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
     (verdict, found.into_iter().map(|(_, reason)| reason).collect())
 }

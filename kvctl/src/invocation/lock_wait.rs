@@ -27,10 +27,12 @@ pub(super) async fn run(
             .await
             .map_err(|error| add_hint(error, "to wait for the lock, add --lock-timeout 10m"));
     };
+
     let began = clock::monotonic_now();
     let waited = || clock::monotonic_now().duration_since(began);
     let remaining = || timeout.saturating_sub(waited());
     let pause = || clock::sleep((waited() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL).min(remaining()));
+
     let mut announced = None;
     loop {
         while let Some(holder) = dispatch::find_lock_holder(session, cluster).await {
@@ -48,6 +50,7 @@ pub(super) async fn run(
             }
             pause().await;
         }
+
         let result = Box::pin(command()).await;
         let is_contended = match &result {
             Err(error) if error.is_contended() => true,
@@ -60,6 +63,8 @@ pub(super) async fn run(
         if !is_contended || remaining().is_zero() || session.interruption.is_requested() {
             return result.map_err(|error| add_hint(error, TIMEOUT_HINT));
         }
+
+        // The attempt may have made the first Ctrl-C a mere request, which the wait does not check.
         session.interruption.end_at_once();
         pause().await;
     }

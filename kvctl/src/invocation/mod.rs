@@ -41,8 +41,10 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Guard => return Ok(run_guard()),
         _ => check_global_options(&cli)?,
     }
+
     let settings = Settings::resolve(&cli.global, &Environment::of_process())?;
     let mut session = Session::with_grammar(cli::grammar, settings);
+
     // `lock` passes signals on to its job instead of stopping.
     if let Command::Lock(lock) = &cli.command
         && !lock.show
@@ -52,6 +54,7 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
         let result = runtime.block_on(commands::run_locked(&session, lock));
         return result.map(ExitCode::from).map_err(|error| complete_error(&session, target.as_ref(), error));
     }
+
     if commands::is_read_only_command(&cli.command) {
         session.interruption.end_quietly();
     }

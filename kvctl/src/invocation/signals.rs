@@ -42,6 +42,7 @@ pub(super) fn supervise(
     let _context = runtime.enter();
     let mut requests =
         StopRequests::listen().map_err(|error| CommandError::failed("cannot handle signals").because(&error))?;
+
     // The channel closes when the command returns or panics.
     let (running, ended) = oneshot::channel::<()>();
     let thread = std::thread::Builder::new().name("command".to_owned()).stack_size(STACK_BYTES).spawn(move || {
@@ -49,6 +50,7 @@ pub(super) fn supervise(
         command()
     });
     let thread = thread.map_err(|error| CommandError::failed("cannot start a thread").because(&error))?;
+
     let has_ended = runtime.block_on(async {
         tokio::select! {
             biased;
@@ -62,6 +64,7 @@ pub(super) fn supervise(
         report_abandoned(interruption);
         Exit::Interrupted
     };
+
     match requests.last {
         // A supervisor expects a process to die of the signal that it sent.
         Some(StopRequest { signal, .. }) if exit == Exit::Interrupted && signal != Signal::SIGINT => {

@@ -38,7 +38,9 @@ pub(crate) async fn show_json(
     let names = if lock.contains("registry.opentofu.org") { ["tofu", "terraform"] } else { ["terraform", "tofu"] };
     let mut programs: Vec<PathBuf> =
         names.iter().filter_map(|name| external_tool::locate(name, named, search_path).ok()).collect();
+    // If a binary was named, both names resolve to it.
     programs.dedup();
+
     let mut reasons = Vec::new();
     for program in &programs {
         match show_with(program, dir, plan, limit).await {
@@ -48,6 +50,7 @@ pub(crate) async fn show_json(
             result => return result,
         }
     }
+
     Err(if reasons.is_empty() {
         ShowPlanError::NoProgram(named.map(Path::to_owned))
     } else {

@@ -130,6 +130,7 @@ fn membership_mismatch(
         };
         return Some(format!("{other} {why}"));
     }
+
     for (other, peer_report) in observation.answering().filter(|(other, _)| **other != batch_node.node) {
         if peer_report.epoch != report.epoch {
             return Some(format!(

@@ -46,15 +46,18 @@ pub fn compute_quorum_impact(
 ) -> QuorumImpact {
     let mut found = QuorumImpact { nodes: taken.to_vec(), ..QuorumImpact::default() };
     let Some(ring) = &observation.ring else { return found };
+
     let names: Vec<&NodeName> = ring.partitions.iter().flatten().collect::<BTreeSet<_>>().into_iter().collect();
     let facts = build_health_facts(ring, &names, health);
     let stopped: Vec<usize> = taken.iter().filter_map(|node| names.binary_search(&node).ok()).collect();
     let remainders = health::without(&facts, &stopped);
+
     // With `--accept-outage`, all replicas but one always suffice.
     let max_needed = if consent.outage { facts.replicas.saturating_sub(1) } else { facts.replicas };
     let is_endangered = |it: &Remainder| it.is_weakened && it.left.len() < it.quorum.min(max_needed);
     found.partitions = remainders.len();
     found.endangered = remainders.iter().filter(|it| is_endangered(it)).count();
+
     // Prefer an endangered partition as the worst one.
     if let Some(worst) = remainders.iter().min_by_key(|it| (!is_endangered(it), it.left.len())) {
         let named = |members: &[usize]| members.iter().map(|member| names[*member].clone()).collect::<Vec<_>>();
@@ -85,6 +88,7 @@ fn build_health_facts(ring: &ObservedRing, names: &[&NodeName], health: &NodeHea
         contact: if health.serving.contains(*name) { Contact::Unreported } else { Contact::Silent },
     };
     let row = |holders: &Vec<NodeName>| holders.iter().filter_map(|holder| names.binary_search(&holder).ok()).collect();
+
     Facts {
         epoch: ring.epoch,
         replicas: ring.partitions.iter().map(Vec::len).max().unwrap_or(0),

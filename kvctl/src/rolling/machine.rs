@@ -111,9 +111,11 @@ impl RollMachine {
             news: RollEventKind::Taken { canary: batch.canary },
         };
         let events = journal.batch.iter().map(taken).collect();
+
         Self {
             journal,
             limits,
+            // A resumed batch starts at `Drain` whatever its stage, because that step skips restarted nodes.
             step: if resumed { RollStep::Drain } else { RollStep::Choose },
             step_started: Duration::ZERO,
             paused_until: Duration::ZERO,
@@ -199,10 +201,12 @@ impl RollMachine {
         let Some(why) = results.iter().find_map(|result| result.as_ref().err()) else {
             return self.succeeded(now);
         };
+
         self.attempts += 1;
         self.paused_until = now + self.limits.interval;
         let bad = self.journal.batch.as_ref().is_some_and(|batch| batch.bad || batch.fault.is_some());
         let last = self.attempts >= self.limits.attempts;
+
         match self.step {
             // An unhealthy node may refuse to drain, and has little traffic anyway.
             RollStep::Drain if bad => self.enter(RollStep::AwaitDrain, now),

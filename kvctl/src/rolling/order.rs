@@ -92,17 +92,20 @@ pub fn preview(
     let consent = SafetyExceptions { outage, start_stopped };
     let mut health = NodeHealthSets::of(observation);
     let mut left = journal.left.clone();
+
     let (mut batches, mut reasons) = (Vec::new(), Vec::new());
     while !left.is_empty() {
         let first = batches.is_empty();
         let batch = next_batch(&left, observation, &health, budget, first && journal.needs_canary(), limits);
         let impact = compute_quorum_impact(observation, &batch, &health, consent);
+        // The observation describes only the present, so later batches are checked for their quorums alone.
         if first {
             let unhealthy = batch.iter().all(|node| health.unwell.contains(node));
             reasons = safety::blocking_reasons(observation, &batch, unhealthy, consent, limits);
         } else {
             reasons.extend(safety::quorum_violation(&impact, limits));
         }
+
         batches.push(impact);
         left.retain(|node| !batch.contains(node));
         health = health.healed(&batch);

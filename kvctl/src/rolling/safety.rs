@@ -42,15 +42,18 @@ impl NodeHealthSets {
                 observation.reported_about(node).map(|(_, reported)| reported.is_some_and(|one| one.alive)).collect();
             let dead_votes = views.iter().filter(|alive| !**alive).count();
             let report = observation.report(node);
+
             if report.is_none_or(|report| not_ready_reason(report).is_some()) || 2 * dead_votes > views.len() {
                 health.unwell.insert(node.clone());
             }
+
             if report.is_some_and(|report| serves_replicas(report) && in_ring(observation, report))
                 && dead_votes == 0
                 && is_in_sync(observation, node)
             {
                 health.in_sync.insert(node.clone());
             }
+
             // Without peer views, a silent node is down if it is the only node. One of several may just be unreachable
             // from here.
             let unseen = if views.is_empty() { observation.nodes.len() > 1 } else { dead_votes < views.len() };
@@ -110,6 +113,7 @@ pub fn blocking_reasons(
     let health = NodeHealthSets::of(observation);
     let taken: BTreeSet<&NodeName> = taken.iter().collect();
     let mut reasons = Vec::new();
+
     // A silent node may hold hints for others, so no serving node is stopped meanwhile, not even an unhealthy one.
     let stops_serving_node = taken.iter().any(|node| health.serving.contains(*node));
     if !already_unhealthy || !consent.start_stopped || stops_serving_node {
@@ -121,11 +125,14 @@ pub fn blocking_reasons(
     if observation.ring.is_none() && stops_serving_node {
         reasons.push(UnsafeReason::NoRing);
     }
+
+    // Restarting an unhealthy node may be what cures these problems, so they block only a healthy batch.
     if !already_unhealthy {
         reasons.extend(unready_nodes(observation, limits));
         reasons.extend(lagging_nodes(observation, limits));
         reasons.extend(conflicting_views(observation, limits));
     }
+
     let excused = if already_unhealthy { taken.clone() } else { BTreeSet::new() };
     // A moving replica needs both its old and its new node, so a second unhealthy node may already have cost any
     // partition a replica.
@@ -133,6 +140,7 @@ pub fn blocking_reasons(
         !excused.is_empty() && (!stops_serving_node || health.unwell.iter().all(|node| taken.contains(node)));
     reasons.extend(ring_change_reasons(observation, &excused, may_cure, limits));
     reasons.extend(skewed_clocks(observation, limits));
+
     let taken: Vec<NodeName> = taken.into_iter().cloned().collect();
     reasons.extend(quorum_violation(&compute_quorum_impact(observation, &taken, &health, consent), limits));
     reasons

@@ -82,6 +82,7 @@ impl ConnectionOverrides {
             return Err(CommandError::usage("the context trusts the system's roots, which certify any public server")
                 .hint("its token is sent only to its own endpoints; add --token-file FILE"));
         }
+
         let endpoints = if self.endpoints.is_empty() {
             base.map(|context| context.endpoints.clone()).unwrap_or_default()
         } else {
@@ -102,6 +103,7 @@ impl ConnectionOverrides {
                     "or save them as a context: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE",
                 ));
         };
+
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let host = first.trim_start_matches("https://").to_owned();
         // A separate CA means another cluster. Otherwise it is the context's cluster with overrides.
@@ -111,6 +113,7 @@ impl ConnectionOverrides {
             Some((_, context)) if self.endpoints.is_empty() => context.provider.clone(),
             _ => REMOTE.to_owned(),
         };
+
         Ok((
             name.clone(),
             ClusterContext {

@@ -10,20 +10,24 @@ pub(super) fn format(sample: &str, file_name: &str) -> Option<ImportFormat> {
     let name = file_name.to_ascii_lowercase();
     let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
     let has_extension = |extensions: &[&str]| extensions.iter().any(|extension| name.ends_with(extension));
+
     let start = sample.trim_start();
     let mut lines = start.lines().map(str::trim).filter(|line| !line.is_empty());
+    // An empty file is valid as JSON lines, and imports no keys.
     let Some(first) = lines.clone().next() else { return Some(ImportFormat::Lines) };
     if let Some(fields) = start.strip_prefix('{').map(str::trim_start).filter(|rest| rest.starts_with(['"', '}'])) {
         let is_etcd = ["\"header\"", "\"kvs\"", "\"count\""].iter().any(|field| fields.starts_with(field));
         // An indented object starts with a line that holds nothing else.
         return Some(if is_etcd || first == "{" { ImportFormat::Json } else { ImportFormat::Lines });
     }
+
     if has_extension(&[".csv", ".tsv"]) {
         return Some(ImportFormat::Csv);
     }
     if has_extension(&[".env"]) || name.starts_with(".env.") {
         return Some(ImportFormat::Env);
     }
+
     if start.starts_with('[') {
         return Some(ImportFormat::Json);
     }
@@ -33,6 +37,7 @@ pub(super) fn format(sample: &str, file_name: &str) -> Option<ImportFormat> {
     if lines.clone().find(|line| !line.starts_with('#')).is_some_and(|line| dotenv::split_assignment(line).is_some()) {
         return Some(ImportFormat::Env);
     }
+
     // A file whose first line is broken gets its errors line by line.
     (has_extension(&[".jsonl", ".ndjson"]) || lines.any(|line| line.starts_with("{\""))).then_some(ImportFormat::Lines)
 }

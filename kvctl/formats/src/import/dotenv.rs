@@ -66,11 +66,13 @@ pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> 
 /// Parses a `.env` line that starts outside a quoted value.
 fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'_>) -> Option<UnclosedValue> {
     if line.trim().is_empty() || line.trim_start().starts_with('#') {
+        // With CR-only line endings, the whole file would otherwise pass as one comment.
         if line.trim().contains('\r') {
             collector.record(place, Err(STRAY_CR.to_owned()));
         }
         return None;
     }
+
     let Some((name, rest)) = split_assignment(line) else {
         collector.record(place, Err("expected NAME=value".to_owned()));
         return None;
@@ -79,9 +81,11 @@ fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'
         let open = UnclosedValue { place, name: name.to_owned(), quote, value: String::new() };
         return parse_quoted(open, &rest.trim_start()[1..], collector);
     }
+
     let comment = [" #", "\t#"].iter().filter_map(|start| rest.find(start)).min();
     let (value, comment) = rest.split_at(comment.unwrap_or(rest.len()));
     let value = value.trim();
+
     let warnings = [
         (value.split('$').skip(1).any(starts_expansion) || value.contains("$$"), UNEXPANDED),
         (value.starts_with('`') || value.starts_with("$'"), KEPT_QUOTES),
@@ -92,6 +96,7 @@ fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'
         (value.matches('"').count() % 2 == 1 && comment.contains('"'), DOUBTFUL_COMMENT),
     ];
     warnings.into_iter().filter(|(applies, _)| *applies).for_each(|(_, warning)| collector.warn_at(place, warning));
+
     collector.record(
         place,
         if rest.contains('\r') { Err(STRAY_CR.to_owned()) } else { build_entry(collector, name, value) },
@@ -151,11 +156,14 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
 fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
     let (mut value, mut warnings, mut rest) = (String::new(), BTreeSet::new(), text.chars());
     let mut has_control = false;
+    // A path such as `C:\new` has a drive letter, followed by what looks like an escape.
     let mut seems_path = matches!(text.as_bytes(), [_, b':', b'\\', b'n' | b'r' | b't', ..]);
+
     while let Some(one) = rest.next() {
         if one == '$' && starts_expansion(rest.as_str()) {
             warnings.insert(UNEXPANDED);
         }
+
         let escaped = if one == '\\' { rest.next() } else { None };
         has_control |= matches!(escaped, Some('n' | 'r' | 't'));
         match escaped {
@@ -171,6 +179,7 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
             }
         }
     }
+
     // An escaped quote shows that the author knows about escapes.
     warnings.extend((has_control && seems_path && !value.contains('"')).then_some(ESCAPE_IN_PATH));
     (value, warnings)

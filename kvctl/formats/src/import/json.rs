@@ -41,6 +41,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         if line.trim_ascii().is_empty() {
             continue;
         }
+
         let Some(active) = checker.as_mut().filter(|checker| checker.end.is_none()) else {
             if backup::is_metadata_line(line) {
                 collector.warn_at(place, "the checksum cannot be verified without the first line of its backup");
@@ -52,6 +53,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
             }
             continue;
         };
+
         // The last line may lack its ending here: parts of backups are cut out with all kinds of tools.
         let checked = active.check_line(&[line, b"\n"].concat());
         match checked.map_err(|reason| Error::Damaged { line: number, reason, intact_lines })? {
@@ -65,6 +67,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
             None => {}
         }
     }
+
     finish_backup_verification(checker, collector);
     Ok(())
 }
@@ -160,6 +163,7 @@ fn parse_native_entry(
     let key =
         take_string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {EXPECTED_OBJECT}"))?;
     let key = key_text::decode(key.as_bytes()).map_err(|error| format!("the key: {error}; write % as %25"))?.into();
+
     let values = collector.options.values;
     let advised = |reason: String| if values.is_none() { format!("{reason}; {PLAIN_TEXT_HINT}") } else { reason };
     let value = match (take_string(&mut fields, "value").map_err(advised)?, take_string(&mut fields, "value_text")?) {
@@ -169,12 +173,14 @@ fn parse_native_entry(
         (Some(text), None) if values == Some(ValueEncoding::Text) => text.into(),
         (Some(text), None) => {
             let bytes = decode_base64("value", &text).map_err(advised)?;
+            // An entry with an ETag comes from a listing, whose values are known to be base64.
             if values.is_none() && !fields.contains_key("etag") && looks_like_text(&text, &bytes) {
                 collector.warn_at(place, LOOKS_LIKE_TEXT);
             }
             bytes
         }
     };
+
     let mut optional = |name| take_string(&mut fields, name);
     let (content_type, content_encoding) = (optional("content_type")?, optional("content_encoding")?);
     let entry = ImportEntry { key, value, content_type, content_encoding, expires_at: optional("expires_at")? };

@@ -85,13 +85,16 @@ impl CsvDialect {
                     (open, rest) = (Some(Vec::new()), inside);
                 }
             }
+
             if let Some(text) = &mut open {
                 let Some(after) = unquote(rest, text) else {
+                    // Inside quotes, the line ending belongs to the value.
                     text.extend_from_slice(ending);
                     return Ok(open);
                 };
                 rest = after;
             }
+
             let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
             let bare = trim_end(&rest[..end], padding);
             cells.push(match open.take() {
@@ -100,6 +103,7 @@ impl CsvDialect {
                 Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
                 None => CsvCell { bytes: bare.to_vec(), is_quoted: false },
             });
+
             match rest.get(end + 1..) {
                 Some(_) if cells.len() == MAX_COLUMNS => return Err("it has too many columns; quote the value"),
                 Some(after) => rest = after,

@@ -21,6 +21,7 @@ pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget
         source.rewind()?;
         let mut lines = BoundedLines::new(BufReader::new(&mut *source));
         let (mut index, mut used, mut offset) = (BTreeMap::new(), 0, 0);
+        // A pass covers the keys in `start..next`. Evicting the largest key lowers `next`, where the next pass starts.
         while let Some((_, line)) = lines.next()? {
             let key = decode_key(&String::from_utf8_lossy(encoded_key(line)));
             let (cost, is_in_pass) =
@@ -28,6 +29,7 @@ pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget
             if is_in_pass && index.insert(key, (offset, line.len())).is_none() {
                 used += cost;
             }
+
             while used > budget
                 && index.len() > 1
                 && let Some((largest, _)) = index.pop_last()
@@ -37,6 +39,7 @@ pub(super) fn copy(source: &mut (impl Read + Seek), out: &mut impl Write, budget
             }
             offset += line.len() as u64;
         }
+
         for (offset, length) in index.into_values() {
             buffer.resize(length, 0);
             source.seek(SeekFrom::Start(offset))?;

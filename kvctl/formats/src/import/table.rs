@@ -85,12 +85,14 @@ pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryColl
     let layout = find_header(sample).map_or_else(|| headerless_layout(sample), Ok)?;
     layout.check(collector)?;
     let dialect = CsvDialect { separator: layout.separator, is_padded: layout.is_padded };
+
     let mut lines = BoundedLines::new(source);
     while let Some(row) = dialect.next_row(&mut lines)? {
         let place = InputPosition::Line(row.first_line);
         if row.is_blank() {
             continue;
         }
+
         if row.last_line < layout.line {
             // Excel's `sep=;` line is not data.
             if !row.cells.first().is_some_and(|cell| cell.bytes.starts_with(b"sep=")) {

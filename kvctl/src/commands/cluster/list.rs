@@ -34,6 +34,7 @@ pub(super) async fn run(session: &Session, list: &ClusterListArgs) -> Result<Exi
     } else {
         Box::pin(dispatch::list_with_provider(session, list.provider, &list.region)).await?
     };
+
     match session.settings.output {
         OutputMode::Json => session.ui.json(&rows)?,
         OutputMode::Jsonl => rows.iter().try_for_each(|row| session.ui.json_line(row))?,

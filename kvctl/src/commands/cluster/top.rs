@@ -119,6 +119,7 @@ fn render_nodes(nodes: &[TopNodeJson<'_>], width: usize) -> String {
             or_dash(row.version.clone()),
         ]
     };
+
     let headings = ["zone", "node", "state", "ops/s", "failed/s", "p99", "data", "free", "hints", "since", "version"];
     // A narrow terminal keeps the columns that show the impact on clients.
     draw_table_with_width(

@@ -100,6 +100,7 @@ fn print_text(
         ComparisonOutcome::Differ => (Tone::Bad, "FAIL"),
         ComparisonOutcome::Undetermined => (Tone::Warning, "UNKNOWN"),
     };
+
     let reported = difference_lines(comparison);
     let mut text = vec![format!("{}  {verdict}", session.ui.paint(tone, word))];
     text.extend(reported.iter().take(MAX_LINES).map(|line| format!("  {line}")));
@@ -107,6 +108,7 @@ fn print_text(
         text.push(format!("  and {} more; to see all, use -o json", reported.len() - MAX_LINES));
     }
     session.ui.line(text.join("\n"))?;
+
     let (first, second) = side_labels(comparison);
     session.ui.note(format!("{cluster}: {first} against {second}"));
     for left in &comparison.not_compared {

@@ -56,6 +56,7 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
         session.ui.line(format!("would delete {}", key_text::encode(&key)))?;
         return Ok(Exit::Ok);
     }
+
     let (client, options) = (delete.carried.client(session)?, delete.carried.options());
     let precondition = condition::from_flags(false, delete.if_match.as_deref());
     let mode = match precondition {
@@ -66,6 +67,7 @@ pub(super) async fn run(session: &Session, delete: &DeleteArgs) -> Result<Exit, 
     };
     let (changed, was_missing) = deletion::delete_key(&client, &key, options, mode).await?;
     let receipt = condition::require_receipt(changed)?;
+
     let text = WriteReceiptJson::new(&key, receipt);
     if session.is_machine_readable() {
         session.ui.json(&text)?;

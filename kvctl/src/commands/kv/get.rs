@@ -47,14 +47,17 @@ pub(super) async fn run(session: &Session, get: &GetArgs) -> Result<Exit, Comman
     let key = get.key.bytes()?;
     let client = get.carried.client(session)?;
     let found = client.get(&key, get.carried.options()).await;
+    // Exit code 1 means that the key is missing, so a failed read must not use it.
     let Some(found) = found.map_err(|error| CommandError::from(error).or_undetermined())? else {
         return Err(CommandError::failed(format!("there is no key {}", key_text::encode(&key))));
     };
+
     if let Some(file) = &get.file {
         return output_file::write(file, &found.value)
             .map(|()| Exit::Ok)
             .map_err(|error| CommandError::failed(format!("cannot write {}", file.display())).because(&error));
     }
+
     if session.is_machine_readable() {
         session.ui.json(&GetJson {
             key: key_text::encode(&key),

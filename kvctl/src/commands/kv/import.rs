@@ -101,6 +101,7 @@ pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, 
         dry_run: import.dry_run,
         undo_file: import.undo_file.clone(),
     };
+
     match import::run(session, &options).await? {
         ImportOutcome::Checked(keys) if session.is_machine_readable() => {
             session.ui.json(&serde_json::json!({ "keys": keys }))?;

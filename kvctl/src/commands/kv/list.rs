@@ -61,6 +61,7 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
             CommandError::usage("values can be binary, so they cannot be shown in a table").hint("add -o jsonl")
         );
     }
+
     let encoding = list.key_encoding.unwrap_or_default();
     let key = |text: &std::ffi::OsString| decode(text.as_bytes(), encoding);
     let is_shown = session.settings.output == OutputMode::Table && std::io::stdout().is_terminal();
@@ -77,6 +78,7 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     };
     let is_long = query.form.is_some();
     let client = list.carried.client(session)?;
+
     let (mut entries, mut unprintable, mut is_first) = (Vec::new(), 0_usize, true);
     let mut print = |mut entry: DelimitedEntry| {
         let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) =
@@ -96,10 +98,12 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
         }
         session.ui.stop_if_output_closed()
     };
+
     match list.delimiter.as_ref().map(key).transpose()? {
         Some(delimiter) => keys::list::run_delimited(&client, query, &delimiter, print).await?,
         None => keys::list::run(&client, query, list.long, |item| print(DelimitedEntry::Key(item))).await?,
     }
+
     if session.settings.output == OutputMode::Json {
         session.ui.json(&entries)?;
     }

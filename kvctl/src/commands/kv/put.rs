@@ -104,6 +104,7 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
         session.ui.line(format!("would store {} bytes under {}", value.len(), key_text::encode(&key)))?;
         return Ok(Exit::Ok);
     }
+
     let options = PutOptions { options: put.carried.options(), content_type: put.content_type.clone(), ttl: put.ttl };
     let client = put.carried.client(session)?;
     let receipt = match condition::from_flags(put.create, put.if_match.as_deref()) {
@@ -116,6 +117,7 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
             condition::require_receipt(client.compare_and_set(&key, &precondition, Some(value), &options).await?)?
         }
     };
+
     let document = WriteReceiptJson::new(&key, receipt);
     if session.is_machine_readable() {
         session.ui.json(&document)?;

@@ -55,6 +55,7 @@ pub(crate) struct WrittenBackup {
 pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<Option<WrittenBackup>, CommandError> {
     let recipients = age_keys::load_recipients(&options.encrypt_to)?;
     let packer = Packer::new(options.compress, &recipients).map_err(|error| pack_error(&error))?;
+
     let ((cluster, _), client) = (session.context()?, bulk::client(session)?);
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
@@ -62,11 +63,14 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let request =
         DestinationRequest { head: &head, name: &name, resume: options.resume, needs_store: options.keep.is_some() };
     let mut target = BackupDestination::open(session, &options.to, &request).await?;
+    // A file or an upload needs `abandon` after Ctrl-C. A stream has nothing to clean up.
     if target.location.is_some() {
         session.interruption.end_orderly();
     }
+
     let (task, begun) = (session.ui.progress().task(format!("backup of {cluster}")), clock::monotonic_now());
     let resumed = target.resumed.take();
+    // A resumed backup keeps its original header, and so its start time.
     let head = resumed.as_ref().and_then(|checker| checker.head.clone()).unwrap_or(head);
     let copy = BackupTransfer { session, options, task: &task, packer, sink: &mut target.sink };
     let sum = match copy.run(client, &head, resumed).await {
@@ -77,10 +81,13 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     if let Err(error) = target.finish(session, contents).await {
         return Err(target.sink.abandon(error).await);
     }
+
     let BackupDestination { location: place, store, .. } = target;
     let took = clock::monotonic_now().duration_since(begun).as_secs_f64();
     let at = place.as_ref().map(|place| format!(": {place}")).unwrap_or_default();
     task.done(&format!("{} in {took:.1} s{at}", pluralize(sum.keys, "key")));
+
+    // Only a quorum read of all keys counts as the cluster's latest backup.
     if head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     } else if options.prefix.is_empty()
@@ -88,6 +95,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     {
         session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
     }
+
     let Some(file) = place else { return Ok(None) };
     if options.prefix.is_empty()
         && !head.without_quorum
@@ -95,6 +103,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     {
         managed.note_backup(&file, head.micros() / 1_000_000);
     }
+
     let deleted = match store.zip(options.keep) {
         Some(((store, name), keep)) => expire::run(session, &store, &name, contents, keep.get())
             .await
@@ -118,6 +127,7 @@ async fn record_backup_time(
     // The load balancer of a cluster in AWS forwards only key requests.
     let is_behind_balancer = session.client_of_nodes(Duration::ZERO, "").is_err();
     let _tunnels = if is_behind_balancer { dispatch::open_access(session, ApiAccess::AnyNode).await? } else { None };
+
     match bulk::client(session)?.record_backup(&BackupRequest { age_millis, max_age_seconds }).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
             session
@@ -164,6 +174,7 @@ impl BackupTransfer<'_> {
                 (writer, first_line, String::new())
             }
         };
+
         let query = ListQuery {
             prefix: self.options.prefix.clone(),
             // The first key that can follow the last one.
@@ -173,6 +184,7 @@ impl BackupTransfer<'_> {
             ..ListQuery::default()
         };
         let mut pages = PageCursor::new(client.listing_history(true), query);
+
         loop {
             let items = tokio::select! {
                 biased;
@@ -182,15 +194,18 @@ impl BackupTransfer<'_> {
                 page = pages.next() => page?,
             };
             let Some(items) = items else { break };
+
             let page = writer.page(items, clock::wall_micros());
             pending
                 .extend_from_slice(&page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?);
             self.put(std::mem::take(&mut pending)).await?;
+            // Once a page is written, the part is worth keeping, but `--resume` can continue only a plain backup.
             if let BackupSink::File(part) = self.sink {
                 part.keep_on_drop = !self.options.compress && self.options.encrypt_to.is_empty();
             }
             self.task.waiting(&pluralize(writer.keys(), "key"));
         }
+
         let (sum, last_line) = writer.end(clock::wall_micros());
         self.put([pending, last_line].concat()).await?;
         self.sink.write(self.session, &self.packer.finish().map_err(|error| pack_error(&error))?).await?;

@@ -32,14 +32,17 @@ pub(super) async fn run(
         return Ok(Vec::new());
     };
     let new = BackupEntry { contents: Some(contents), ..entries.swap_remove(position) };
+
     entries.retain(|entry| entry.series.cluster == new.series.cluster && entry.series.prefix == new.series.prefix);
     if let Some(defect) = retention::exclusion_reason(&new).filter(|_| !entries.is_empty()) {
         session.ui.warn(format!("warning: --keep deletes nothing, because the new backup {defect}"));
         return Ok(Vec::new());
     }
+
     let (mut own, others): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.series == new.series);
     counts::fill_missing(store, &mut own, &identities).await;
     let plan = retention::plan(&own, &new, keep);
+
     for drop in &plan.drops {
         let kept = store.display_path(&drop.before.name);
         session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(drop)));
@@ -56,6 +59,7 @@ pub(super) async fn run(
             session.ui.note(format!("note: --keep leaves {} {reason} for you to delete", pluralize(count, "backup")));
         }
     }
+
     let mut deleted = Vec::new();
     for entry in plan.expired {
         store.delete(&entry.name).await?;

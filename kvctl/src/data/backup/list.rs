@@ -46,10 +46,12 @@ pub(crate) async fn run(
     for file in &catalog.unreadable {
         session.ui.warn(format!("warning: cannot read {}: {}", store.display_path(&file.name), file.error));
     }
+
     counts::fill_missing(&store, &mut catalog.entries, &identities).await;
     let (entries, now) = (&catalog.entries, clock::wall_micros());
     let newest = choice::newest_per_series(entries).into_iter();
     let drops: Vec<_> = newest.flat_map(|newest| drops::find(entries, &newest.series)).collect();
+
     let listed = |entry: &BackupEntry| {
         let flags = [
             (entry.is_empty(), "empty"),
@@ -70,6 +72,7 @@ pub(crate) async fn run(
             notes: flags.chain(drop).collect(),
         }
     };
+    // `fill_missing` has sorted the entries newest first.
     Ok(entries.iter().rev().map(listed).collect())
 }
 

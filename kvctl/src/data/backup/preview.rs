@@ -42,6 +42,7 @@ pub(super) async fn compare(
         if read % bulk::YIELD_EVERY == 0 {
             task.waiting(&pluralize(read, "key"));
         }
+
         match current.get(&decode_key(&line.key)).await? {
             _ if bulk::has_expired(&line) => preview.expired += 1,
             None => preview.created += 1,

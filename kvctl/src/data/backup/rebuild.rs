@@ -27,6 +27,7 @@ pub(crate) async fn run(
     let (cluster, mut restoring) = dispatch::restore_session(session, target)?;
     // Standard output belongs to the report of `up`.
     restoring.settings.output = OutputMode::Table;
+
     let options = RestoreOptions {
         from: source.to_owned(),
         overwrite: false,
@@ -40,12 +41,17 @@ pub(crate) async fn run(
     // `up` has no options that choose among backups.
     let without_options = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
     let backup = backup.map_err(|error| error.map_text(without_options))?;
+
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
+
     let exit = Box::pin(dispatch::up(session, target, up)).await?;
     if up.dry_run {
+        // The restore is a pending change even if `up` has none.
         return Ok(if exit == Exit::Ok { Exit::Findings } else { exit });
     }
+
+    // `up` may have made the first Ctrl-C a mere request, which the steps before the first write do not check.
     session.interruption.end_at_once();
     let keys: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
     let loaded = Box::pin(load(&restoring, &options, backup)).await;

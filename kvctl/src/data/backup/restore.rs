@@ -140,15 +140,18 @@ pub(super) async fn load(
     let (reader, prefix) = (source.reader(&identities)?, options.prefix.as_deref().unwrap_or_default());
     let mut entries = BackupEntries { source: &source, identities: &identities, prefix, reader };
     let common = verified.selection.common_prefix();
+
     if options.dry_run {
         let preview = dry_run(session, &mut entries, common, options.overwrite).await?;
         return Ok(RestoreOutcome::Checked(Box::new(verified), preview));
     }
+
     let ((cluster, _), client, keys) = (session.context()?, bulk::client(session)?, verified.selection.keys);
     if let Some(common) = common {
         preflight::check_scope(&client, common).await.map_err(suggest_prefix)?;
         preflight::check_role(session, &client, false).await?;
     }
+
     if options.overwrite {
         let what = format!(
             "This replaces up to {} in {cluster} with those from: {}",
@@ -157,6 +160,7 @@ pub(super) async fn load(
         );
         session.ui.confirm(&what, &cluster)?;
     }
+
     // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
     let loading =
         LoadOptions { total: keys, prefix: common.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
@@ -214,6 +218,7 @@ async fn open(
         }
         BackupLocation::S3 { bucket: name, key } => {
             let (bucket, prefix) = (BackupBucket::connect(session, name).await?, BackupStore::prefix_of(key));
+            // Without a trailing slash, the key may name one backup or a directory of them.
             if prefix != key {
                 match store::download(session, &bucket, key).await {
                     Ok(Some(file)) => return Ok((named(file), find_target().await)),
@@ -225,6 +230,7 @@ async fn open(
             BackupStore::Bucket { bucket, name: name.to_owned(), prefix }
         }
     };
+
     let target = find_target().await;
     let (cluster, prefix) = (options.cluster.as_deref(), options.prefix.as_deref());
     let entry =
@@ -241,6 +247,7 @@ async fn verify(
 ) -> Result<VerifiedBackup, CommandError> {
     let (mut reader, location) = (source.reader(identities)?, source.location.clone());
     refuse_mismatch(source, &reader.head, options)?;
+
     let task = session.ui.progress().task(format!("check of {location}"));
     let (mut selection, mut read) = (KeySummary::default(), 0);
     let prefix = options.prefix.as_deref().unwrap_or_default();
@@ -255,9 +262,11 @@ async fn verify(
             tokio::task::yield_now().await;
         }
     }
+
     let end = reader.checker.end.ok_or_else(|| unusable_error(&location, &backup::Error::NotBackup))?;
     let verified = VerifiedBackup { location, head: reader.head, end, selection };
     task.done(&verified.summary());
+
     if !reader.checker.skipped.is_empty() {
         session.ui.warn(format!("warning: unknown fields are ignored: {:?}", reader.checker.skipped));
     }

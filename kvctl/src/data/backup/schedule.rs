@@ -66,10 +66,12 @@ pub(crate) fn run(
     calendar: &str,
     destination: &UnitDestination,
 ) -> Result<BackupUnits, CommandError> {
+    // The keys and credentials are read only to fail now, and not in the first unattended run.
     check_calendar(session, calendar)?;
     age_keys::load_recipients(&options.encrypt_to)?;
     let (to, (cluster, context)) = (absolute_target(&options.to)?, session.context()?);
     session::read_secrets(&context)?;
+
     let is_user_unit = matches!(destination, UnitDestination::Install) && !geteuid().is_root();
     let user = User::from_uid(geteuid()).ok().flatten();
     let directory = match (destination, &user) {
@@ -77,6 +79,7 @@ pub(crate) fn run(
         (_, Some(user)) if is_user_unit => user.dir.join(".config/systemd/user"),
         _ => SYSTEM_UNIT_DIR.into(),
     };
+
     let safe_cluster = BackupSeries::new(&cluster, None, b"").cluster;
     let job = BackupJob {
         name: unit_name(&directory, &safe_cluster, &to, &options.prefix),
@@ -87,6 +90,7 @@ pub(crate) fn run(
         user: (!is_user_unit).then(|| user.map_or_else(|| geteuid().to_string(), |user| user.name)),
     };
     let units = job.units(&directory);
+
     confirm_replacement(session, &job, &units, destination)?;
     if options.keep.is_none() {
         session.ui.note("note: without --keep N, old backups are never deleted");
@@ -94,6 +98,7 @@ pub(crate) fn run(
     if matches!(BackupLocation::parse(&options.to)?, BackupLocation::S3 { .. }) {
         session.ui.note("note: the service gets no keys from this shell; it needs a role or a profile in ~/.aws");
     }
+
     if !matches!(destination, UnitDestination::Print) {
         write(&directory, &units)?;
     }
@@ -194,6 +199,8 @@ fn backup_command_line(
     let mut flag = |name: &str, value: &OsStr| {
         args.push(OsString::from_vec([b"--", name.as_bytes(), b"=", value.as_bytes()].concat()));
     };
+
+    // The cluster is always named, so that a later change of the current context cannot redirect the service.
     let (reach, (name, context)) = (&session.settings.reach, session.context()?);
     flag("state-dir", session.settings.state_dir.as_os_str());
     match &reach.ca_file {
@@ -206,6 +213,7 @@ fn backup_command_line(
     if let Some(file) = &reach.token_file {
         flag("token-file", &absolute_path(file)?);
     }
+
     if !options.prefix.is_empty() {
         flag("prefix", OsStr::from_bytes(&options.prefix));
     }
@@ -220,10 +228,12 @@ fn backup_command_line(
     if let Some(keep) = options.keep {
         flag("keep", keep.to_string().as_ref());
     }
+
     let usual = CALENDAR_SHORTHANDS.iter().find(|(name, _)| *name == calendar).map(|(_, age)| (*age).to_owned());
     if let Some(age) = options.warn_after.map(|age| format!("{}s", age.as_secs())).or(usual) {
         flag("warn-after", age.as_ref());
     }
+
     args.extend(options.compress.then(|| "--compress".into()));
     args.push(to);
     Ok(args)

@@ -29,6 +29,8 @@ pub(super) async fn pick(
     let mut catalog = store.catalog(identities, |_| true).await?;
     counts::fill_missing(store, &mut catalog.entries, identities).await;
     let chosen = choice::choose(&catalog.entries, wanted);
+
+    // An unreadable file stops the restore if it is newer than the choice, or if no file is readable.
     let newest_unreadable = catalog.unreadable.iter().max_by_key(|file| file.micros);
     if let Some(file) = newest_unreadable
         .filter(|file| chosen.is_ok_and(|entry| entry.micros < file.micros))
@@ -37,6 +39,7 @@ pub(super) async fn pick(
         let error = unusable_error(&store.display_path(&file.name), &file.error);
         return Err(error.hint("it may be the newest backup; to restore another one, name its file"));
     }
+
     let (location, newest) = (store.display_path(""), choice::newest_per_series(&catalog.entries));
     let (what, advice) = match chosen {
         Ok(entry) => {
@@ -57,6 +60,7 @@ pub(super) async fn pick(
         Err(ChoiceError::NoSuchPrefix) => ("no backup that covers that prefix", "--prefix PREFIX"),
         Err(ChoiceError::SeveralPrefixes) => ("backups of several prefixes, and none of all keys", "--prefix PREFIX"),
     };
+
     let mut error = CommandError::new(Exit::Refused, format!("{location} has {what}"));
     for entry in newest.iter().take(MAX_LISTED) {
         error = error.hint(choice_line(store, entry, identities).await);
@@ -93,10 +97,12 @@ fn report_concerns(
             ),
         });
     }
+
     let Some(alternative) = alternatives.first() else {
         texts.iter().for_each(|text| session.ui.warn(format!("warning: {text}")));
         return Ok(());
     };
+
     let error = CommandError::new(Exit::Refused, texts.remove(0));
     let error = texts.into_iter().fold(error, CommandError::hint);
     Err(error.hint(format!(

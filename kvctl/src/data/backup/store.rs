@@ -141,12 +141,15 @@ impl BackupStore {
             if name.ends_with(part_file::PART_SUFFIX) || !include(&name) {
                 continue;
             }
+
             let label = name::parse(&name);
+            // The listed time is in whole seconds, so it is rounded up to be no earlier than the write.
             let modified_micros = modified.saturating_add(1).saturating_mul(MICROS_PER_SECOND);
             if let Some(ParsedBackupName { micros, series: Some(series), contents }) = label {
                 catalog.entries.push(BackupEntry { name, micros, series, contents, bytes, modified_micros });
                 continue;
             }
+
             let error = match self.head(&name, identities).await? {
                 Ok(head) if head.undo => continue,
                 Ok(head) => {
@@ -156,6 +159,7 @@ impl BackupStore {
                 }
                 Err(error) => error,
             };
+
             let seems_backup = match error {
                 backup::Error::NotBackup => label.is_some(),
                 backup::Error::Open(UnpackError::Encrypted | UnpackError::WrongKey) => true,

@@ -116,6 +116,7 @@ impl BackupDestination {
             (BackupSink::Object(upload), None) => upload.finish().await?,
             (BackupSink::Object(upload), Some((store, file))) => {
                 let counted = contents.add_to(file);
+                // An upload that has sent a part can no longer be renamed. Its count goes into a marker object.
                 let is_renamed =
                     matches!(store, BackupStore::Bucket { prefix, .. } if upload.rename(&format!("{prefix}{counted}")));
                 upload.finish().await?;
@@ -126,6 +127,7 @@ impl BackupDestination {
                 }
             }
         }
+
         if let Some((store, file)) = &self.store {
             self.location = Some(store.display_path(file));
         }
@@ -167,6 +169,7 @@ async fn open_in_bucket(
 ) -> Result<BackupDestination, CommandError> {
     let bucket = BackupBucket::connect(session, name).await?;
     let prefix = BackupStore::prefix_of(key);
+
     // An upload has no lock, so only its age shows that it was abandoned.
     let is_stale = |key: &str| {
         let label = key.strip_prefix(prefix.as_str()).filter(|name| !name.contains('/')).and_then(name::parse);
@@ -178,6 +181,7 @@ async fn open_in_bucket(
         // A backup needs only the permission to write. If that is missing too, the upload says so.
         Err(error) => session.ui.note(format!("note: {}", error.message())),
     }
+
     let sink = BackupSink::Object(Box::new(bucket.upload(format!("{prefix}{}", request.name))));
     let store = BackupStore::Bucket { bucket, name: name.to_owned(), prefix };
     Ok(BackupDestination {

@@ -57,6 +57,7 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
         }
         _ => {}
     }
+
     if promises_encryption && options.encrypt_to.is_empty() {
         let message = format!("{shown} is named like an encrypted file, but the backup would not be encrypted");
         return Err(CommandError::usage(message).hint("add --encrypt-to PUBLIC_KEY, or choose another name"));
@@ -66,6 +67,7 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
             CommandError::usage(format!("{shown} is compressed, so it cannot be resumed")).hint("omit --resume")
         );
     }
+
     // `.enc` names no particular format.
     if is_foreign && !options.to.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("enc")) {
         ui.warn(format!("warning: {shown} names a format that kvctl does not write; a restore reads the file anyway"));

@@ -40,18 +40,21 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     let ImportOptions { from, format, values, add_prefix, .. } = options;
     let undo_file = options.undo_file.as_deref();
     undo_file.map(undo::check_path).transpose()?;
+
     let file_name = from.file_name().unwrap_or_default().to_string_lossy();
     let reading = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
     let (source, file) = (open_stream(from)?, temp_file(session)?);
     let report =
         import::convert(source, &reading, &mut BufWriter::new(&file)).map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
+
     for warning in &report.warnings {
         session.ui.warn(format!("warning: {warning}"));
     }
     if report.selection.keys == 0 {
         session.ui.warn(format!("warning: {} has no keys; did the export fail?", from.display()));
     }
+
     let lost = |error| temp_file_error(&error);
     let mut staged = StagedEntries::open(file, &report).map_err(lost)?;
     let duplicates = staged.duplicates();
@@ -59,16 +62,20 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
     }
     let (total, prefix) = (report.selection.keys - duplicates, report.selection.common_prefix());
+
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix).await?;
         refuse_unstorable(from, &preflight::check_entries(session, client.as_ref(), &mut staged, true).await?)?;
         return Ok(ImportOutcome::Checked(total));
     }
+
     let client = super::client(session)?;
     if let Some(prefix) = prefix {
         preflight::check_scope(&client, prefix).await?;
     }
     refuse_unstorable(from, &preflight::check_entries(session, Some(&client), &mut staged, false).await?)?;
+
+    // An undo file is a backup, so its keys must be written in byte order.
     if undo_file.is_some() && report.is_unsorted {
         staged = staged.sorted(temp_file(session)?).map_err(lost)?;
     }

@@ -107,8 +107,10 @@ async fn store_entries(
     let task = session.ui.progress().task("store");
     let (mut sender, mut expired, mut read) = (BatchSender::new(client), 0, 0);
     session.interruption.end_orderly();
+
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
+        // The saved versions are in the order of the entries. An expired entry must consume its version too.
         let etag = match &mut saved {
             Some(saved) => saved.next_if(|key| decode_key(key) == decode_key(&line.key))?.map(|(_, etag)| etag),
             None => None,
@@ -118,6 +120,7 @@ async fn store_entries(
         } else {
             sender.push(put_operation(line, etag, is_unconditional)).await?;
         }
+
         read += 1;
         if read % YIELD_EVERY == 0 {
             task.waiting(&format!("{read} of {total} keys"));
@@ -128,6 +131,7 @@ async fn store_entries(
             return Err(CommandError::new(Exit::Interrupted, message).hint("run the same command again to continue"));
         }
     }
+
     let mut tally = sender.finish().await?;
     tally.expired += expired;
     task.done(&pluralize(tally.done, "key"));
@@ -162,6 +166,7 @@ pub(crate) fn report_write_counts(
     if session.is_machine_readable() {
         session.ui.json(&BulkLoadReport { stored, kept, ended: expired, refused })?;
     }
+
     if kept > 0 && !overwrite {
         session.ui.note(format!(
             "kept {} that already existed; to replace existing keys, use --overwrite",
@@ -171,6 +176,8 @@ pub(crate) fn report_write_counts(
     if expired > 0 {
         session.ui.note(format!("{} had already expired", pluralize(expired, "key")));
     }
+
+    // With `--overwrite`, a key is kept only if it changed after the undo file was written.
     let conflicts = if overwrite { undo::check_conflicts(tally) } else { Ok(Exit::Ok) };
     if refused > 0 {
         if let Err(error) = conflicts {

@@ -63,6 +63,7 @@ impl PartFile {
         if !part_path(path).exists() {
             return Err(nothing_to_resume(&part_path(path)));
         }
+
         let mut file = Self::lock(path, false)?;
         let fits = |old: &BackupHeader| {
             BackupSeries::of(old).is_certainly_same(&BackupSeries::of(head))
@@ -77,9 +78,12 @@ impl PartFile {
             )
             .hint("to start a new backup, omit --resume"));
         };
+
+        // An interrupted backup normally ends in a read error. The verifier remembers the last valid checksum.
         while let Ok(Some(_)) = reader.next_key() {}
         let checker = std::mem::take(&mut reader.checker);
         drop(reader);
+
         let cut = file.set_len(checker.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
         cut.map_err(|error| write_error(path, &error))?;
         Ok((Self { file, path: path.to_owned(), keep_on_drop: true }, checker))

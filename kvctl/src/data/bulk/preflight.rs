@@ -110,6 +110,7 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
                 }
             }
         }
+
         read += 1;
         if read % YIELD_EVERY == 0 {
             tokio::task::yield_now().await;
@@ -133,6 +134,7 @@ async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, C
     }];
     let (request, options) =
         (BatchRequest { operations }, Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() });
+
     let mut attempts = RetryState::begin(client.clone(), RETRY_TIMEOUT);
     loop {
         match attempts.client.batch(&request, options).await {

@@ -181,6 +181,7 @@ impl WriteCounts {
                 }
             }
         }
+
         *operations = left;
         why
     }

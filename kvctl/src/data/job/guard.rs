@@ -79,6 +79,7 @@ async fn run_job(
     processes::set_subreaper(true)?;
     let child_exits = unix::signal(SignalKind::child())?;
     let (group, session, lease) = (getpgrp().as_raw(), getsid(None)?.as_raw(), spec.lease);
+
     let mut command = Command::new(&spec.program);
     command.args(&spec.arguments).envs(spec.environment.iter().cloned()).env_remove(messages::PIPES_VARIABLE);
     if let Some(input) = &spec.input {
@@ -87,6 +88,7 @@ async fn run_job(
     if let Some(group) = spec.group {
         command.process_group(group);
     }
+
     if lease.is_some_and(LeaseDeadlines::must_terminate) {
         return Ok(JobOutcome::Stopped);
     }
@@ -97,10 +99,13 @@ async fn run_job(
     let command = match spawned {
         Ok(child) => child,
         Err(error) => {
+            // These are a shell's exit codes for a command that is missing, and one that cannot be executed.
             let exit_code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
             return Ok(JobOutcome::NotStarted { exit_code, reason: error.to_string() });
         }
     };
+
+    // The guard leaves kvctl's session only now, so that the command has inherited it.
     setsid()?;
     let linger = spec.linger;
     let mut job =
@@ -183,8 +188,10 @@ impl GuardedJob {
                 }
                 _ = self.child_exits.recv() => {}
             }
+
             let has_children = self.reap();
             let Some(exit_code) = self.exit_code else { continue };
+            // Processes that outlive the command are awaited only if the job holds a lock.
             let wait = leftover_wait.get_or_insert_with(|| LeftoverWait::new(clock::monotonic_now()));
             if !has_children || self.lease.is_none() || !self.check_leftovers(wait, reports) {
                 return JobOutcome::Exited(exit_code);
@@ -255,6 +262,7 @@ impl GuardedJob {
             return true;
         }
         wait.next_check = now + LEFTOVER_POLL_INTERVAL;
+
         let is_awaited = |process: &ProcessInfo| self.is_interrupted || !self.is_daemon(process);
         let (awaited, daemons): (Vec<_>, Vec<_>) = self.list_processes().into_iter().partition(is_awaited);
         if awaited.is_empty() {
@@ -266,6 +274,7 @@ impl GuardedJob {
             report(reports, &GuardReport::Note(text));
             return false;
         }
+
         let waited = now.saturating_duration_since(wait.began);
         if waited >= LEFTOVER_NOTE_DELAY && !std::mem::replace(&mut wait.is_announced, true) {
             let text = format!("the command has exited; holding the lock for {}", processes::describe(&awaited));
@@ -276,6 +285,7 @@ impl GuardedJob {
             report(reports, &GuardReport::Warning(text));
             return false;
         }
+
         let inspected: Vec<_> = awaited.iter().map(Leftover::inspect).collect();
         let daemon_pipes: Vec<_> = daemons.iter().flat_map(ProcessInfo::written_pipes).collect();
         let time = LeftoverTime { waited, linger: self.linger, is_interrupted: self.is_interrupted };

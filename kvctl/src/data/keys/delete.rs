@@ -65,18 +65,21 @@ pub(crate) async fn delete_prefix(
     undo_file: Option<&Path>,
 ) -> Result<PrefixDeleteOutcome, CommandError> {
     undo_file.map(undo::check_path).transpose()?;
+
     // Saved Terraform versions hold the same secrets as their states, so they are deleted too.
     let client = bulk::client(session)?.listing_history(true);
     let shown = key_text::encode(prefix);
     let query = ListQuery { prefix: prefix.to_vec(), ..ListQuery::default() };
     let count = count_keys(session, PageCursor::new(client.clone(), query.clone())).await?;
     let what = if shown.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {shown}") };
+
     if count > 0 {
         preflight::check_role(session, &client, dry_run).await?;
     }
     if dry_run {
         return Ok(PrefixDeleteOutcome::Counted { count, what });
     }
+
     let mut undo_file = undo_file.map(Path::to_owned);
     if count > 0 {
         session.ui.confirm(&format!("This deletes {count}: {what}"), &count.to_string())?;
@@ -84,11 +87,13 @@ pub(crate) async fn delete_prefix(
             undo_file = offer_undo_file(session)?;
         }
     }
+
     if let Some(path) = undo_file {
         let saved = write_undo_file(session, &client, query, &path).await.map_err(undo::add_not_saved_hint)?;
         let deleted = delete_saved(session, BatchSender::new(client.deleting_prefix(prefix)), saved, count).await;
         return undo::add_restore_advice(session, &path, "", deleted).map(PrefixDeleteOutcome::Done);
     }
+
     let task = session.ui.progress().task("delete");
     let (mut sender, mut pages) = (BatchSender::new(client.deleting_prefix(prefix)), PageCursor::new(client, query));
     while let Some(items) = pages.next().await? {

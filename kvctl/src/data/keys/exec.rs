@@ -90,6 +90,7 @@ async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Res
         ("KVCTL_KEY", if key.contains(&0) { OsString::new() } else { OsString::from_vec(key.into_owned()) }),
         ("KVCTL_KEY_PERCENT", change.key.clone().into()),
     ];
+
     let mut job = JobHandle::spawn_guard().map_err(|error| failed(&error))?;
     job.run(&JobSpec {
         program: "/bin/sh".into(),
@@ -100,6 +101,7 @@ async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Res
         linger: Duration::ZERO,
         group: None,
     });
+
     match job.wait(&session.ui).await {
         JobOutcome::Exited(0) => Ok(true),
         JobOutcome::Exited(code) => {

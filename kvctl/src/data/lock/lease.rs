@@ -29,21 +29,25 @@ pub(super) async fn acquire(
     let (holder, name) = (holder.as_bytes(), key_text::encode(key));
     let not_run =
         |exit, state| CommandError::new(exit, format!("the lock {name} {state}")).hint("the command was not run");
+
     if wait == Some(Duration::ZERO) {
         return client.try_lock(key, holder, ttl).await?.ok_or_else(|| not_run(Exit::Refused, "is held"));
     }
+
     // The first attempt reports a cluster that cannot be reached, instead of waiting for it.
     let deadline = wait.and_then(|wait| started.checked_add(wait));
     let limit = wait.map_or(REQUEST_TIMEOUT, |wait| wait.clamp(GRACE, REQUEST_TIMEOUT));
     if let Some(lock) = client.try_lock_in_turn(key, holder, ttl, limit).await? {
         return Ok(lock);
     }
+
     session.ui.note(format!("waiting for the lock {name}"));
     let waiting = Box::pin(client.queue_for_lock(key, holder, ttl));
     let Some(deadline) = deadline else { return Ok(waiting.await?) };
     if let Some(lock) = clock::until(deadline, waiting).await {
         return Ok(lock?);
     }
+
     // The lock may be free behind the ticket of a waiter that has died.
     match clock::until(clock::monotonic_now() + GRACE, client.try_lock(key, holder, ttl)).await {
         Some(Ok(Some(lock))) => Ok(lock),

@@ -32,16 +32,19 @@ async fn run_with(session: &Session, client: &kvclient::Client, job: &LockedComm
     let unguarded = |error: std::io::Error| CommandError::failed("cannot supervise the command").because(&error);
     // The guard starts before the lock is acquired and exits after its release, so that other waiters wait for neither.
     let guard = JobHandle::spawn_guard().map_err(unguarded)?;
+
     let mut lock = tokio::select! {
         lock = lease::acquire(session, client, job.name, job.ttl, job.wait) => lock?,
         signal = signals.next() => return Ok(128 + signal as u8),
     };
+
     let ended = supervise(session, job, guard, &mut lock, &mut signals).await.map_err(unguarded);
     let is_still_running = matches!(ended, Ok((JobOutcome::Survived(_), _)));
     let (result, _idle_guard) = match ended {
         Ok((outcome, guard)) => (report_outcome(session, job, &lock, outcome), Some(guard)),
         Err(error) => (Err(error), None),
     };
+
     // A lost lock has nothing to release, and its cluster may be unreachable.
     if !is_still_running && !lock.remaining().is_zero() {
         let limit = clock::monotonic_now() + lock.remaining();

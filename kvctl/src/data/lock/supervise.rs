@@ -51,6 +51,7 @@ pub(super) async fn supervise(
         linger: command.linger,
         group: job.separate_group(),
     });
+
     let mut is_lost = false;
     let outcome = loop {
         tokio::select! {
@@ -65,6 +66,7 @@ pub(super) async fn supervise(
             signal = signals.next() => job.forward(signal, signals.reached_group(signal)),
         }
     };
+
     Ok((if is_lost && matches!(outcome, JobOutcome::Exited(_)) { JobOutcome::Stopped } else { outcome }, job))
 }
 

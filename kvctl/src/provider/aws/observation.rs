@@ -29,6 +29,7 @@ pub(super) fn node_observations(
     // Compare clocks with NTP time if every instance has it, and otherwise with ours. Mixing the two references would
     // show skew where there is none.
     let all_have_ntp = reported.values().flatten().all(|reported| reported.correction.is_some());
+
     let one = |(name, reported): (NodeName, Result<AgentReport, AgentError>)| {
         let report =
             reported.map_err(|error| error.to_string()).and_then(|reported| parse_node_report(&reported, all_have_ntp));
@@ -49,6 +50,7 @@ pub(super) fn node_observations(
         };
         (name, seen)
     };
+
     reported.into_iter().map(one).collect()
 }
 

@@ -245,8 +245,10 @@ impl AwsRollDriver {
     async fn probe(&self, through: &[String]) -> Result<(), ActionError> {
         let nodes: Vec<&NodeName> = through.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?;
         let purpose = "kvctl: write and read";
+        // The value is new each time, so that a key left by an earlier probe cannot pass for this one.
         let value = format!("{:x}", clock::wall_micros());
         let path = |node: &NodeName| format!("/v1/kv/kvctl.probe/{node}?consistency=quorum");
+
         let writes = nodes.iter().map(|node| {
             let body = format!("{node} {value}").into_bytes();
             self.request(node, AgentRequest::put(format!("{}&ttl={PROBE_TTL}", path(node)), body), purpose)
@@ -254,6 +256,7 @@ impl AwsRollDriver {
         for (node, written) in nodes.iter().zip(join_all(writes).await) {
             check_status(node, &written?)?;
         }
+
         let reads: Vec<AgentRequest> = nodes.iter().map(|node| AgentRequest::get(path(node))).collect();
         for (reader, reported) in self.agents().send_requests(nodes.iter().copied(), &reads, purpose).await {
             let reported = reported.map_err(|error| ActionError::because(reader.as_str(), &error))?;

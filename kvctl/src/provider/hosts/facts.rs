@@ -126,6 +126,7 @@ impl HostFacts {
         let number = |key: &str| value(key).and_then(|text| text.parse::<u64>().ok());
         let pid = |key: &str| number(key).and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
         let digest = |key: &str| value(key).as_deref().and_then(digest_of_path);
+
         Self {
             system: value("system").unwrap_or_default(),
             machine: MachinePlatform {
@@ -145,6 +146,7 @@ impl HostFacts {
             running_program: digest("program.now"),
             version: value("version"),
             authority: value("authority"),
+            // The script prints one line per fact, so it has replaced the PEM's line breaks with `|`.
             certificate_end: value("certificate").and_then(|pem| certificates::expiry(&pem.replace('|', "\n")).ok()),
             disk: value("disk").as_deref().and_then(parse_disk),
             lacks_store: value("store").as_deref() == Some("none"),

@@ -119,6 +119,7 @@ pub(crate) async fn unreachable_peers<'a>(
         limit: SCRIPT_TIMEOUT,
     };
     let output = ssh.run(host, &command).await?;
+
     let failure = |line: &str| {
         let (address, reason) = line.split_once(' ')?;
         let address: SocketAddrV4 = address.parse().ok()?;

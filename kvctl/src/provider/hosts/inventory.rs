@@ -181,10 +181,12 @@ fn host_variables(dir: &ClusterDir, hosts: &Hosts, host: &Host) -> Map<String, V
         "ansible_user": host.ssh_user,
         "ansible_ssh_common_args": options.join(" "),
     }));
+
     let rules = &hosts.setup().firewall_more_rules;
     if !rules.is_empty() {
         variables.insert("kvstore_firewall_more_rules".to_owned(), rules.iter().map(rule_variable).collect());
     }
+
     // Settings that cluster.yaml leaves out get the playbooks' defaults.
     let optional = [
         ("ansible_ssh_private_key_file", json!(hosts.key_file())),

@@ -145,10 +145,13 @@ impl Ssh {
                 opened.map_err(|source| state::Error::Io { action: "read", path: path.to_owned(), source })?.into()
             }
         };
+
         let mut command =
             self.command(host, &remote_command_line(&host.ssh_user, remote_command.script, remote_command.arguments));
         // A separate process group keeps Ctrl-C from reaching ssh, so that the remote command completes.
         command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
+
+        // The permit comes before the deadline, so that queueing for a jump host does not use up the timeout.
         let _permit =
             if self.jumps.contains_key(&host.node.name) { self.through_jump.acquire().await.ok() } else { None };
         let deadline = clock::monotonic_now() + remote_command.limit;
@@ -159,6 +162,7 @@ impl Ssh {
                 limit: remote_command.limit,
             });
         };
+
         let failed = |source| state::Error::Io { action: "run", path: self.binary.clone(), source };
         into_result(host, remote_command.what, &output.map_err(failed)?)
     }

@@ -188,6 +188,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         let spec = topology.draft();
         let names = topology.nodes().iter().map(|node| node.name.to_string()).collect();
         let request = BootstrapRequest { nodes: names, replicas: spec.replicas, partitions: spec.partitions };
+
         let mut refused = None;
         let formed = self
             .until(async || {
@@ -203,6 +204,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
                 }
             })
             .await?;
+
         match (formed, refused) {
             (Some(formed), _) => Ok(formed),
             (None, Some(source)) => Err(Error::NotFormed { source: Box::new(source) }),

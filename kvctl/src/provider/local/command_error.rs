@@ -21,11 +21,13 @@ impl From<launch::Error> for CommandError {
             }
             launch::Error::Signal { .. } => Some("check whether the process belongs to another user"),
         };
+
         let exit = match &error {
             launch::Error::Hangs { .. } => Exit::TimedOut,
             launch::Error::Ended { .. } => Exit::Partial,
             _ => Exit::Error,
         };
+
         match (error, hint) {
             (launch::Error::State(error), _) => error.into(),
             (error, None) => Self::new(exit, error.to_string()).because_of_source(&error),

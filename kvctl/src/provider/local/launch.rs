@@ -127,6 +127,7 @@ pub fn node_arguments(
         ("--worker-threads", worker_threads(machine.cores, topology.nodes().len()).to_string()),
         ("--log-format", "json".to_owned()),
     ];
+
     if let Some(api) = &spec.api_certificate {
         pairs.extend([("--api-cert-file", api.cert_file.clone()), ("--api-key-file", api.key_file.clone())]);
     }
@@ -140,6 +141,7 @@ pub fn node_arguments(
             pairs.push(("--cache-size", format!("{}MiB", cache >> 20)));
         }
     }
+
     pairs.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
 }
 

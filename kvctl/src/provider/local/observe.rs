@@ -168,6 +168,7 @@ async fn observe_node(
             return ObservedProcess::NotSeen { why: format!("{error}{}", source.unwrap_or_default()) };
         }
     };
+
     let seen = match record {
         None if dir.data_dir(&node.name).exists() => ObservedProcess::Stopped,
         None => ObservedProcess::Absent,
@@ -184,6 +185,8 @@ async fn observe_node(
             ProcessStatus::Other { program } => ObservedProcess::ForeignPid { pid: record.pid, program },
         },
     };
+
+    // A daemon may run without a valid record, if kvctl was killed just after starting it.
     match process::find_by_data_dir(&dir.data_dir(&node.name)) {
         Some(pid) => ObservedProcess::Unrecorded { pid },
         None => seen,

@@ -41,6 +41,8 @@ pub fn predict_ring_change(
     let mut request = rebalance::RebalanceNodeChanges::default();
     let mut names: BTreeMap<NodeId, String> =
         epoch.nodes().iter().map(|node| (node.id, node.name.to_string())).collect();
+
+    // The reconstructed ring has no leaving nodes, so those of the current change are removed again unless re-added.
     let leaving = ring.change.iter().flat_map(|change| &change.leaving);
     let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
     let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
@@ -52,6 +54,7 @@ pub fn predict_ring_change(
             request.states.push((node.id, NodeState::Active));
         }
     }
+
     // New nodes have no id yet, so assign unused ones.
     for ((name, zone), number) in options.add.iter().zip(0_u128..) {
         if !names.values().any(|known| known == name) {
@@ -60,6 +63,7 @@ pub fn predict_ring_change(
             names.insert(id, name.clone());
         }
     }
+
     let RebalancePlan { moves, partitions, loses } =
         rebalance::plan(&epoch, &request).map_err(|error| error.to_string())?;
     let share =
@@ -79,11 +83,14 @@ fn build_ring_node(id: NodeId, name: &str, zone: &str, state: NodeState) -> Resu
 /// Reconstructs the stable ring that results once the current moves complete.
 fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument) -> Result<RingEpoch, String> {
     let mut nodes = ring.nodes.iter().map(ring_node_from_api).collect::<Result<Vec<_>, _>>()?;
+    // An epoch requires its nodes in id order, and the table refers to them by index.
     nodes.sort_by_key(|node| node.id);
     let index = |name: &String| {
         let index = nodes.iter().position(|node| node.name.as_str() == name);
         index.and_then(|index| u16::try_from(index).ok()).ok_or_else(|| format!("{name} is not in the ring"))
     };
+
+    // A replica that is moving counts as held by its destination.
     let moving = ring.change.iter().flat_map(|change| &change.moving);
     let moving: BTreeMap<(usize, &String), &String> = moving.map(|one| ((one.partition, &one.from), &one.to)).collect();
     let mut cells = Vec::new();
@@ -92,10 +99,12 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
             cells.push(index(moving.get(&(partition.partition, holder)).copied().unwrap_or(holder))?);
         }
     }
+
     // A node without partitions must have been drained by an operator.
     for (_, node) in (0_u16..).zip(&mut nodes).filter(|(index, _)| !cells.contains(index)) {
         node.state = NodeState::Draining;
     }
+
     let table = AssignmentTable::from_cells(partitions.replicas, cells)
         .ok_or("the partitions have different numbers of copies")?;
     let count = u32::try_from(partitions.partitions.len()).unwrap_or(u32::MAX);

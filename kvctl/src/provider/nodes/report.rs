@@ -39,6 +39,7 @@ pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let itself = cluster.nodes.iter().find(|node| node.id == this.id);
     let others = cluster.nodes.iter().filter(|node| node.id != this.id);
     let named = |name: &String| name.parse::<NodeName>().ok();
+
     RollNodeReport {
         process: process_id(this),
         version: itself.map(|node| node.version.clone()).unwrap_or_default(),

@@ -56,6 +56,7 @@ impl TerraformBinary {
             profile: profile.map(str::to_owned),
             provider: ProviderChoice::default(),
         };
+
         let mut command = binary.command(Path::new("/"));
         command.args(["version", "-json"]);
         let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
@@ -67,6 +68,7 @@ impl TerraformBinary {
         if !is_at_least(&binary.version, MIN_VERSION_PARTS) {
             return Err(binary.too_old());
         }
+
         // Only the plain output names the product, and OpenTofu is often installed as `terraform`.
         let mut command = binary.command(Path::new("/"));
         command.arg("version");

@@ -111,12 +111,14 @@ fn run_result(
 ) -> Result<i32, Error> {
     let changed = output.changed;
     match (status.code(), stopped) {
+        // A run that succeeded despite a request to stop counts as a success.
         (Some(code), _) if success_codes.contains(&code) => Ok(code),
         (_, Some(late)) => Err(Error::Stopped { command, late, changed }),
         _ => {
             if let Some(lock) = output.lock_info() {
                 return Err(Error::Locked(Box::new(lock)));
             }
+
             let RunOutput { mut diagnostics, text_lines: messages, .. } = output;
             diagnostics.retain(|one| one.severity == DiagnosticSeverity::Error);
             let mut messages: Vec<String> = messages.into();

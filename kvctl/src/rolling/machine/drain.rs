@@ -26,11 +26,13 @@ impl RollMachine {
         if self.interrupted {
             return Some(self.finish_run(RollOutcome::Interrupted));
         }
+
         let untouched = self.journal.is_untouched();
         // Request the lease first: another operator at work would explain any other problem.
         if untouched && !self.lease.was_requested() && !self.limits.is_disabled(SafetyRule::Lease) {
             return Some(RollDecision::Lease);
         }
+
         let canary = self.journal.needs_canary();
         let health = NodeHealthSets::of(observation);
         let budget = self.journal.options.budget;
@@ -44,13 +46,17 @@ impl RollMachine {
         if !reasons.is_empty() {
             return self.wait_or_refuse(now, reasons);
         }
+
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
         }
+
+        // The soak compares traffic with a baseline, which must be measured before any node is drained.
         if self.journal.before.is_none() && !self.limits.soak.is_zero() {
             self.enter(RollStep::Measure, now);
             return None;
         }
+
         self.journal.batch = Some(RestartBatch::new(&nodes, canary, already_unhealthy, observation));
         self.batch_started = now;
         self.emit(now, RollEventKind::Taken { canary });
@@ -154,6 +160,7 @@ impl RollMachine {
     pub(super) fn await_drain(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let batch = self.journal.batch.as_ref()?;
         let waited = now.saturating_sub(self.step_started);
+        // A batch in which no node responds has no drain to announce.
         let peers_notified = waited >= self.limits.notice
             || batch.nodes.iter().all(|batch_node| observation.report(&batch_node.node).is_none());
         let busy = gate::drain_blocker(batch, observation);
@@ -167,13 +174,17 @@ impl RollMachine {
             }
             Some(DrainBlocker::Requests(count)) => (format!("{count} requests in flight"), self.limits.requests),
         };
+
         if !peers_notified || waited < timeout {
             return Some(self.wait(now, what));
         }
+
+        // After the timeout, remaining clients are cut off, but never while the load balancer sends new ones.
         if busy == Some(DrainBlocker::StillInService) {
             self.gate_timed_out(now, RollGate::Drain, what);
             return None;
         }
+
         let reasons = self.recheck_safety(observation);
         if !reasons.is_empty() {
             return self.wait_or_refuse(now, reasons);
@@ -181,6 +192,7 @@ impl RollMachine {
         if let Some(decision) = self.needs_lease(now) {
             return Some(decision);
         }
+
         let cut_off = if busy.is_some() { ", disconnecting the remaining clients" } else { "" };
         self.record_gate_passed(RollGate::Drain, now, format!("drained{cut_off}"));
         self.enter(RollStep::Restart, now);

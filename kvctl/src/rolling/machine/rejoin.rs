@@ -27,6 +27,7 @@ impl RollMachine {
         // A rolled-back node that was unhealthy before the change only has to run again.
         let only_needs_to_run = batch.side == ChangeSide::Old && batch.bad;
         let is_waived = only_needs_to_run && gate == RollGate::Service;
+
         let awaited = gate::unmet_condition(gate, batch, observation, &self.limits);
         if let Some(awaited) = awaited.filter(|_| !is_waived) {
             if now >= self.step_started + self.limits.back {
@@ -35,6 +36,7 @@ impl RollMachine {
             }
             return Some(self.wait(now, awaited));
         }
+
         let what = match gate {
             RollGate::Seen => {
                 let others = observation.answering().count().saturating_sub(1);
@@ -43,6 +45,7 @@ impl RollMachine {
             gate => gate.word().to_owned(),
         };
         self.record_gate_passed(gate, now, what);
+
         match (gate.next(), gate) {
             (_, RollGate::Service) if only_needs_to_run => self.finish_batch(now),
             (Some(next), _) if !only_needs_to_run => self.enter(RollStep::Gate(next), now),
@@ -96,8 +99,10 @@ impl RollMachine {
                 self.compare_traffic(traffic)
             }
         };
+
         match verdict {
             Err(fault) if !rolled_back => {
+                // A fault restarts the window, so the batch must stay healthy for one whole soak time.
                 self.window = None;
                 if now >= self.step_started + self.limits.soak + self.limits.back {
                     self.gate_timed_out(now, RollGate::Soak, fault);

@@ -84,6 +84,7 @@ pub(crate) async fn run(
     if bench.dry_run {
         return Ok(BenchOutcome::DryRun);
     }
+
     let (ca_pem, token) = read_secrets(&context)?;
     let endpoints: Vec<String> = context.endpoints.iter().map(|endpoint| routes::resolve(endpoint)).collect();
     let targets = LoadTarget::all(&endpoints, &ca_pem, &token)?;
@@ -92,6 +93,7 @@ pub(crate) async fn run(
     if let Some(watchers) = bench.watchers {
         return watchers::run(session, bench, &records, usize::from(watchers)).await.map(BenchOutcome::Watchers);
     }
+
     let mut plan = build_load_plan(bench, seed);
     session.interruption.set_abort_hint("the benchmark's keys remain; run the same command again to remove them");
     if !bench.no_fill {
@@ -107,6 +109,7 @@ pub(crate) async fn run(
         })?;
         task.done(&format!("written in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
     }
+
     let mut runs = Vec::new();
     for connections in &bench.connections {
         plan.connections = *connections;
@@ -121,6 +124,7 @@ pub(crate) async fn run(
         }
         runs.push(run);
     }
+
     if !bench.no_fill && !bench.keep_keys {
         let task = session.ui.progress().task("the keys");
         match load::clear(&targets, &plan).await {

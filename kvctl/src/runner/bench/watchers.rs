@@ -74,15 +74,18 @@ pub(super) async fn run(
     let delays = Histogram::new_with_max(MAX_DELAY_MICROS, HISTOGRAM_DIGITS)
         .map_err(|error| CommandError::failed("cannot create the latency histogram").because(&error))?;
     let (begun, stats) = (clock::monotonic_now(), RefCell::new(WatcherStats { ready: 0, delays }));
+
     let watching = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), true));
     let listening = future::try_join_all(watching.map(|watching| record_watch_delays(watching, &stats, begun)));
     let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), records, (watchers, begun), &stats));
+    // The watchers never end by themselves, so finishing before the writer is a failure.
     let document = match future::select(Box::pin(listening), writing).await {
         Either::Left((ended, _)) => {
             return Err(ended.err().map_or_else(|| CommandError::failed("all watchers have disconnected"), Into::into));
         }
         Either::Right((document, _)) => document?,
     };
+
     for number in 0..KEY_COUNT {
         client.delete(format!("{prefix}{number}").as_bytes(), Options::default()).await?;
     }
@@ -132,6 +135,7 @@ async fn write_and_measure(
         clock::sleep(WRITE_INTERVAL).await;
     }
     task.done(&format!("started in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
+
     let (before, own, started, mut changes) = (UsageSnapshot::take(records), own_cpu_time(), clock::monotonic_now(), 0);
     while clock::monotonic_now().duration_since(started) < bench.duration {
         let (key, value) = (format!("{prefix}{}", changes % KEY_COUNT), micros_since(begun).to_string());
@@ -139,6 +143,7 @@ async fn write_and_measure(
         changes += 1;
         clock::sleep(WRITE_INTERVAL).await;
     }
+
     let seconds = clock::monotonic_now().duration_since(started).as_secs_f64();
     let client_cores = own_cpu_time().saturating_sub(own).as_secs_f64() / seconds;
     let nodes = before.spent().into_iter().map(|one| NodeResourceUsage {
@@ -147,6 +152,8 @@ async fn write_and_measure(
         resident_bytes: one.resident_bytes,
     });
     let nodes = nodes.collect();
+
+    // The CPU usage is read before this wait, whose idle time would dilute it.
     clock::sleep(FINAL_DELIVERY_WAIT).await;
     let delays = &stats.borrow().delays;
     let millis = |micros: u64| micros as f64 / 1000.0;

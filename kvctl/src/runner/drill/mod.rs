@@ -105,6 +105,7 @@ pub(crate) async fn run(
     if plan.drill.dry_run {
         return Ok(DrillOutcome::Safe { what: plan.what.clone() });
     }
+
     session.interruption.end_orderly();
     let id = format!("drill-{}", clock::wall_micros());
     let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
@@ -115,6 +116,7 @@ pub(crate) async fn run(
     if let Some(warning) = lease_basis.warning() {
         session.ui.warn(warning);
     }
+
     let load = DrillWorkload::new(clients.0, clients.1);
     let timeline = async {
         let timeline = run_phases(session, machines, plan, &load).await;
@@ -128,8 +130,10 @@ pub(crate) async fn run(
         }
     };
     let (timeline, (lost, pause)) = tokio::join!(timeline, traffic);
+
     machines.release(&lease).await;
     let (moments, done) = timeline?;
+
     let phases = DrillPhases::of(load.take_samples(), &moments);
     let pause = pause.map(|samples| samples.report_since(moments.broken));
     let (verdict, reasons) = match &pause {
@@ -153,6 +157,7 @@ impl<'a> DrillPlan<'a> {
         if !(1..=MAX_CONNECTIONS).contains(&drill.connections) {
             return Err(CommandError::usage(format!("--connections must be from 1 to {MAX_CONNECTIONS}")));
         }
+
         let last = topology.nodes().last().expect("invariant: a topology has nodes");
         let zone: (&str, NodeMatcher) = ("zone", |node, desired| node.zone.as_str() == desired);
         let node: (&str, NodeMatcher) = ("node", |node, desired| node.name.as_str() == desired);
@@ -161,6 +166,7 @@ impl<'a> DrillPlan<'a> {
             DrillScenario::NodeLoss | DrillScenario::Pause => (last.name.as_str(), vec![node]),
             DrillScenario::Partition => (last.zone.as_str(), vec![zone, node]),
         };
+
         let desired = drill.target.as_deref().unwrap_or(default);
         for (kind, belongs) in &kinds {
             let nodes = topology.nodes().iter().filter(|node| belongs(node, desired));
@@ -169,6 +175,7 @@ impl<'a> DrillPlan<'a> {
                 return Ok(Self { drill, fault, what: format!("{how} of {kind} {desired}"), nodes });
             }
         }
+
         let kinds: Vec<&str> = kinds.iter().map(|(kind, _)| *kind).collect();
         let message = format!("there is no {} {desired} in cluster {}", kinds.join(" or "), topology.cluster());
         Err(CommandError::usage(message).hint("see: kvctl node list"))
@@ -202,6 +209,7 @@ async fn refuse_unsafe(machines: &impl FaultInjector, plan: &DrillPlan<'_>) -> R
         if reasons.is_empty() {
             return Ok(());
         }
+
         if !reasons.iter().all(UnsafeReason::is_transient) || clock::monotonic_now() >= deadline {
             let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
             let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
@@ -232,16 +240,20 @@ async fn run_phases(
     let failed = |failed: ActionError| {
         CommandError::new(Exit::Partial, failed.reason).hint("restore the affected nodes: kvctl cluster up")
     };
+
     let mut moments = DrillTimeline::default();
     sleep_interruptibly(session, &task, "measuring normal traffic", plan.drill.margin).await;
     if session.interruption.is_requested() {
         return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("no node was touched"));
     }
+
     moments.broken = load.elapsed();
     let broken = machines.break_nodes(plan.fault, &plan.nodes, plan.drill.fault_duration).await;
     if broken.is_ok() {
         sleep_interruptibly(session, &task, "the fault is active", plan.drill.fault_duration).await;
     }
+
+    // The repair runs even if the injection failed, because that may have broken some of the nodes.
     moments.repaired = load.elapsed();
     let repaired = machines.repair().await;
     let done = broken.and_then(|done| repaired.map(|()| done)).inspect_err(|_| task.failed("")).map_err(failed)?;
@@ -249,6 +261,7 @@ async fn run_phases(
         task.failed("interrupted; the nodes are repaired");
         return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("the nodes are repaired"));
     }
+
     moments.in_sync = await_recovery(session, machines, &task, plan.drill.timeout).await.then(|| load.elapsed());
     sleep_interruptibly(session, &task, "in sync again", plan.drill.margin).await;
     moments.ended = load.elapsed();

@@ -103,11 +103,13 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
             let observation = self.driver.observe().await;
             self.handle_interruption();
             let decision = self.machine.next(self.elapsed(), &observation);
+            // The journal is saved before the decision is carried out, so that a killed run can resume.
             self.save_journal()?;
             if !self.screen.handle_events(self.machine.events()) {
                 // The output is closed. Stop gracefully, so that no node is left half restarted.
                 self.machine.interrupt();
             }
+
             match decision {
                 RollDecision::End(end) => return Ok(end),
                 RollDecision::Wait(time) => self.with_redraws(clock::sleep(time)).await,

@@ -81,6 +81,7 @@ impl<D: RollDriver> Roll<'_, D> {
     pub(crate) async fn run(&self, unfinished: Option<RollJournal>, change: RollChange) -> Result<Exit, CommandError> {
         let limits = RollLimits { back: self.options.timeout, soak: self.options.soak, ..RollLimits::default() };
         let observation = self.driver.observe().await;
+
         let machine = match unfinished {
             Some(journal) if self.options.abandon => RollMachine::abandoning(journal, limits),
             Some(journal) if self.options.resume => {
@@ -102,6 +103,7 @@ impl<D: RollDriver> Roll<'_, D> {
                 RollMachine::new(journal, limits)
             }
         };
+
         drive::RollRunner::new(self.session, self.dir, self.driver, machine, &observation).run().await
     }
 

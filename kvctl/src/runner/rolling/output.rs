@@ -81,6 +81,7 @@ pub(crate) fn print_result(
     let (journal, tally) = (machine.journal(), machine.tally());
     let exit = roll_exit_code(end, journal.is_untouched());
     let (verdict, tone) = verdict_label(exit, end);
+
     let document = RollReport {
         event: "ended",
         cluster: cluster.as_str(),
@@ -92,6 +93,7 @@ pub(crate) fn print_result(
         seconds,
         exit_code: exit as u8,
     };
+
     match session.settings.output {
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
@@ -133,6 +135,7 @@ fn render_result(journal: &RollJournal, tally: &RollRunSummary, end: &RollOutcom
             ]
         }
     };
+
     lines.join("\n").replace('\n', "\n         ")
 }
 

@@ -95,6 +95,7 @@ impl<'a> RollDisplay<'a> {
                 self.passed.clear();
             }
         }
+
         self.tick();
     }
 

@@ -54,6 +54,7 @@ pub(crate) async fn run<C: CoordinationClient>(
 ) -> Result<Vec<u64>, LoadFailure> {
     let (mut observer, counter) = (C::open(&targets[0]).await?, format!("tasks/{:x}", plan.seed));
     observer.put(&counter, "0".into()).await?;
+
     let begin = clock::monotonic_now() + plan.warmup;
     let (end, counter) = (begin + plan.duration, &counter);
     let workers = (0..plan.connections).map(|number| async move {
@@ -68,6 +69,7 @@ pub(crate) async fn run<C: CoordinationClient>(
         }
         Ok((worker.done, latencies))
     });
+
     let (done, latencies): (Vec<u64>, Vec<Vec<u64>>) = try_join_all(workers).await?.into_iter().unzip();
     if matches!(task, BenchmarkTask::SwapCounter | BenchmarkTask::Counter) {
         check(parse_counter(&observer.read(counter).await?.0)? == done.iter().sum::<u64>())?;
@@ -118,6 +120,7 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
             BenchmarkTask::SwapCounter => self.client.increment_by_swap(counter).await,
             BenchmarkTask::Counter => self.client.increment(counter).await,
             BenchmarkTask::Watch => {
+                // Each put needs a distinct value, so that the watcher cannot mistake an earlier one for it.
                 let value = Bytes::from([&value[8..], &self.done.to_be_bytes()].concat());
                 let watch = self.watch.as_mut().ok_or(LoadFailure::Broken)?;
                 tokio::try_join!(self.client.put(&self.own_key, value.clone()), watch.wait_for_value(&value)).map(drop)

@@ -94,6 +94,7 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
     if !backup.identity.is_empty() {
         return Err(CommandError::usage("--identity needs --list").hint("to encrypt, add --encrypt-to PUBLIC_KEY"));
     }
+
     let mut options = BackupOptions {
         to: backup.to.clone(),
         prefix: backup.prefix.as_bytes().to_vec(),
@@ -109,6 +110,7 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         session.ui.note("note: compressing with zstd, as the file name implies");
         options.compress = true;
     }
+
     if let Some(calendar) = &backup.schedule {
         return schedule(session, backup, &options, calendar);
     }
@@ -129,6 +131,7 @@ async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError
             listed.notes.join(", "),
         ]
     };
+
     match session.settings.output {
         OutputMode::Json => session.ui.json(&backups),
         OutputMode::Jsonl => backups.iter().try_for_each(|listed| session.ui.json_line(listed)),
@@ -156,10 +159,12 @@ fn schedule(
         None => UnitDestination::Print,
     };
     let units = schedule::run(session, options, calendar, &delivery)?;
+
     if session.is_machine_readable() {
         session.ui.json(&units)?;
         return Ok(Exit::Ok);
     }
+
     for unit in [&units.service, &units.timer] {
         match delivery {
             UnitDestination::Print => session.ui.line(format!("# {}\n{}", unit.path.display(), unit.text))?,
