@@ -62,6 +62,8 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
         due = due.for_epoch(ring.number(), gc_horizon.is_pending(), clock::monotonic_now());
         let desired = *requests.borrow();
         if desired == completed && clock::monotonic_now() < due.at {
+            // A ring change may have aborted a scheduled repair, which is not resumed.
+            repair.full_repair.lock().running = false;
             continue;
         }
         let is_urgent = desired != completed || gc_progress::is_urgent(gc_horizon, clocks::now_micros(&repair.members));
