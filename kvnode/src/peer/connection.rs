@@ -290,7 +290,7 @@ where
         let mut total = 0;
         let result = loop {
             if total >= READ_TURN_BYTES {
-                break IoStep::More;
+                break Ok(IoStep::More);
             }
 
             // A large frame gets all its space at once, because growing the buffer copies it.
@@ -302,9 +302,9 @@ where
             // TLS would otherwise decrypt until the whole buffer is full.
             let mut space = (&mut self.incoming).limit(READ_BYTES);
             let length = match pin!(self.stream.read_buf(&mut space)).poll(cx) {
-                Poll::Pending => break IoStep::Waits,
-                Poll::Ready(Err(error)) => return Err(error.into()),
-                Poll::Ready(Ok(0)) => return Err(CloseReason::Closed),
+                Poll::Pending => break Ok(IoStep::Waits),
+                Poll::Ready(Err(error)) => break Err(error.into()),
+                Poll::Ready(Ok(0)) => break Err(CloseReason::Closed),
                 Poll::Ready(Ok(length)) => length,
             };
             total += length;
@@ -317,15 +317,16 @@ where
             self.handler.count_received(frames, length);
 
             if self.handler.paused(&self.port.queue.lock()) {
-                break IoStep::More;
+                break Ok(IoStep::More);
             }
         };
 
+        // Also if the connection has ended: a peer that stops sends its last replies just before it closes.
         if total > 0 {
             self.received = now;
             self.handler.on_frames_done(self.port, now);
         }
-        Ok(result)
+        result
     }
 
     fn write(&mut self, cx: &mut Context<'_>, now: Instant) -> Result<IoStep, CloseReason> {
