@@ -216,7 +216,7 @@ fn allowed_packets(extra: &ExtraRules<'_>) -> PacketSet {
     PacketSet::of(&blocks)
 }
 
-/// Returns the reason of the `denial_reason` row in cluster.yaml that forbids these packets, if there is one.
+/// Returns the reason of the `denied` row in cluster.yaml that forbids these packets, if there is one.
 fn denial_reason<'a>(analysis: &GroupAnalysis<'a>, extra: &ExtraRules<'_>, reported: &PacketSet) -> Option<&'a str> {
     let rows = if extra.direction == Direction::In { analysis.groups.denied(extra.group) } else { Vec::new() };
     let hit = rows.into_iter().find(|(_, forbidden)| forbidden.overlaps(reported));

@@ -149,7 +149,11 @@ impl<'r, 'a, Row> SubnetLists<'r, 'a, Row> {
         lists.add_separate_rows();
 
         for link in of_type(&document.superseded, lists.schema.association_type) {
-            lists.by_subnet.remove(link.text("subnet_id").unwrap_or_default());
+            // Another ACL may take the subnet over through its `subnet_ids`.
+            let subnet = link.text("subnet_id").unwrap_or_default();
+            if lists.by_subnet.get(subnet).map(String::as_str) == link.text(lists.schema.list_id) {
+                lists.by_subnet.remove(subnet);
+            }
         }
         for link in of_type(&document.items, lists.schema.association_type) {
             lists.associate(link, "subnet_id", &lists.named_by(link));

@@ -163,6 +163,22 @@ fn newly_exposed_resource_is_an_opening() {
 }
 
 #[test]
+fn subnet_of_a_deleted_association_gets_the_acl_that_lists_it() {
+    let closed_acl = |id: &str, subnets: &[&str]| {
+        resource(&format!("aws_network_acl.{id}"), json!({"id": id, "ingress": [], "subnet_ids": subnets}))
+    };
+    let link = json!({"id": "link", "network_acl_id": "old", "subnet_id": "subnet-1"});
+    let unchanged = [network(), vec![instance("subnet-1", true, "sg-2"), closed_acl("old", &["subnet-1"])]].concat();
+    let before = [unchanged.clone(), vec![resource("aws_network_acl_association.a", link)]].concat();
+
+    let to_default_acl = review(&plan_between(&before, &unchanged), "", "");
+    assert_eq!(to_default_acl, "001 High; +tcp/22 from 0.0.0.0/0 to instance.i");
+
+    let after = [unchanged, vec![closed_acl("new", &["subnet-1"])]].concat();
+    assert_eq!(review(&plan_between(&before, &after), "", ""), "");
+}
+
+#[test]
 fn prefix_list_with_omitted_entries_is_not_empty() {
     let list = resource("aws_ec2_managed_prefix_list.l", json!({"id": "pl-1"}));
     let plan = plan_between(&[], &[list, rule(json!({"cidr_blocks": [], "prefix_list_ids": ["pl-1"]}))]);
