@@ -370,7 +370,8 @@ fn parse_client_cidrs(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) ->
 
 fn check_services(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
     if !RETENTION_DAYS.contains(&draft.flow_log_days) {
-        let nearest = RETENTION_DAYS.iter().find(|days| **days > draft.flow_log_days).unwrap_or(&RETENTION_DAYS[21]);
+        let nearest =
+            RETENTION_DAYS.into_iter().min_by_key(|days| days.abs_diff(draft.flow_log_days)).unwrap_or_default();
         let reason = format!("CloudWatch does not support a retention of {} days", draft.flow_log_days);
         errors.push(validation_error("flow_log_days", reason, format!("the nearest supported value is {nearest}")));
     }

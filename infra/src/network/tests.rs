@@ -187,7 +187,7 @@ fn invalid_specs_report_path_reason_and_fix() {
     volume: volume_gib: 0 GiB is out of range; a gp3 volume has 1 to 65536 GiB; for example 100
     nobody: client_cidrs: found 0 client CIDR blocks; 1 to 6 are allowed; use 0.0.0.0/0 to allow all clients, or merge blocks into larger ones
     clients overlap: client_cidrs[1]: 10.0.0.0/8 overlaps 0.0.0.0/0; remove the smaller block
-    days: flow_log_days: CloudWatch does not support a retention of 10 days; the nearest supported value is 14
+    days: flow_log_days: CloudWatch does not support a retention of 10 days; the nearest supported value is 7
     tls: tls_policy: "ELBSecurityPolicy-2016-08" is not a policy that requires TLS 1.2 or later; for example ELBSecurityPolicy-TLS13-1-2-2021-06
     certificate: certificate: "arn:aws:acm:eu-west-1:123456789012:certificate/x" is not the ARN of a certificate in us-east-1; use arn:aws:acm:us-east-1:ACCOUNT:certificate/ID or acm, or omit it
     domain: domain: "kv" is not a host name; for example kv.example.com

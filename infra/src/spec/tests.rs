@@ -218,7 +218,7 @@ flow_log_days: 31
     line 24    rules[1].peer         "everyone" is neither a security group nor a CIDR block; use nodes, lb, monitoring, a group ID (sg-…), or a block without host bits such as 10.1.0.0/16
     line 25    rules[1].description  AWS does not allow 'ü' in a description; 1 to 255 letters, digits, spaces and ._-:/()#,@[]+=&;{}!$*
     line 26    accept_zone_outage    a text is not true or false
-    line 27    flow_log_days         CloudWatch does not support a retention of 31 days; the nearest supported value is 60
+    line 27    flow_log_days         CloudWatch does not support a retention of 31 days; the nearest supported value is 30
     "#);
 }
 

@@ -221,7 +221,7 @@ fn read_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<RuleSpec> {
         };
 
         let protocol = reader.text(&section, "protocol").unwrap_or_else(|| "tcp".to_owned());
-        // An ICMP rule without `read_ports` covers all message types.
+        // An ICMP rule without `ports` covers all message types.
         let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| *key != "ports" || protocol != "icmp");
         let missing: Vec<&str> = needed.filter(|key| !section.has(key)).collect();
         if !missing.is_empty() {

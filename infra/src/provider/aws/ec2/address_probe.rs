@@ -63,7 +63,9 @@ pub async fn probe_addresses(
             .subnet_id(*subnet)
             .groups(&group)
             .tag_specifications(tagged(ResourceType::NetworkInterface));
-        match with_retries(|| clients.call(CREATE, CallEffect::Create, call.clone().send())).await {
+        let create =
+            || async { clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(await_group) };
+        match with_retries(create).await {
             Ok(response) => {
                 addresses.extend(
                     response.network_interface().and_then(|one| one.private_ip_address()?.parse::<Ipv4Addr>().ok()),
@@ -93,6 +95,14 @@ pub async fn probe_addresses(
     } else {
         Err(incomplete_response(CREATE, "address", FailureClass::Unknown))
     }
+}
+
+/// EC2 may not know the new group yet.
+fn await_group(failure: CloudFailure) -> CloudFailure {
+    if failure.class == FailureClass::Gone && failure.code.contains("Group") {
+        return CloudFailure { class: FailureClass::NotYet, ..failure };
+    }
+    failure
 }
 
 async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(call: impl Fn() -> F) -> Result<T, CloudFailure> {
