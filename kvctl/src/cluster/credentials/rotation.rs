@@ -86,7 +86,7 @@ async fn rotate(
     if name == ADMIN_TOKEN {
         let reload_note = describe_reload(&change.reload_nodes(session).await?, "tokens");
         // kvctl switches only once the nodes accept the new token, or it would lock itself out.
-        await_token_loaded(cluster, &token).await?;
+        await_token_loaded(cluster, &token, "kvctl token rotate").await?;
         secrets::write_admin_token(dir, &token)?;
         session.ui.note(format!(
             "{reload_note}; kvctl now uses the new token; copy its file to any other machine that needs it"
@@ -106,7 +106,7 @@ async fn rotate(
         return Ok(());
     }
 
-    await_token_loaded(cluster, &token).await?;
+    await_token_loaded(cluster, &token, &format!("kvctl token revoke {old}")).await?;
     let ended = find_generations(&entries, &old);
     entries.retain(|entry| entry.owner() == ADMIN_TOKEN || !ended.contains(entry));
     deliver_revocation(session, cluster, &entries).await?;
@@ -176,7 +176,7 @@ fn replace_token(
 }
 
 /// Waits until every responding node accepts the token. A stopped node loads it when it starts.
-async fn await_token_loaded(cluster: &ClusterHandle, token: &Token) -> Result<(), CommandError> {
+async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command: &str) -> Result<(), CommandError> {
     // If the nodes are not directly reachable, the delivery has already confirmed the reload or failed.
     let Some(topology) = cluster.reachable_topology() else { return Ok(()) };
     let dir = cluster.dir();
@@ -208,7 +208,7 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token) -> Result<()
             let message = format!("{} did not load the new token", unaware.join(", "));
             return Err(CommandError::new(Exit::TimedOut, message)
                 .hint("the old token still works; to find the cause: kvctl logs")
-                .hint("then continue: kvctl token rotate"));
+                .hint(format!("then continue: {next_command}")));
         }
         clock::sleep(POLL_INTERVAL).await;
     }
