@@ -30,12 +30,16 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
     let mut before = before.iter();
     while let Some(word) = before.next() {
         if let Some(option) = find_option(node, word) {
-            let takes = option.get_action().takes_values() && !word.contains('=');
+            if !option.get_action().takes_values() {
+                continue;
+            }
+            let attached = word.split_once('=').map(|(_, value)| value);
             // If no value follows, the option's value is the word being completed.
-            let Some(value) = takes.then(|| before.next()) else { continue };
-            let Some(value) = value else { return Some((kind_of_argument(&path, option)?, context)) };
+            let Some(value) = attached.or_else(|| before.next().map(String::as_str)) else {
+                return Some((kind_of_argument(&path, option)?, context));
+            };
             if option.get_id() == "context" {
-                context = Some(value.clone());
+                context = Some(value.to_owned());
             }
         } else if let Some(subcommand) = node.find_subcommand(word) {
             node = subcommand;
@@ -100,6 +104,7 @@ mod tests {
         check("cluster up --api-port 9080 ", Some(CompletionKind::Cluster), None);
         check("logs --node ", Some(CompletionKind::Node), None);
         check("--context stage rolling-restart --zone ", Some(CompletionKind::Zone), Some("stage"));
+        check("--context=stage rolling-restart --zone ", Some(CompletionKind::Zone), Some("stage"));
         check("rolling-restart --node a1 --node ", Some(CompletionKind::Node), None);
         check("certs renew --node ", Some(CompletionKind::Node), None);
         check("drill partition ", Some(CompletionKind::NodeOrZone), None);

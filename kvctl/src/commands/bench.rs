@@ -100,7 +100,10 @@ pub async fn run(session: &Session, bench: &BenchArgs) -> Result<Exit, CommandEr
     match runner::run(session, &options, dispatch::local_node_processes).await? {
         BenchOutcome::DryRun => {
             let BenchArgs { keys, prefix, connections, .. } = bench;
-            session.ui.line(format!("would write {keys} keys under {prefix} and run {connections:?} connections"))?;
+            session.ui.line(match bench.watchers {
+                Some(watchers) => format!("would change keys under {prefix}watched/ for {watchers} watchers"),
+                None => format!("would write {keys} keys under {prefix} and run {connections:?} connections"),
+            })?;
         }
         BenchOutcome::Watchers(document) => show_watchers(session, &document)?,
         BenchOutcome::Runs { context, seed, runs } => {

@@ -98,16 +98,19 @@ async fn record_watch_delays(
     stats: &RefCell<WatcherStats>,
     begun: Instant,
 ) -> Result<(), Error> {
+    // The watch begins with the keys that an aborted run has left.
+    while !matches!(watching.next_event().await?, Event::Complete) {}
+    stats.borrow_mut().ready += 1;
+
     loop {
         match watching.next_event().await? {
-            Event::Complete => stats.borrow_mut().ready += 1,
             Event::Put(item) => {
                 let sent = item.value.and_then(|value| STANDARD.decode(value).ok());
                 let sent = sent.and_then(|sent| String::from_utf8(sent).ok()?.parse::<u64>().ok());
                 let delay = micros_since(begun).saturating_sub(sent.unwrap_or_default());
                 stats.borrow_mut().delays.saturating_record(delay);
             }
-            Event::Delete(_) | Event::Reset => {}
+            Event::Delete(_) | Event::Reset | Event::Complete => {}
         }
     }
 }

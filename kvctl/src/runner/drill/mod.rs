@@ -258,15 +258,23 @@ async fn run_phases(
     let repaired = machines.repair().await;
     let done = broken.and_then(|done| repaired.map(|()| done)).inspect_err(|_| task.failed("")).map_err(failed)?;
     if session.interruption.is_requested() {
-        task.failed("interrupted; the nodes are repaired");
-        return Err(CommandError::new(Exit::Interrupted, "interrupted").hint("the nodes are repaired"));
+        return Err(interrupted_after_repair(&task));
     }
 
     moments.in_sync = await_recovery(session, machines, &task, plan.drill.timeout).await.then(|| load.elapsed());
+    if moments.in_sync.is_none() && session.interruption.is_requested() {
+        return Err(interrupted_after_repair(&task));
+    }
+
     sleep_interruptibly(session, &task, "in sync again", plan.drill.margin).await;
     moments.ended = load.elapsed();
     task.done("repaired");
     Ok((moments, done))
+}
+
+fn interrupted_after_repair(task: &ProgressTask) -> CommandError {
+    task.failed("interrupted; the nodes are repaired");
+    CommandError::new(Exit::Interrupted, "interrupted").hint("the nodes are repaired")
 }
 
 /// Sleeps for `duration`, or until Ctrl-C.
