@@ -162,11 +162,17 @@ fn failing_requests_are_named_unless_a_known_cause_explains_them() {
     );
     let all = describe_failures(&up, &["a1", "b1", "c1"], &requests);
     assert!(all.starts_with("Unavailable") && all.contains("requests fail through every node"), "{all}");
-    let cut_off = three_node_facts(|it| report_mut(it, 1).disconnected.push("id of a1".to_owned()));
+
     let alone = three_node_facts(|it| (1..3).for_each(|member| kill(it, member)));
-    for facts in [cut_off, alone] {
-        assert_eq!(describe_failures(&facts, &["a1"], &requests), describe_failures(&facts, &[], &requests));
-    }
+    assert_eq!(describe_failures(&alone, &["a1"], &requests), describe_failures(&alone, &[], &requests));
+
+    // Lost large packets break links too, and then no write may work.
+    let cut_off = three_node_facts(|it| report_mut(it, 1).disconnected.push("id of a1".to_owned()));
+    let without_failures = describe_failures(&cut_off, &[], &requests);
+    assert_eq!(
+        describe_failures(&cut_off, &["a1"], &requests),
+        without_failures.replace("reads and writes continue", "every partition has a quorum of running replicas")
+    );
 }
 
 #[test]
