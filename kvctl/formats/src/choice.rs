@@ -153,7 +153,7 @@ fn filter_by_cluster<'a>(
         (None, _) => entries.iter().collect(),
     };
 
-    // A backup without an id matches any cluster of its name, so the reference needs an id to tell two apart.
+    // A backup without an id matches any cluster of its name, so the reference needs an id to distinguish two.
     let with_id = candidates.iter().find(|entry| entry.series.id.is_some());
     let reference = &with_id.or(candidates.first()).ok_or(ChoiceError::NoSuchCluster)?.series;
     if candidates.iter().all(|entry| entry.series.is_same_cluster(reference)) {

@@ -45,7 +45,7 @@ pub(in crate::node) async fn run(
         let route = coordinator.route(&key).ok().filter(|route| forward::can_coordinate(coordinator, route))?;
         let (coordinator, batch) = (Arc::clone(coordinator), Some(Arc::clone(&batch)));
         let target = OperationContext { coordinator, route, key, options, started_at, batch };
-        // The outer `Option` tells a get from a write, and the inner one a delete from a put.
+        // The outer `Option` is `None` for a get, and the inner one for a delete.
         let Some(value) = value else {
             let epoch = target.route.epoch_number();
             return Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, &mut outbox)));

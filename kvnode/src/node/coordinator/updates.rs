@@ -62,7 +62,7 @@ pub(in crate::node) async fn write_if_until(
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
         UpdateStatus::Forgotten => {
-            // The write's outcome is no longer retained, so the client is told that it is unknown, as after a timeout.
+            // The write's outcome is no longer retained, so it is reported as unknown, as after a timeout.
             let failure =
                 OperationFailure { kind: FailureKind::Deadline, may_be_applied: true, required: 0, received: 0 };
             return Err(FailedOperation {

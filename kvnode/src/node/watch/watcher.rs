@@ -312,7 +312,7 @@ impl Watcher {
         let ticket = Arc::new(ticket);
         let page = changes.iter().map(|change| to_viewer_change(&change.charged_to(&ticket)));
 
-        // A follower read in flight may return an older version than this one, so the viewer is told of such keys.
+        // A follower read in flight may return an older version than this one, so such keys are reported to the viewer.
         let follower = self.hub.follower.lock();
         self.subscription.caught_up_at_poll.store(follower.last_poll(), Ordering::Relaxed);
         let is_read = |key: &Key| follower.is_reading(key);

@@ -82,7 +82,7 @@ fn find_dormant_extra_rules(
     let locals = unit.local_addresses();
     let mut all = Vec::new();
     for (group, id) in &unit.ids {
-        // Each group has a future member of its own, which tells apart groups whose current members are the same.
+        // Each group has a future member of its own, which separates groups whose current members are the same.
         let rows = with_future_members.intended_rules(&[*group], direction);
         let intended = PacketSet::of(&rows.iter().map(|row| row.form.block(direction, &locals)).collect::<Vec<_>>());
 

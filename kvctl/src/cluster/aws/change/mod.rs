@@ -82,7 +82,7 @@ impl<'a> NodeChange<'a> {
         let maintenance =
             &Box::pin(MaintenanceReport::read(connected.cloud.clients(), &target.network, observed)).await;
 
-        // The planner adds the instances of `--refresh-image` to `origin`. `unrefreshed` tells them from earlier ones.
+        // The planner adds the instances of `--refresh-image` to `origin`. `unrefreshed` has only the earlier ones.
         let unrefreshed = NodeTransition::between(&origin, &target.network, observed).origin.images;
         let discarded =
             Box::pin(RepairPlanner { session, target, connected, observed, maintenance, request }.plan(&mut origin))
