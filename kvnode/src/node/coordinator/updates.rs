@@ -110,6 +110,7 @@ pub(in crate::node) async fn update(
     UpdateWrite { name, issued, condition, mut effect, ttl }: UpdateWrite,
     options: OperationOptions,
 ) -> Result<UpdateReceipt, FailedOperation> {
+    let name = if Safeguard::OperationIds.is_on() { name } else { None };
     let timed = write::to_stored_value(coordinator, PutValue { bytes: Bytes::new(), content_type: None, ttl });
     let issued = name.map(|_| issue_time(coordinator, issued));
     let work = timed.map(|timed| {
