@@ -146,7 +146,7 @@ def write_retries(docs: Path, parts: dict[str, Any]) -> None:
     rows = []
     for keys, rates in parts["retries"].items():
         cells = [number(rates[name]) for name in ("plain", "keyed", "etcd")]
-        rows.append([number(int(keys), 1), *cells, number(rates["keyed"] / rates["etcd"], 2)])
+        rows.append(["one" if keys == "1" else "many", *cells, number(rates["keyed"] / rates["etcd"], 2)])
     head = ["keys", "puts per second", "with the header", "etcd", "with the header ÷ etcd"]
     replace(docs / "performance.md", [RETRIES, table(head, rows)])
 
