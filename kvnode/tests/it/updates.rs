@@ -300,14 +300,14 @@ async fn retries_cross_between_releases() {
     }
 }
 
-/// With six nodes, each release also forwards to the other.
+/// With more nodes than replicas, each release also forwards to the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "deep: upgrade"]
 async fn plain_writes_are_applied_once_across_releases() {
     let Ok(previous) = std::env::var("KVSTORE_PREVIOUS_KVNODE") else {
         return testkit::skip("retries between releases need KVSTORE_PREVIOUS_KVNODE");
     };
-    let mut cluster = ProcessCluster::prepare(6).await;
+    let mut cluster = ProcessCluster::prepare(5).await;
     cluster.nodes.iter_mut().step_by(2).for_each(|node| node.set_binary(Some(&previous)));
     cluster.start_all();
     cluster.bootstrap().await;
@@ -318,7 +318,7 @@ async fn plain_writes_are_applied_once_across_releases() {
     let clients: Vec<_> =
         all.nodes.iter().map(|node| RetryingClient { nodes: [node.clone()].into(), ..all.clone() }).collect();
     let writes = [("DELETE", 204), ("PUT", 201), ("PUT", 204), ("DELETE", 204)];
-    for (key, entry) in clients.iter().cycle().take(18).enumerate() {
+    for (key, entry) in clients.iter().cycle().take(20).enumerate() {
         let send = async |client: &RetryingClient, number: usize| {
             let line = format!("{} /v1/kv/{key}", writes[number].0);
             client.send(0, &line, &[("idempotency-key", &number.to_string())], "").await
